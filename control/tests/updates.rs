@@ -1,4 +1,9 @@
-//! The rules of updates, one case each. Hosts respond to orders as the case says.
+//! Tests the fleet's rules for updates, with one case for each rule. The fleet is the server's state machine, and each
+//! test plays the hosts by reporting the results of their orders.
+//!
+//! An update first prepares on all hosts, then installs, by default on one host at a time, and finally verifies. After
+//! a failure, each host that was told to install *owes* a restore of its old version. The restore is *deferred* while
+//! it cannot be expected soon.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,24 +22,31 @@ use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-/// A fleet with its tables, and the orders that hosts have not finished.
+/// A fleet with its database tables in memory, and the orders that the hosts have not finished.
 #[derive(Default)]
 struct Server {
     fleet: Fleet,
+    /// The virtual time.
     seconds: u64,
     hosts: BTreeMap<String, Host>,
     jobs: BTreeMap<JobId, Job>,
     stages: BTreeMap<(JobId, u32), Stage>,
     tasks: BTreeMap<(JobId, u32, String), Task>,
     updates: BTreeMap<JobId, Update>,
+    /// The state of each host in each update.
     members: BTreeMap<(JobId, String), UpdateHost>,
+    /// The installed component of each host, by the host's name.
     components: BTreeMap<String, HostComponent>,
+    /// The fleet's events, each as its kind followed by its detail.
     events: Vec<String>,
+    /// The number and the step of each host's unfinished order.
     orders: BTreeMap<String, (u64, Step)>,
+    /// The hosts that were told to cancel an order.
     cancelled: Vec<String>,
 }
 
 impl Server {
+    /// Returns a server with the connected hosts `h1`, `h2` and so on, whose agents support updates.
     fn with_hosts(count: usize) -> Self {
         let mut server = Self::default();
         for host in (1..=count).map(|i| format!("h{i}")) {
@@ -49,7 +61,8 @@ impl Server {
         Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
     }
 
-    /// Saves all changes, and returns the last answer.
+    /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
+    /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
         let mut last = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
@@ -69,6 +82,7 @@ impl Server {
                 _ => {}
             }
         }
+
         while let Some(change) = self.fleet.poll_change() {
             match change {
                 Change::Update(row) => drop(self.updates.insert(row.id, *row)),
@@ -79,6 +93,7 @@ impl Server {
                 other => panic!("{other:?}"),
             }
         }
+
         last
     }
 
@@ -87,10 +102,12 @@ impl Server {
         self.flush()
     }
 
+    /// Sends a request about hosts or jobs.
     fn ask(&mut self, request: engine::Request) -> Result<Answer, Refusal> {
         self.handle(Input::Request { id: 1, request })
     }
 
+    /// Sends a request about updates.
     fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
         self.fleet.request(self.now(), 1, request);
         self.flush()
@@ -103,12 +120,14 @@ impl Server {
         self.ask(engine::Request::Enrol(new)).unwrap();
     }
 
-    /// The agent has had `ahead` orders more than the server knows.
+    /// Opens a session. The agent claims to have accepted `ahead` more orders than the server knows of, as it would
+    /// after the server's database was restored from a backup.
     fn connect(&mut self, host: &str, ahead: u64) {
         let row = &self.hosts[host];
         let open_orders = self.orders.get(host).map(|&(number, _)| number).into_iter().collect();
         let last_order = row.next_order - 1 + ahead;
         let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
+
         let (host, key_hash) = (host.to_owned(), row.key_hash.clone());
         self.ask(engine::Request::Open { host, key_hash, hello, former: Vec::<Former>::new() }).unwrap();
     }
@@ -117,10 +136,12 @@ impl Server {
         self.handle(Input::Closed { host: host.to_owned() }).unwrap();
     }
 
+    /// Makes `host` report these facts about itself.
     fn facts(&mut self, host: &str, facts: &Value) {
         self.handle(Input::Facts { host: host.to_owned(), json: facts.to_string() }).unwrap();
     }
 
+    /// Lets time pass second by second, and fires the timeouts that become due.
     fn sleep(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.seconds += 1;
@@ -141,15 +162,19 @@ impl Server {
         SavedUpdate::new(self.updates[&id].clone(), hosts.collect())
     }
 
+    /// Loads a new fleet from the tables, as after a crash of the server. No host is connected afterwards.
     fn restart(&mut self) {
         let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(|job| self.job(job.id)).collect();
         let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 0 });
+
         let open = self.updates.values().filter(|row| row.state.is_open()).map(|row| self.update(row.id)).collect();
         self.fleet = Fleet::load(self.now(), engine, open, self.components.values().cloned().collect());
         self.flush().unwrap();
     }
 
+    /// Starts an update of `web` to version 2 on all hosts, and returns its id. `more` adds or overrides fields of the
+    /// request.
     fn start(&mut self, more: &Value) -> Result<JobId, Refusal> {
         let mut body = json!({"name": "web", "version": "2", "kind": "apt", "on": "all"});
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -162,43 +187,50 @@ impl Server {
         self.request(Request::RollBack { who: "ivan".to_owned(), update: Box::new(self.update(id)), later })
     }
 
+    /// Reports the result of the host's unfinished order.
     fn report(&mut self, host: &str, outcome: Outcome, exit_code: i32, reason: &str) {
         let (order, _) = self.orders.remove(host).unwrap();
         let result = TaskResult { order, outcome, exit_code, reason: reason.to_owned(), log_bytes: 0 };
         self.handle(Input::Result { host: host.to_owned(), result, saved: 0, former: None }).unwrap();
     }
 
+    /// Reports success for each host in a space-separated list. A host that is listed again finishes its next order.
     fn succeed(&mut self, hosts: &str) {
         hosts.split(' ').for_each(|host| self.report(host, Outcome::Successful, 0, ""));
     }
 
+    /// Reports success for all orders, until the fleet sends no more.
     fn succeed_all(&mut self) {
         while let Some(host) = self.orders.keys().next().cloned() {
             self.succeed(&host);
         }
     }
 
+    /// Reports that the host's order has failed with the reason `broken`.
     fn fail(&mut self, host: &str) {
         self.report(host, Outcome::Failed, 0, "broken");
     }
 
-    /// Returns the open orders, as in `h1 install, h2 roll`.
+    /// Returns each host that has an unfinished order, with the first word of its step, as in `h1 install, h2 roll`.
+    /// `roll` stands for a restore.
     fn doing(&self) -> String {
         let verb = |step: &Step| step.to_string().split(' ').next().unwrap().to_owned();
         self.orders.iter().map(|(host, (_, step))| format!("{host} {}", verb(step))).collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the states of an update and its hosts.
+    /// Returns the state of an update and the states of its hosts, as in `FAILED: updated touched untouched`.
     fn states(&self, id: JobId) -> String {
         let hosts: Vec<&str> = self.update(id).hosts.iter().map(|row| row.state.name()).collect();
         format!("{}: {}", self.updates[&id].state.name(), hosts.join(" "))
     }
 }
 
-/// Two hosts have the new version, and the third has just failed.
+/// Returns a server whose update 1 has begun to roll back. h1 and h2 have the new version, the installation on h3 has
+/// just failed, and h4 has only prepared.
 fn rolling_back() -> Server {
     let mut server = Server::with_hosts(4);
     server.start(&json!({})).unwrap();
+    // All four hosts prepare, and then h1 and h2 install.
     server.succeed("h1 h2 h3 h4 h1 h2");
     server.fail("h3");
     server
@@ -208,14 +240,19 @@ fn rolling_back() -> Server {
 fn all_prepare_then_canaries_install_then_the_rest_and_all_verify() {
     let mut server = Server::with_hosts(5);
     let id = server.start(&json!({"canary": 2, "parallel": 2})).unwrap();
+
     server.succeed("h1 h2 h3 h4");
     assert_eq!(server.doing(), "h5 prepare");
+
     server.succeed("h5 h1");
     assert_eq!(server.states(id), "RUNNING: updated touched untouched untouched untouched");
+
     server.succeed("h2");
     assert_eq!(server.doing(), "h3 install, h4 install");
+
     server.succeed("h3 h4 h5 h1 h2 h3 h4");
     assert_eq!((server.doing().as_str(), server.updates[&id].state), ("h5 verify", State::Running));
+
     server.succeed("h5");
     assert_eq!(server.states(id), "SUCCESSFUL: updated updated updated updated updated");
     assert_eq!(server.events, ["update.started web 2", "update.ended SUCCESSFUL"]);
@@ -225,12 +262,15 @@ fn all_prepare_then_canaries_install_then_the_rest_and_all_verify() {
 fn a_failure_while_preparing_cancels_the_others_and_touches_nobody() {
     let mut server = Server::with_hosts(2);
     let id = server.start(&json!({})).unwrap();
+
     server.fail("h2");
     assert_eq!(server.cancelled, ["h1"]);
+
     server.report("h1", Outcome::Canceled, 0, "cancelled");
     assert_eq!(server.states(id), "FAILED: untouched untouched");
     assert_eq!(server.updates[&id].reason.as_deref(), Some("h2: broken"));
     assert_eq!((server.jobs[&id].state, server.jobs[&id].reason.as_deref()), (job::State::Failed, Some("h2: broken")));
+
     let retry = server.ask(engine::Request::Retry { who: "olga".to_owned(), job: server.job(id) });
     assert_eq!(retry.unwrap_err().problem, Problem::Conflict);
 }
@@ -240,8 +280,10 @@ fn the_failed_host_restores_at_once_and_the_others_in_turn() {
     let mut server = rolling_back();
     assert_eq!(server.states(1), "ROLLING_BACK: owed owed owed untouched");
     assert_eq!(server.doing(), "h1 roll, h3 roll");
+
     server.succeed("h3");
     assert_eq!(server.doing(), "h1 roll");
+
     server.succeed("h1 h2");
     assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
 }
@@ -251,11 +293,14 @@ fn a_cancelled_install_keeps_its_time_and_its_place_among_the_changing_hosts() {
     let mut server = Server::with_hosts(3);
     let id = server.start(&json!({})).unwrap();
     server.succeed("h1 h2 h3 h1");
+
     server.ask(engine::Request::Cancel { who: "ivan".to_owned(), job: id }).unwrap();
     server.restart();
     ["h1", "h2"].into_iter().for_each(|host| server.connect(host, 0));
+
     server.sleep(600);
     assert_eq!(server.doing(), "h2 install");
+
     server.succeed("h2 h1 h2");
     assert_eq!(server.states(id), "ROLLED_BACK: restored restored untouched");
     assert_eq!(server.updates[&id].reason.as_deref(), Some("cancelled by ivan"));
@@ -266,15 +311,19 @@ fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
     let mut server = rolling_back();
     server.disconnect("h2");
     server.succeed("h1 h3");
+
+    // The restore of a host is deferred after 15 s without a session.
     server.sleep(14);
     assert!(!server.update(1).is_settled());
     server.sleep(1);
     assert!(server.update(1).is_settled());
+
     server.restart();
     server.connect("h1", 0);
     let next = server.start(&json!({"skip_absent": true})).unwrap();
     server.succeed_all();
     assert_eq!(server.states(next), "SUCCESSFUL: updated skipped skipped skipped");
+
     server.connect("h2", 0);
     assert!(server.start(&json!({"on": "h2"})).unwrap_err().detail.contains("update 1 is still rolling back on h2"));
     server.succeed("h2");
@@ -285,8 +334,10 @@ fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
 fn a_host_that_returns_and_waits_for_its_turn_is_not_deferred() {
     let mut server = rolling_back();
     server.disconnect("h2");
+    // The restore of a host is deferred after 15 s without a session.
     server.sleep(15);
     assert!(server.update(1).hosts[1].deferred);
+
     server.connect("h2", 0);
     assert_eq!((server.doing().as_str(), server.update(1).hosts[1].deferred), ("h1 roll, h3 roll", false));
 }
@@ -295,13 +346,18 @@ fn a_host_that_returns_and_waits_for_its_turn_is_not_deferred() {
 fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
     let mut server = rolling_back();
     server.succeed("h1 h2");
+
+    // The pause doubles from 5 s to at most 300 s. From the third postponement on, the restore is deferred.
     for pause in [5, 10, 20, 40, 80, 160, 300, 300, 300, 300, 300] {
         server.report("h3", Outcome::Failed, LATER.into(), "");
         server.sleep(pause - 1);
         assert_eq!((server.doing().as_str(), server.update(1).is_settled()), ("", pause > 10));
         server.sleep(1);
     }
+    // A host's row lists only its 10 latest restore jobs.
     assert_eq!(server.update(1).hosts[2].jobs.len(), 10);
+
+    // A new session ends the pause at once.
     server.report("h3", Outcome::Failed, LATER.into(), "");
     server.disconnect("h3");
     server.connect("h3", 0);
@@ -313,14 +369,18 @@ fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
 fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
     let mut server = rolling_back();
     server.succeed("h1 h2");
+
     for _ in 0..3 {
         server.fail("h3");
+        // A failed restore is repeated after 5 s.
         server.sleep(5);
     }
     assert_eq!(server.states(1), "INCONSISTENT: restored restored inconsistent untouched");
+
     server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}));
     assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
     assert!(server.start(&json!({})).unwrap_err().detail.starts_with("web is inconsistent on h3"));
+
     server.roll_back(1).unwrap();
     assert_eq!(server.doing(), "h3 roll");
     server.succeed("h3");
@@ -338,6 +398,7 @@ fn a_forced_update_repairs_an_inconsistent_host() {
     server.ask(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() }).unwrap();
     server.succeed("h1");
     assert_eq!(server.states(1), "INCONSISTENT: restored removed inconsistent untouched");
+
     server.connect("h3", 0);
     server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}));
     server.start(&json!({"force": true})).unwrap();
@@ -350,10 +411,13 @@ fn an_old_database_sends_nothing_by_itself() {
     let mut server = Server::with_hosts(3);
     let id = server.start(&json!({})).unwrap();
     server.succeed("h1 h2 h3 h1");
+
+    // Both agents know one order more than the database, as if the database came from a backup.
     server.orders.clear();
     server.restart();
     server.connect("h1", 1);
     server.connect("h2", 1);
+
     assert_eq!(server.states(id), "INCONSISTENT: inconsistent inconsistent inconsistent");
     assert_eq!(server.doing(), "");
 }
@@ -363,6 +427,7 @@ fn a_rollback_goes_back_one_step() {
     let mut server = Server::with_hosts(1);
     let first = server.start(&json!({})).unwrap();
     assert!(server.roll_back(first).unwrap_err().detail.contains("is running"));
+
     server.succeed_all();
     let second = server.start(&json!({"version": "3"})).unwrap();
     server.succeed_all();
@@ -370,10 +435,13 @@ fn a_rollback_goes_back_one_step() {
     server.succeed("h1");
     server.fail("h1");
     server.succeed_all();
+
     assert!(server.roll_back(failed).unwrap_err().detail.contains("rolled back already"));
+
     server.roll_back(second).unwrap();
     server.succeed_all();
     assert_eq!(server.states(second), "ROLLED_BACK: restored");
+
     assert!(server.roll_back(first).unwrap_err().detail.contains("one step only"));
 }
 
@@ -382,6 +450,7 @@ fn without_a_rollback_a_failure_leaves_all_as_it_is() {
     let mut server = Server::with_hosts(3);
     let id = server.start(&json!({"no_rollback": true})).unwrap();
     server.succeed("h1 h2 h3 h1");
+
     server.fail("h2");
     assert_eq!((server.states(id).as_str(), server.doing().as_str()), ("FAILED: updated touched untouched", ""));
     assert!(server.roll_back(id).unwrap_err().detail.contains("no_rollback"));
@@ -390,8 +459,10 @@ fn without_a_rollback_a_failure_leaves_all_as_it_is() {
 #[test]
 fn bad_requests_name_the_field_or_the_hosts() {
     let mut server = Server::with_hosts(3);
+    // Facts without `steps` come from an agent that is too old for updates.
     server.facts("h2", &json!({"options": 1}));
     server.disconnect("h3");
+
     let cases = [
         (json!({"name": "../x"}), Problem::Invalid, "`name`"),
         (json!({"name": "-x"}), Problem::Invalid, "`name`"),
@@ -405,37 +476,45 @@ fn bad_requests_name_the_field_or_the_hosts() {
         (json!({"on": "h3", "skip_absent": true}), Problem::Conflict, "not connected: h3"),
         (json!({"skip_absent": true}), Problem::Conflict, "too old for updates on h2"),
     ];
+
     for (body, problem, text) in cases {
         let refusal = server.start(&body).unwrap_err();
         assert!(refusal.problem == problem && refusal.detail.contains(text), "{body}: {refusal:?}");
     }
     assert!(server.jobs.is_empty());
+
     server.start(&json!({"on": "h1"})).unwrap();
     assert!(server.start(&json!({"on": "h1", "name": "db"})).unwrap_err().detail.contains("update 1 is running on h1"));
 }
 
 #[test]
 fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_versions() {
+    // Each plan is a host's system and the version of libc6 that it would get. An empty system means that the host
+    // reports no plan. The result is the open orders after preparing, and the reason for a failure.
     let outcome = |plans: [(&str, &str); 3]| {
         let mut server = Server::with_hosts(3);
         let start =
             Start::new("olga".to_owned(), NewPatch::deserialize(json!({"on": "all"})).unwrap().into(), 1.into());
         let refusal = server.request(Request::Start(Box::new(start.clone()))).unwrap_err();
         assert!(refusal.detail.contains("too old for `patch` on h1, h2, h3"), "{refusal:?}");
+
         let hosts = ["h1", "h2", "h3"];
         for (host, (system, version)) in hosts.into_iter().zip(plans) {
             let plan = json!({"system": system, "packages": [{"name": "libc6", "old": "1", "new": version}]});
             let report = json!({"ticket": start.ticket, "plan": (!system.is_empty()).then_some(plan)});
             server.facts(host, &json!({"steps": 1, "updates": 2, "report": report}));
         }
+
         server.request(Request::Start(Box::new(start))).unwrap();
         for host in hosts {
             let facts = serde_json::from_str(&server.hosts[host].facts).unwrap();
             server.facts(host, &facts);
             server.succeed(host);
         }
+
         (server.doing(), server.updates[&1].reason.clone().unwrap_or_default())
     };
+
     assert_eq!(outcome([("debian 12", "2"), ("debian 12", "2"), ("debian 13", "3")]), ("h1 install".into(), "".into()));
     let (doing, reason) = outcome([("debian 12", "2"), ("debian 13", "3"), ("debian 12", "3")]);
     assert!(doing.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"), "{doing}: {reason}");
@@ -445,10 +524,12 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
 #[test]
 fn only_a_change_of_health_is_an_event() {
     let mut server = Server::with_hosts(1);
+
     for state in ["healthy", "healthy", "unhealthy", "healthy"] {
         server.facts("h1", &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}));
     }
     server.facts("h1", &json!({"options": 1}));
+
     let kinds: Vec<&str> = server.events.iter().map(|event| event.split(' ').next().unwrap()).collect();
     assert_eq!(kinds, ["component.healthy", "component.unhealthy", "component.healthy", "component.unknown"]);
     assert_eq!(server.components["h1"].component.version, "2\u{fffd}");

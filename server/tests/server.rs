@@ -1,4 +1,7 @@
-//! The real server on loopback, with agents that the tests play.
+//! The integration tests of the control server. Each test starts the real server on loopback, and plays both the API's
+//! clients and the hosts' agents. An agent receives each task as a numbered *order*.
+//!
+//! This file tests jobs, sessions and authentication, and the submodules test the other features.
 
 mod access;
 mod artifacts;
@@ -31,14 +34,16 @@ use tonic::Code;
 #[tokio::test]
 async fn a_job_runs_and_its_log_arrives() {
     let data = tempfile::tempdir().unwrap();
-    // The first job of another database had this log.
+    // This log was left by job 1 of another database. The server must move it aside.
     std::fs::create_dir_all(data.path().join("logs/1/1")).unwrap();
     std::fs::write(data.path().join("logs/1/1/h1.0"), "not of this job").unwrap();
+
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let agent = Agent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let hosts = client.get("/api/hosts").await;
     assert_eq!((&hosts[0]["name"], &hosts[0]["cluster"]), (&json!("h1"), &json!("web")));
     assert_eq!(hosts[0]["connected"], true);
@@ -47,6 +52,7 @@ async fn a_job_runs_and_its_log_arrives() {
     let order = session.order().await;
     assert_eq!(std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(), b"not of this job");
     assert_eq!((order.number, order.action.as_str()), (1, r#"{"exec":{"command":["uname","-r"]}}"#));
+
     let (_, mut follower) = client.follow(&format!("/api/jobs/{job}/log?follow=true")).await;
     session.log(1, 0, "").await;
     session.log(1, 0, "6.1.0\n").await;
@@ -54,15 +60,18 @@ async fn a_job_runs_and_its_log_arrives() {
     while seen != b"6.1.0\n" {
         timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen while the task runs").unwrap();
     }
+
     session.succeed(1, 9).await;
     let ended = client.ended(job).await;
     assert_eq!((&ended["state"], &ended["stages"][0]["tasks"][0]["exit_code"]), (&json!("SUCCESSFUL"), &json!(0)));
-    // The end of the log comes after the result.
+
+    // The last bytes of the log arrive after the result.
     session.log(1, 6, "end").await;
     for expected in [0, 6, 9] {
         assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: expected }));
     }
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
+
     timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the task").unwrap();
     assert_eq!(seen, b"6.1.0\nend");
 
@@ -74,6 +83,7 @@ async fn a_job_runs_and_its_log_arrives() {
     assert_eq!(what, ["job.submitted", "job.started", "task.started", "task.ended", "job.ended"]);
     let own = client.get(&format!("/api/events?job={job}&who=admin")).await;
     assert_eq!((own.as_array().unwrap().len(), &own[0]["what"]), (1, &json!("job.submitted")));
+
     server.end().await;
 }
 
@@ -85,10 +95,12 @@ async fn a_job_outlives_the_server() {
     let mut agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let job = client.exec(&["sleep", "60"]).await;
     session.order().await;
     session.log(1, 0, "half").await;
     assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: 4 }));
+
     server.end().await;
     assert!(session.receive().await.is_err(), "the session ends with the server");
 
@@ -96,15 +108,19 @@ async fn a_job_outlives_the_server() {
     let client = Client { http: server.http(), ..client };
     assert_eq!(client.get(&format!("/api/jobs/{job}")).await["state"], "RUNNING");
     server.agents().clone_into(&mut agent.token.server);
+
     let mut session = agent.session(1, &[1]).await.unwrap();
     assert_eq!(session.welcome.logs, [LogSaved { order: 1, offset: 4 }]);
+
     session.log(1, 4, " and half").await;
     session.succeed(1, 13).await;
     assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: 13 }));
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
+
     assert_eq!(client.ended(job).await["state"], "SUCCESSFUL");
     let (_, log) = client.text("GET", &format!("/api/jobs/{job}/log"), &[], &Value::Null).await;
     assert_eq!(log, "half and half");
+
     server.end().await;
 }
 
@@ -114,13 +130,16 @@ async fn a_repeated_request_starts_nothing_new() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+
     let job = |program: &str| json!({ "stage": [{ "on": "h1", "wait": "0s", "exec": { "command": [program] } }] });
     let key = ["Idempotency-Key: release-42"];
     let (status, first) = client.send("POST", "/api/jobs", &key, &job("true")).await;
     assert_eq!(status, 202, "{first}");
-    // Also when the engine has forgotten the job.
+
+    // The key must still work after the job has ended, when only the database remembers it.
     client.ended(first["id"].as_u64().unwrap()).await;
     assert_eq!(client.send("POST", "/api/jobs", &key, &job("true")).await.1["id"], first["id"]);
+
     let (status, problem) = client.send("POST", "/api/jobs", &key, &job("false")).await;
     assert_eq!(status, 409, "{problem}");
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);
@@ -130,6 +149,7 @@ async fn a_repeated_request_starts_nothing_new() {
     let (status, again) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
     let detail = "job 1 was retried as job 2 already: look at that one, or retry it";
     assert_eq!((status, &again["detail"]), (409, &json!(detail)));
+
     server.end().await;
 }
 
@@ -141,14 +161,17 @@ async fn a_command_becomes_an_order_and_a_dry_run_starts_nothing() {
     let agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let command = json!({ "command": "configure", "on": "h1", "file": { "to": "/etc/motd", "content": "hello" } });
     let answer = client.send("POST", "/api/jobs?dry_run=true", &[], &command).await;
     assert_eq!(answer, (200, json!({ "hosts": [["h1"]], "waits_for": [] })));
+
     let (status, job) = client.send("POST", "/api/jobs", &[], &command).await;
-    // Whoever looks at a job does not get its files.
+    // The API's view of a job leaves out the contents of its files.
     assert_eq!((status, &job["id"]), (202, &json!(1)), "{job}");
     assert_eq!(job["stages"][0]["action"], json!({ "file": { "to": "/etc/motd" } }));
     assert_eq!(session.order().await.action, r#"{"file":{"to":"/etc/motd","content":"hello"}}"#);
+
     server.end().await;
 }
 
@@ -157,15 +180,19 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let stranger = Client { http: server.http(), token: String::new() };
+
+    // Starting at the web UI's main page, this fetches each script and style sheet that a fetched file names.
     let (mut files, mut seen) = (vec!["".to_owned()], 0);
     while let Some(file) = files.get(seen).cloned() {
         seen += 1;
         let (status, text) = stranger.text("GET", &format!("/{file}"), &[], &Value::Null).await;
         assert_eq!(status, 200, "{file}");
+
         if file.ends_with("vue.js") {
             continue;
         }
         assert!(!text.contains("://"), "{file} names an address");
+
         let named = text.split(['"', '\'']).map(|name| name.trim_start_matches("./"));
         for name in named.filter(|name| name.ends_with(".js") || name.ends_with(".css")) {
             if !files.iter().any(|file| file == name) {
@@ -173,6 +200,7 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
             }
         }
     }
+
     assert!(files.iter().any(|file| file == "vendor/vue.js") && files.len() > 10, "{files:?}");
     server.end().await;
 }
@@ -182,12 +210,15 @@ async fn nobody_gets_in_without_a_valid_secret() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
+
     let stranger = Client { token: "wrong".to_owned(), ..client.clone() };
     for (method, path) in [("GET", "/api/hosts"), ("POST", "/api/jobs"), ("GET", "/api/events"), ("GET", "/api/none")] {
         assert_eq!(stranger.send(method, path, &[], &Value::Null).await.0, 401, "{path}");
     }
     assert_eq!(stranger.send("GET", "/healthz", &[], &Value::Null).await.0, 200);
+
     let login = json!({ "name": "admin", "password": "wrong" });
+    // After five wrong passwords within a minute, the server refuses further attempts for that name.
     for expected in [401, 401, 401, 401, 401, 429] {
         assert_eq!(stranger.send("POST", "/api/login", &[], &login).await.0, expected);
     }
@@ -198,9 +229,11 @@ async fn nobody_gets_in_without_a_valid_secret() {
     let agent = Agent::new(token, "h1");
     agent.enrol().await.unwrap();
     agent.enrol().await.expect("the answer may have been lost");
+
     other.name = "h1".to_owned();
     assert_eq!(other.enrol().await.unwrap_err().code(), Code::NotFound, "the token is used up");
     assert_eq!(other.session(0, &[]).await.err().unwrap().code(), Code::Unauthenticated);
+
     server.end().await;
 }
 
@@ -212,17 +245,21 @@ async fn a_host_has_one_session_until_it_is_removed() {
     let agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     assert_eq!(agent.session(0, &[]).await.err().unwrap().code(), Code::AlreadyExists);
+
     drop(session);
     session = loop {
-        // The server learns of the end of the first session.
+        // A new session is refused until the server has noticed that the first one has ended.
         if let Ok(session) = agent.session(0, &[]).await {
             break session;
         }
     };
+
     assert_eq!(client.send("DELETE", "/api/hosts/h1", &[], &Value::Null).await.0, 204);
     assert_eq!(session.receive().await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(agent.session(0, &[]).await.err().unwrap().code(), Code::PermissionDenied);
+
     server.end().await;
 }
 
@@ -232,19 +269,24 @@ async fn a_silent_host_is_declared_dead() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let agent = Agent::new(client.join_token(json!({})).await, "h1");
+
+    // A real gossip member plays the host. Enrolment returns the keys of the gossip network.
     let keyring = data.path().join("keys of h1");
     std::fs::write(&keyring, agent.enrol().await.unwrap()).unwrap();
     std::fs::set_permissions(&keyring, std::fs::Permissions::from_mode(0o600)).unwrap();
     let mut config = gossip_node::Config::new("127.0.0.1:0").join(agent.token.gossip_address().unwrap());
     (config.name, config.keyring) = (Some("h1".to_owned()), Some(keyring));
     let (member, _) = gossip_node::Agent::start(config).await.unwrap();
+
     let host = async || client.get("/api/hosts/h1").await;
     until_seen_async("a live host", host, |host| host["alive"] == true).await;
+
     member.stop().await.unwrap();
     within_async(Duration::from_secs(40), "a dead host", host, |host| host["alive"] == false).await;
     // The server saves the event a moment later.
     let last = async || client.get("/api/events?host=h1").await.as_array().unwrap().last().unwrap().clone();
     until_seen_async("the event of the death", last, |event| event["what"] == "host.dead").await;
+
     server.end().await;
 }
 
@@ -252,8 +294,10 @@ async fn a_silent_host_is_declared_dead() {
 async fn a_second_server_names_the_first() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
+
     let error = Server::start(config(data.path())).await.unwrap_err().to_string();
     assert!(error.contains(&format!("process number {}", std::process::id())), "{error}");
+
     server.end().await;
 }
 
@@ -285,6 +329,7 @@ async fn the_character_0_harms_nothing() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
+
     let job = json!({ "name": "a\0b", "stage": [{ "on": "all", "exec": { "command": ["true"] } }] });
     let (status, problem) = client.send("POST", "/api/jobs", &[], &job).await;
     assert_eq!(status, 400, "{problem}");
@@ -297,15 +342,17 @@ async fn the_character_0_harms_nothing() {
     let agent = Agent::new(token, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let job = client.exec(&["true"]).await;
     session.order().await;
     session.fail(1, "a\0b").await;
     let ended = client.ended(job).await;
     assert_eq!(ended["stages"][0]["tasks"][0]["reason"], "a\u{fffd}b");
+
     server.end().await;
 }
 
-/// Runs a statement on the database of a data folder, beside `.ci/postgres`.
+/// Runs an SQL statement on the PostgreSQL database of a data folder. It works only under `.ci/postgres`.
 fn psql(data: &Path, sql: &str) {
     let url = database::url(data).expect("`.ci/postgres` runs the tests with a database");
     assert!(Command::new("psql").args([&url, "-c", sql]).output().unwrap().status.success());
@@ -316,9 +363,11 @@ fn psql(data: &Path, sql: &str) {
 async fn a_database_has_one_server() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let server = start(data.path()).await;
+
     let second = Config { data: other.path().to_owned(), ..config(data.path()) };
     let error = Server::start(second.clone()).await.unwrap_err().to_string();
     assert!(error.contains(&format!("process {} on", std::process::id())), "{error}");
+
     server.end().await;
     Server::start(second).await.unwrap().end().await;
 }
@@ -329,12 +378,17 @@ async fn a_server_ends_with_its_connection() {
     let data = tempfile::tempdir().unwrap();
     let mut server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
+
+    // The server's writing connection holds an advisory lock. The server must survive the loss of its other
+    // connections, and stop when it loses that one.
     let reader = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
     let writer = "AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')";
     psql(data.path(), &format!("{reader} {}", writer.replace("IN", "NOT IN")));
     client.get("/api/jobs").await;
+
     psql(data.path(), &format!("{reader} {writer}"));
     timeout(TIMEOUT, server.failed()).await.expect("the server ends");
+
     server.end().await;
     start(data.path()).await.end().await;
 }

@@ -1,4 +1,7 @@
-//! Changes under random faults. [`machines`](crate::machines) checks the quorum at each stop.
+//! Changes the settings of a service under random faults, and checks that every member ends on the current version or
+//! is named as not restored. [`machines`](crate::machines) checks the quorum whenever a member stops.
+//!
+//! `HEARSAY_SERVICE_SEEDS` sets the number of runs.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +12,14 @@ use serde_json::json;
 
 use crate::world::{World, settings};
 
+/// The hosts of the service `zk`.
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
-/// SplitMix64.
+/// A seeded random number generator (SplitMix64).
 struct Dice(u64);
 
 impl Dice {
+    /// Returns a random number in `0..count`.
     fn below(&mut self, count: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -23,9 +28,12 @@ impl Dice {
     }
 }
 
+/// Performs one random action, which is either a fault or normal progress. `job` is the job of the change.
 fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
     let host = HOSTS[dice.below(3)];
     let order = (!world.orders.is_empty()).then(|| dice.below(world.orders.len()));
+
+    // The ranges are the probabilities in percent.
     match (dice.below(100), order) {
         (0..4, _) => world.restart(),
         (4..7, _) if world.absent.is_empty() => world.disconnect(host),
@@ -33,6 +41,7 @@ fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
         (15, _) => world.ask(engine::Request::Cancel { who: "olga".to_owned(), job }),
         (16..18, _) => world.machines.of("zk", host).is_broken = true,
         (18..30, _) => HOSTS.iter().for_each(|host| world.machines.of("zk", host).is_broken = false),
+        // The step is killed partway, after a random number of calls to its host.
         (30..36, Some(order)) => world.work(order, dice.below(12) as u32),
         (36, _) => world.sleep(1000),
         (_, Some(order)) => world.work(order, u32::MAX),
@@ -45,24 +54,33 @@ fn all_members_end_with_the_current_version_or_are_named() {
     let default_seeds = test_support::size(100, 300);
     let seeds: u64 = std::env::var("HEARSAY_SERVICE_SEEDS").map_or(default_seeds, |count| count.parse().unwrap());
     let mut ends = BTreeMap::<&str, u64>::new();
+
     for seed in 0..seeds {
         let (mut world, mut dice) = (World::new(), Dice(seed));
+        // In half of the runs, the new settings make the member on one host unhealthy.
         let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][dice.below(6)];
         let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood}))).unwrap();
+
         (0..dice.below(80)).for_each(|_| disturb(&mut world, &mut dice, id));
+
+        // With all faults repaired, the operation must come to an end.
         HOSTS.iter().for_each(|host| world.machines.of("zk", host).is_broken = false);
         world.absent.clone().iter().for_each(|host| world.connect(host));
         world.until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
 
         let (operation, current) = (&world.operations[&id], world.services["zk"].version().number);
+        // Version 1 has the initial settings, and version 2 the changed ones.
         assert_eq!(current, if operation.state == State::Successful { 2 } else { 1 }, "seed {seed}");
         assert_eq!(operation.debts.is_empty(), operation.state != State::Inconsistent, "seed {seed}");
         for (host, version) in HOSTS.iter().zip(world.versions("zk").chars()) {
             let is_named = operation.debts.iter().any(|debt| debt.host == *host);
             assert!(is_named || version.to_digit(10) == Some(current), "seed {seed}: {host} runs {version}");
         }
+
         *ends.entry(operation.state.name()).or_default() += 1;
     }
+
+    // Both usual outcomes must occur often enough for the runs to test them.
     assert!(ends["SUCCESSFUL"] > seeds / 20 && ends["ROLLED_BACK"] > seeds / 4, "{ends:?}");
     assert!(ends.get("INCONSISTENT").is_none_or(|&count| count < seeds / 20), "{ends:?}");
 }

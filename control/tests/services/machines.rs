@@ -1,4 +1,8 @@
-//! Members in memory. Those of `zk` need a quorum of two, and stopping one checks that it can be spared.
+//! Simulates the members of services in memory, so that the real code of service steps can run without processes or
+//! files. A member is one role of a service on one host.
+//!
+//! The service `zk` needs a quorum of two of its three members. When a change or a rollback stops one of them, the
+//! simulation asserts that the service can spare it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,65 +11,83 @@ use control::model::digest::Digest;
 use control::model::step::service::{ServiceStep, Verb};
 use control::services::member::{self, Record, Release, Verdict};
 
-/// Service and host.
+/// The names of a member's service and host.
 type Key = (String, String);
 
+/// The simulated members on all hosts.
 #[derive(Default)]
 pub(crate) struct Machines {
     pub(crate) members: BTreeMap<Key, Member>,
-    /// The setting `mood` of each release.
+    /// The value of the setting `mood` for each release, by the release's fingerprint. `ill on HOST` makes the member
+    /// on that host unhealthy, and `no package on HOST` makes its installation fail.
     pub(crate) moods: BTreeMap<Digest, String>,
     /// The hosts in the order in which their members started.
     pub(crate) starts: Vec<String>,
 }
 
+/// The state that a real host would have for one member.
 #[derive(Default)]
 pub(crate) struct Member {
+    /// The record that the steps have saved about this member.
     pub(crate) record: Record,
+    /// The latest verdict about the member's health.
     pub(crate) verdict: Verdict,
+    /// The release that the member's process runs, or `None` if the process is not running.
     pub(crate) running: Option<Release>,
-    /// True while it fails with any release.
+    /// True while the member is unhealthy, whichever release it runs.
     pub(crate) is_broken: bool,
+    /// True if the member's storage is not empty.
     pub(crate) has_data: bool,
+    /// The number of times that `init.sh` has formatted the storage.
     pub(crate) formats: u32,
 }
 
+/// The simulated host on which one step runs.
 pub(crate) struct Site<'a> {
     pub(crate) machines: &'a mut Machines,
+    /// The member that the step acts on.
     pub(crate) key: Key,
     pub(crate) step: &'a ServiceStep,
     pub(crate) is_cancelled: bool,
-    /// Number of calls until the step is killed.
+    /// The number of further accesses to the member's state that succeed. The next access kills the step.
     pub(crate) calls: u32,
+    /// The step's virtual clock, which advances only when the step sleeps.
     pub(crate) now: Duration,
 }
 
 impl Machines {
+    /// Returns the member of `service` on `host`, and creates it if necessary.
     pub(crate) fn of(&mut self, service: &str, host: &str) -> &mut Member {
         self.members.entry((service.to_owned(), host.to_owned())).or_default()
     }
 
+    /// Returns whether the member is running and has no fault of its own. The quorum is not considered.
     fn works(&self, key: &Key) -> bool {
         let member = &self.members[key];
         let is_good = |release: &Release| !self.moods[&release.fingerprint].contains(&format!("ill on {}", key.1));
         !member.is_broken && member.running.as_ref().is_some_and(is_good)
     }
 
+    /// Counts the working members of the same service, without `own`.
     fn others(&self, own: &Key) -> usize {
         self.members.keys().filter(|key| key.0 == own.0 && *key != own && self.works(key)).count()
     }
 
+    /// Returns whether the member passes its health check, which for `zk` needs a second working member.
     fn is_healthy(&self, key: &Key) -> bool {
         self.works(key) && (key.0 != "zk" || self.others(key) >= 1)
     }
 }
 
 impl Site<'_> {
+    /// Returns the step's member, and uses up one of `calls`. If none is left, it kills the step by unwinding with the
+    /// payload `()`, which `World::work` catches.
     fn member(&mut self) -> &mut Member {
         self.calls = self.calls.checked_sub(1).unwrap_or_else(|| std::panic::resume_unwind(Box::new(())));
         self.machines.of(&self.key.0, &self.key.1)
     }
 
+    /// Simulates the installation of a release, which fails if its `mood` says `no package on` this host.
     pub(crate) fn install(&mut self, release: Release) -> Result<Release, String> {
         let is_refused = self.machines.moods[&release.fingerprint].contains(&format!("no package on {}", self.key.1));
         if is_refused { Err("no package".to_owned()) } else { Ok(release) }
@@ -96,6 +118,7 @@ impl member::Site for Site<'_> {
         self.member().verdict = verdict.clone();
     }
 
+    /// Reports that the role has `init.sh`, and whether the storage is empty.
     fn storage(&mut self, _: &Release) -> Result<(bool, bool), String> {
         Ok((true, !self.member().has_data))
     }
@@ -109,6 +132,7 @@ impl member::Site for Site<'_> {
     fn start(&mut self, release: &Release) -> Result<(), String> {
         let member = self.member();
         assert!(member.running.is_none() && member.record.current.as_ref() == Some(release));
+
         member.running = Some(release.clone());
         self.machines.starts.push(self.key.1.clone());
         Ok(())
@@ -119,6 +143,7 @@ impl member::Site for Site<'_> {
         if is_rolling && self.key.0 == "zk" && !self.step.manner.force && self.machines.is_healthy(&self.key) {
             assert_eq!(self.machines.others(&self.key), 2, "{} on {} takes the quorum", self.step, self.key.1);
         }
+
         self.member().running = None;
         Ok(())
     }

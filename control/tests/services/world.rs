@@ -1,4 +1,6 @@
-//! A fleet with its tables, and hosts that run the real steps on members in memory.
+//! The harness of the service tests. It drives the fleet, which is the server's state machine, with tables in memory in
+//! place of a database. Simulated hosts carry out its orders by running the real service steps on the members of
+//! `machines`. Time is virtual.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -25,9 +27,11 @@ use serde_json::{Value, json};
 
 use crate::machines::{Machines, Site};
 
+/// A server with its database tables, and the simulated hosts.
 #[derive(Default)]
 pub(crate) struct World {
     fleet: Fleet,
+    /// The virtual time.
     seconds: u64,
     pub(crate) hosts: BTreeMap<String, Host>,
     jobs: BTreeMap<JobId, Job>,
@@ -35,22 +39,27 @@ pub(crate) struct World {
     tasks: BTreeMap<(JobId, u32, String), Task>,
     pub(crate) services: BTreeMap<String, Service>,
     pub(crate) operations: BTreeMap<JobId, Operation>,
+    /// The fleet's events, each as its kind followed by its detail.
     pub(crate) events: Vec<String>,
-    /// The releases of each rendered artifact.
+    /// The rendered files of all members, by the digest of their bundle. This stands in for the server's artifacts.
     bundles: BTreeMap<Digest, Vec<Rendered>>,
-    /// Orders that have arrived and not run, the oldest first.
+    /// The orders that have reached their hosts and have not run yet, oldest first. Each has its host, its number and
+    /// its step.
     pub(crate) orders: Vec<(String, u64, ServiceStep)>,
+    /// The hosts that are disconnected.
     pub(crate) absent: Vec<String>,
     pub(crate) machines: Machines,
 }
 
+/// Returns a cheap substitute for SHA-256.
 fn hash(bytes: &[u8]) -> Digest {
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);
     format!("{:064x}", hasher.finish()).parse().unwrap()
 }
 
-/// Returns a stack whose setting `mood` says on which hosts it fails.
+/// Returns a stack with the single role `server`, which depends on services of the stacks in `needs`. Its setting
+/// `mood` says on which hosts it fails. The stack named `quorum` cannot grow.
 pub(crate) fn stack(name: &str, needs: &[&str]) -> Stack {
     let manifest = json!({
         "name": name, "version": "1", "needs": needs, "settings": {"mood": "", "port": 1, "unused": 0},
@@ -59,12 +68,14 @@ pub(crate) fn stack(name: &str, needs: &[&str]) -> Stack {
     Stack::new(serde_json::from_value(manifest).unwrap(), hash(name.as_bytes()))
 }
 
+/// Returns a request that changes the settings in this JSON object.
 pub(crate) fn settings(settings: Value) -> Request {
     let mut request = Request::default();
     request.settings = serde_json::from_value(settings).unwrap();
     request
 }
 
+/// Returns a request for a new service of `stack` on the hosts `on`.
 pub(crate) fn new(stack: Stack, on: &str) -> Request {
     let mut request = Request::default();
     (request.stack, request.placement.on) = (Some(stack), Some(on.to_owned().try_into().unwrap()));
@@ -72,7 +83,7 @@ pub(crate) fn new(stack: Stack, on: &str) -> Request {
 }
 
 impl World {
-    /// Returns four hosts, three of which run the service `zk`.
+    /// Returns a world with the connected hosts h1 to h4, of which h1 to h3 run the service `zk`.
     pub(crate) fn new() -> Self {
         let mut world = Self::default();
         for host in ["h1", "h2", "h3", "h4"].map(str::to_owned) {
@@ -89,6 +100,7 @@ impl World {
             world.ask(engine::Request::Enrol(new));
             world.connect(&host);
         }
+
         assert_eq!(world.run(Kind::Add, "zk", &new(stack("quorum", &[]), "h1,h2,h3")), State::Successful);
         world
     }
@@ -97,7 +109,8 @@ impl World {
         Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
     }
 
-    /// Saves all changes, and returns the last answer.
+    /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
+    /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
         let mut last = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
@@ -118,10 +131,12 @@ impl World {
                 _ => {}
             }
         }
+
         while let Some(change) = self.fleet.poll_change() {
             let Change::Event(event) = change else { continue };
             self.events.push(format!("{} {}", event.what, event.detail));
         }
+
         while let Some(change) = self.fleet.poll_service_change() {
             match change {
                 ServiceChange::Service(row) => drop(self.services.insert(row.name.clone(), *row)),
@@ -130,6 +145,7 @@ impl World {
                 _ => {}
             }
         }
+
         last
     }
 
@@ -138,21 +154,26 @@ impl World {
         let _ = self.flush();
     }
 
+    /// Sends a request to the engine, and ignores the answer.
     pub(crate) fn ask(&mut self, request: engine::Request) {
         self.handle(Input::Request { id: 1, request });
     }
 
+    /// Looks up the stored task of an order, which the server's driver passes to the engine with a host's message.
     fn former(&self, host: &str, order: u64) -> Option<Former> {
         let task = self.tasks.values().find(|task| task.host == host && task.order_number == Some(order))?;
         Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
     }
 
+    /// Opens a session for `host`, which reports its waiting orders and its facts.
     pub(crate) fn connect(&mut self, host: &str) {
         self.absent.retain(|absent| absent != host);
+
         let open_orders: Vec<u64> = self.orders.iter().filter(|it| it.0 == host).map(|it| it.1).collect();
         let former = open_orders.iter().filter_map(|&order| self.former(host, order)).collect();
         let (last_order, gossip_address) = (self.hosts[host].next_order - 1, "192.0.2.1:1".to_owned());
         let hello = Hello { version: VERSION, last_order, open_orders, gossip_address };
+
         self.ask(engine::Request::Open { host: host.to_owned(), key_hash: host.to_owned(), hello, former });
         self.tell_facts(host);
     }
@@ -162,6 +183,7 @@ impl World {
         self.handle(Input::Closed { host: host.to_owned() });
     }
 
+    /// Makes `host` report its facts, which include the state of its members.
     pub(crate) fn tell_facts(&mut self, host: &str) {
         let own = self.machines.members.iter().filter(|((_, at), _)| at == host);
         let reports: Vec<_> = own.map(|((service, _), it)| it.record.report(service, "server", &it.verdict)).collect();
@@ -171,7 +193,7 @@ impl World {
         });
     }
 
-    /// Loads the fleet from the tables, as after a crash.
+    /// Loads a new fleet from the tables, as after a crash of the server. The hosts that were connected connect again.
     pub(crate) fn restart(&mut self) {
         let job = |job: &Job| SavedJob {
             job: job.clone(),
@@ -180,15 +202,19 @@ impl World {
         };
         let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(job).collect();
         let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
+        // The world does not record the ids of events, so `last_event` is simply a large number.
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 1 << 20 });
+
         let open = self.operations.values().filter(|operation| operation.state.is_open()).cloned().collect();
         let services = (self.services.values().cloned().collect(), open);
         self.fleet = Fleet::load_with_services(self.now(), engine, Vec::new(), Vec::new(), services);
         let _ = self.flush();
+
         let present: Vec<String> = self.hosts.keys().filter(|host| !self.absent.contains(host)).cloned().collect();
         present.iter().for_each(|host| self.connect(host));
     }
 
+    /// Advances the clock in one jump, and fires the fleet's timer if it is due.
     pub(crate) fn sleep(&mut self, seconds: u64) {
         self.seconds += seconds;
         if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
@@ -196,6 +222,7 @@ impl World {
         }
     }
 
+    /// Plans an operation on the service `name`, without starting it.
     pub(crate) fn draft(&self, kind: Kind, name: &str, request: &Request) -> Result<Draft, Refusal> {
         let hosts = Vec::from_iter(self.hosts.values().cloned());
         let services = Vec::from_iter(self.services.values().cloned());
@@ -205,37 +232,46 @@ impl World {
         }
     }
 
+    /// Renders the configuration of a draft, as the API does, and starts its operation. Returns the operation's job.
     pub(crate) fn submit(&mut self, draft: Draft) -> Result<JobId, Refusal> {
         let variables = draft.shared_variables();
+        // Each member has one file. The setting `unused` is left out, so that changing it changes no file.
         let file = json!([variables["settings"]["mood"], variables["settings"]["port"], variables["uses"]]).to_string();
         let render =
             |host| Rendered::new((host, "server"), &draft.version, [("file".into(), file.clone())].into(), hash);
         let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
+
         let fingerprint = |it: &Rendered| (member_key(&it.host, &it.role), it.release.fingerprint.to_string());
         let config = hash(json!(members).to_string().as_bytes());
         let rendered = draft.deployment(config.clone(), members.iter().map(fingerprint).collect());
+
         self.machines.moods.insert(members[0].release.fingerprint.clone(), variables["settings"]["mood"].to_string());
         self.bundles.insert(config, members);
+
         let deployment = draft.kept.clone().unwrap_or(rendered);
         self.fleet.begin_operation(self.now(), 1, Begin::new(draft, deployment, (self.jobs.len() as u64).into()));
         self.flush().map(|answer| if let Answer::Job(id) = answer { id } else { panic!("{answer:?}") })
     }
 
+    /// Plans and starts an operation, and returns its job.
     pub(crate) fn begin(&mut self, kind: Kind, name: &str, request: &Request) -> Result<JobId, Refusal> {
         self.draft(kind, name, request).and_then(|draft| self.submit(draft))
     }
 
-    /// Runs an operation until it is settled.
+    /// Starts an operation and runs it as `finish` does.
     pub(crate) fn run(&mut self, kind: Kind, name: &str, request: &Request) -> State {
         let id = self.begin(kind, name, request).unwrap();
         self.finish(id)
     }
 
+    /// Runs until the operation has ended, or only waits for members that cannot be restored now. Returns its state.
     pub(crate) fn finish(&mut self, id: JobId) -> State {
         self.until(|world| world.operations[&id].is_settled());
         self.operations[&id].state
     }
 
+    /// Runs the orders of connected hosts, oldest first, until `is_so` holds. While there are none, it lets time pass.
+    /// It panics if the condition is not reached.
     pub(crate) fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
         for _ in 0..5000 {
             if is_so(self) {
@@ -246,10 +282,12 @@ impl World {
                 None => self.sleep(1),
             }
         }
+
         panic!("it does not end: {:#?}", self.operations.last_key_value());
     }
 
-    /// Runs an order, and reports its end if its host is connected. The step is killed after `calls` calls.
+    /// Runs the order at `index` in `orders`, and reports the result if its host is connected. The step is killed after
+    /// `calls` accesses to its member's state, so `u32::MAX` lets it finish.
     pub(crate) fn work(&mut self, index: usize, calls: u32) {
         let (host, order, step) = self.orders.remove(index);
         let key = (step.service.clone(), host.clone());
@@ -258,6 +296,7 @@ impl World {
         let release: Option<Release> = release.map(|member| member.release.clone());
         let former = self.former(&host, order);
         let is_cancelled = former.as_ref().is_some_and(|former| former.is_cancelled);
+
         let mut site =
             Site { machines: &mut self.machines, key, step: &step, is_cancelled, calls, now: Duration::ZERO };
         let ended = catch_unwind(AssertUnwindSafe(|| {
@@ -267,13 +306,16 @@ impl World {
             }
             member::run(&mut site, record, &step)
         }));
+
         let (outcome, exit_code, reason) = match ended {
             Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
             Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
+            // `Site::member` unwinds with `()` to kill the step. Any other panic is a failed assertion.
             Err(panic) if panic.is::<()>() => (Outcome::Failed, -1, "interrupted".to_owned()),
             Err(panic) => std::panic::resume_unwind(panic),
         };
+
         if !self.absent.contains(&host) {
             self.tell_facts(&host);
             let result = TaskResult { order, outcome, exit_code, reason, log_bytes: 0 };
@@ -281,7 +323,8 @@ impl World {
         }
     }
 
-    /// Returns the settings version that each member of a service runs, or `-`.
+    /// Returns one character for each member of a service, in the order of the hosts: the settings version that the
+    /// member runs, or `-` if it is not running.
     pub(crate) fn versions(&self, service: &str) -> String {
         let own = self.machines.members.iter().filter(|((name, _), _)| name == service);
         let version =

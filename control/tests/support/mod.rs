@@ -1,4 +1,5 @@
-//! A server around the engine: a driver, and a database in memory.
+//! A minimal server for the tests of the engine, the state machine that decides about hosts and jobs. It feeds inputs
+//! to the engine and saves the engine's changes in tables in memory, as the real server's driver does with a database.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
-/// The tables. Writing checks what a database would check, and that final states stay.
+/// The database tables. Each write asserts the constraints that a database would enforce, and that an ended job, stage
+/// or task keeps its state.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Store {
     pub(crate) hosts: BTreeMap<String, Host>,
@@ -19,7 +21,7 @@ pub(crate) struct Store {
     pub(crate) tasks: BTreeMap<(JobId, u32, String), Task>,
     pub(crate) events: Vec<Event>,
     pub(crate) options: BTreeMap<JobId, JobOptions>,
-    /// Tasks by host and order.
+    /// The key in `tasks` for each host and order number.
     orders: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
 
@@ -32,27 +34,33 @@ impl Store {
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
+
             Change::Job(row) => {
                 let old = self.jobs.insert(row.id, row.clone());
                 assert!(old.is_none_or(|old| old.state.is_open() || old == row), "an ended job changed: {row:?}");
             }
+
             Change::Stage(row) => {
                 assert!(self.jobs.contains_key(&row.job));
                 let old = self.stages.insert((row.job, row.number), row.clone());
                 assert!(old.is_none_or(|old| old.state.is_open() || old == row), "an ended stage changed: {row:?}");
             }
+
             Change::Task(row) => {
                 assert!(self.stages.contains_key(&(row.job, row.stage)));
                 let key = (row.job, row.stage, row.host.clone());
+
                 if let Some(order) = row.order_number {
                     let owner = self.orders.entry((row.host.clone(), order)).or_insert_with(|| key.clone());
                     assert_eq!(*owner, key, "two tasks have order {order} of {}", row.host);
                 }
+
                 let old = self.tasks.insert(key, row.clone());
                 let stays =
                     |old: Task| old.state.is_open() || (old.state, old.reason) == (row.state, row.reason.clone());
                 assert!(old.is_none_or(stays), "an ended task changed: {row:?}");
             }
+
             Change::Event(row) => {
                 assert!(self.events.last().is_none_or(|last| last.id < row.id));
                 self.events.push(row);
@@ -60,12 +68,13 @@ impl Store {
         }
     }
 
-    /// Returns the task of an order, as the driver passes it to the engine.
+    /// Returns the stored task of an order, in the form in which the driver passes it to the engine.
     pub(crate) fn former(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
         Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
     }
 
+    /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> SavedJob {
         let stages = self.stages.range((id, 0)..(id + 1, 0)).map(|(_, stage)| stage.clone()).collect();
         let tasks = self
@@ -76,6 +85,7 @@ impl Store {
         SavedJob { job: self.jobs[&id].clone(), stages, tasks }
     }
 
+    /// Returns the rows from which the engine is loaded at a start. Of the jobs, only the open ones are included.
     fn saved(&self) -> Saved {
         Saved {
             hosts: self.hosts.values().cloned().collect(),
@@ -86,7 +96,8 @@ impl Store {
     }
 }
 
-/// The engine with its driver. No input reaches the engine before everything earlier is in the store.
+/// The engine with its store and a virtual clock. Each call of `handle` saves all changes before it returns, so the
+/// inputs of a later call find them in the store.
 pub(crate) struct Server {
     pub(crate) engine: Engine,
     pub(crate) store: Store,
@@ -95,15 +106,17 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn new() -> Self {
+        // The time of day is 10:42:07 UTC, which some tests expect in messages.
         let now = Now { wall: Time(1_797_590_527_000), steady: Duration::from_secs(5) };
         Self { engine: Engine::load(now, Saved::default()), store: Store::default(), now }
     }
 
-    /// Handles all inputs, then saves, and returns the effects that are to be carried out now.
+    /// Passes all inputs to the engine, saves its changes, and returns its other effects, such as messages to send.
     pub(crate) fn handle(&mut self, inputs: impl IntoIterator<Item = Input>) -> Vec<Effect> {
         for input in inputs {
             self.engine.handle(self.now, input);
         }
+
         let mut others = Vec::new();
         while let Some(effect) = self.engine.poll_effect() {
             match effect {
@@ -111,6 +124,7 @@ impl Server {
                 other => others.push(other),
             }
         }
+
         self.store.options.extend(std::iter::from_fn(|| self.engine.poll_options()));
         others
     }
@@ -120,6 +134,7 @@ impl Server {
         self.engine = Engine::load_with(self.now, self.store.saved(), self.store.options.clone());
     }
 
+    /// Advances the clock, without firing the engine's timeouts.
     pub(crate) fn sleep(&mut self, duration: Duration) {
         self.now = Now { wall: self.now.wall.after(duration), steady: self.now.steady + duration };
     }

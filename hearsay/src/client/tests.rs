@@ -1,4 +1,5 @@
-//! The client against a listener that sends given bytes.
+//! Tests the command line's HTTP client against a listener on loopback that sends scripted responses, including
+//! truncated and malformed ones.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -9,18 +10,21 @@ use tokio::time::sleep;
 use super::answer::LINE_MAX;
 use super::*;
 
-/// Separates the parts of a response, between which the listener pauses.
+/// A marker in a scripted response, at which the listener pauses for 100 ms. The marker itself is not sent.
 const PAUSE: char = '\u{1}';
 
 const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
-/// Serves the responses of each list on a connection of its own, and closes it. An empty one closes it unanswered.
-/// Also returns the number of connections so far.
+/// Starts a listener that accepts one connection for each list, answers its requests with the list's responses, and
+/// then closes it. An empty response at the end of a list leaves its request unanswered.
+///
+/// Returns a client for the listener, and a counter of the accepted connections.
 async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/sub", listener.local_addr().unwrap()).parse().unwrap();
     let count = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&count);
+
     tokio::spawn(async move {
         for responses in connections {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -30,6 +34,7 @@ async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
                     let mut head = String::new();
                     while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await.unwrap() > 0 {}
                     assert!(head.is_empty() || head.contains(" /sub/x HTTP/1.1\r\n"), "{head}");
+
                     for part in response.split(PAUSE) {
                         let _ = stream.write_all(part.as_bytes()).await;
                         sleep(Duration::from_millis(if response.contains(PAUSE) { 100 } else { 0 })).await;
@@ -38,13 +43,16 @@ async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
             });
         }
     });
+
     (Client::server(url, Trust::System, "token".to_owned()), count)
 }
 
+/// Returns a client whose first request gets `response`.
 async fn once(response: &str) -> Client {
     serve(vec![vec![response.to_owned()]]).await.0
 }
 
+/// Returns a complete response with its `content-length`. `head` is the status, which further header lines may follow.
 fn whole(head: &str, body: &str) -> String {
     format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
@@ -56,6 +64,7 @@ async fn a_body_that_was_cut_off_is_an_error() {
         assert_eq!(answer.line().await.unwrap().as_deref(), Some("a"));
         assert!(answer.line().await.is_err(), "{rest}");
     }
+
     let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n[]";
     assert!(matches!(once(cut).await.get("/x").await, Err(Error::Lost(_))));
     let mut answer = once(cut).await.lines("/x").await.unwrap();
@@ -74,6 +83,7 @@ async fn a_line_may_have_a_mebibyte() {
     let long = "a".repeat(1 << 20);
     let response = whole("200 OK", &format!("{long}\r\n{long}bcd\n"));
     let mut answer = once(&response).await.lines("/x").await.unwrap();
+
     assert!(answer.line().await.unwrap().unwrap() == long);
     assert_eq!(answer.line().await.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 
@@ -86,11 +96,13 @@ async fn a_line_may_have_a_mebibyte() {
 #[tokio::test]
 async fn a_cancelled_read_loses_nothing() {
     let mut answer = once(&format!("HTTP/1.0 200 OK\r\n\r\na{PAUSE}b{PAUSE}c\n")).await.lines("/x").await.unwrap();
+
     let line = loop {
         if let Ok(line) = timeout(Duration::from_millis(5), answer.line()).await {
             break line.unwrap();
         }
     };
+
     assert_eq!(line.as_deref(), Some("abc"));
 }
 
@@ -98,10 +110,13 @@ async fn a_cancelled_read_loses_nothing() {
 async fn only_requests_that_can_be_repeated_use_a_kept_connection() {
     let responses = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
     let (client, count) = serve(vec![responses(&[OK, OK, ""]), responses(&[OK, OK]), responses(&[""])]).await;
+
+    // The third request is sent on the kept connection, gets no answer, and is repeated on a new one.
     for (method, connections) in [("POST", 1), ("GET", 1), ("GET", 2)] {
         assert_eq!(client.send(method, "/x", "").await.unwrap(), "ok");
         assert_eq!(count.load(Ordering::Relaxed), connections);
     }
+    // A POST opens the third connection, and is not repeated when that closes without an answer.
     assert!(matches!(client.send("POST", "/x", "").await, Err(Error::Lost(_))));
 }
 
@@ -116,6 +131,7 @@ async fn responses_of_proxies_are_explained() {
     let page = |status: &str, title: &str| {
         whole(&format!("{status}\r\ncontent-type: text/html"), &format!("<html><title>{title}</title></html>"))
     };
+
     for (response, is_lost, text) in [
         (page("502 Bad Gateway", "502 Bad Gateway"), true, "its proxy answers 502 Bad Gateway"),
         (whole("503 Service Unavailable", r#"{"detail":"cannot save"}"#), true, "cannot save"),
@@ -138,6 +154,7 @@ async fn a_silent_listener_is_given_up() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap()).parse().unwrap();
     let client = Client::server(url, Trust::System, String::new());
+
     let error = timeout(2 * PATIENCE, client.get("/x")).await.unwrap().unwrap_err();
     assert!(matches!(error, Error::NoServer(..)) && error.to_string().contains("within 10 s"), "{error:?}");
 }

@@ -1,4 +1,4 @@
-//! Accounts and tokens of a server, as an administrator uses them from another machine.
+//! Tests the commands for logins, accounts and tokens, as an administrator uses them over HTTPS from another machine.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -6,36 +6,40 @@ use std::process::Stdio;
 
 use crate::support::{Ended, Place, Process, hearsay, wait_for};
 
-/// A server for other machines, and the file of a login.
+/// A server process that listens on all addresses, and therefore serves HTTPS.
 struct Server {
+    /// The temporary folder with the server's data, its log and the login files.
     place: Place,
     process: Process,
+    /// The loopback address of the API.
     address: String,
 }
 
 impl Server {
+    /// Starts a server, and reads the port of its API from its log. `network` is passed to `Place::new`.
     fn start(network: u8) -> Self {
         let place = Place::new(network);
         let (data, log) = (place.path("server"), place.path("log"));
         let mut command = hearsay(&["server", "--http", "0.0.0.0:0", "--listen", "127.0.0.1:0"]);
         let process = command.arg("--data").arg(data).stderr(File::create(&log).unwrap()).spawn().unwrap();
+
         wait_for(&log, "serving");
         let text = fs::read_to_string(log).unwrap();
         let port = text.split("api=https://0.0.0.0:").nth(1).unwrap().split(' ').next().unwrap();
         Self { address: format!("127.0.0.1:{port}"), process: Process(process), place }
     }
 
-    /// Runs a command with the login in a file, and a text as its input.
+    /// Runs a command with the login file named `login`, and with `input` as its standard input.
     fn run(&self, login: &str, input: &str, arguments: &[&str]) -> Ended {
         let mut command = hearsay(arguments);
         command.env("HEARSAY_LOGIN", self.place.path(login)).stdin(Stdio::piped());
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        // The program may end without reading it.
+        // The write may fail, because the program may exit without reading its input.
         let _ = process.stdin.take().unwrap().write_all(input.as_bytes());
         process.wait_with_output().unwrap().into()
     }
 
-    /// Runs a command that must succeed, and returns what it prints.
+    /// Runs a command with the file `login`, asserts that it succeeds, and returns its standard output.
     fn print(&self, input: &str, arguments: &[&str]) -> String {
         let ended = self.run("login", input, arguments);
         assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
@@ -48,11 +52,14 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let mut server = Server::start(110);
     let url = format!("https://{}", server.address);
     let password = fs::read_to_string(server.place.path("server/first-password")).unwrap();
+
     let ended = server.run("login", &password, &["login", &url]);
     let fingerprint =
         ended.error.split(" is ").nth(1).unwrap_or_default().split(':').take(32).collect::<Vec<_>>().join(":");
+    // A fingerprint has 32 bytes, each as two digits, with colons between them.
     assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
     wait_for(&server.place.path("log"), &fingerprint);
+
     let plain = server.run("other", &password, &["login", &server.address]);
     assert!(plain.error.contains("Does the address begin with https://?"), "{plain:?}");
 
@@ -63,15 +70,18 @@ fn an_administrator_manages_accounts_from_another_machine() {
                     olga     password  viewer in db, operator in web\n";
     assert_eq!(server.print("", &["account", "ls"]), accounts);
 
-    // The new password ends the login, and the program logs in again.
+    // Changing the password ends the current login, so the command logs in again.
     server.print("another horse\n", &["account", "password", "admin"]);
     assert!(!server.place.path("server/first-password").exists());
+
     let token = server.print("", &["token", "add", "--valid", "90d", "--account", "ci"]);
     server.place.write("ci.toml", &token);
     assert_eq!(server.run("ci.toml", "", &["history"]).code, Some(0));
+
     let tokens = server.print("", &["token", "ls"]);
     let row = tokens.lines().find(|line| line.contains("  api      ci ")).unwrap_or_else(|| panic!("{tokens}"));
     server.print("", &["token", "rm", row.split(' ').next().unwrap()]);
+
     for (login, arguments, code, error) in [
         ("ci.toml", &["history"][..], 1, "the login at the server at "),
         ("login", &["account", "rm", "admin"], 1, "admin is the last admin of all clusters with a password: "),
@@ -81,10 +91,11 @@ fn an_administrator_manages_accounts_from_another_machine() {
         let ended = server.run(login, "", arguments);
         assert!(ended.code == Some(code) && ended.error.starts_with(&format!("hearsay: {error}")), "{ended:?}");
     }
+
     assert_eq!(server.print("", &["stats", "--by", "host", "--since", "7d"]), "HOST  TASKS  FAILED  MEDIAN\n");
     server.print("", &["account", "rm", "olga"]);
 
-    // Another server at this address is not trusted.
+    // The login pins the first server's certificate, so it must not trust another server that takes its place.
     let login = fs::read_to_string(server.place.path("login")).unwrap();
     let other = Server::start(111);
     let login = login.replace(&server.address, &other.address);
@@ -93,5 +104,6 @@ fn an_administrator_manages_accounts_from_another_machine() {
         let ended = other.run("login", "secret\n", arguments);
         assert!(ended.code == Some(1) && ended.error.contains("certificate"), "{ended:?}");
     }
+
     server.process.terminate();
 }

@@ -1,4 +1,8 @@
-//! Signals, restarts, and a log that cannot be written.
+//! Tests `hearsay agent` as a process: signals, restarts, notifications to systemd, its socket, and a log that cannot
+//! be written.
+//!
+//! `Place::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named n1,
+//! n2 and so on, and use n1 as their seed.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,17 +21,22 @@ fn signals_reload_count_and_end() {
     let file = place.write("a.toml", "log = \"info\"\n");
     let mut agent = place.start(1, &["--config", &file]);
     agent.wait_for_log("started");
+
     place.write("a.toml", "log = \"info\"\ntags = { rack = \"7\" }\nnetwork = \"blue\"\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"tags\" restart=\"network\"");
+
     place.write("a.toml", "log = \"info\"\nrack = 7\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("a.toml:2: there is no setting `rack`");
+
     place.write("a.toml", "log = \"debug\"\nleave_on_terminate = false\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"tags,log,leave_on_terminate\"");
+
     agent.process.signal(Signal::USR1);
     agent.wait_for_log("counters: ");
+
     agent.process.signal(Signal::INT);
     assert_eq!(agent.process.end(), Some(0));
     agent.wait_for_log("ending goodbye=true");
@@ -41,7 +50,8 @@ fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
     let mut agent = place.start(1, &["--config", pipe.to_str().unwrap()]);
     fs::write(&pipe, "log = \"info\"\n").unwrap();
     agent.print(&["members", "--wait", "1"]);
-    // Nobody writes the file this time.
+
+    // Nobody writes to the pipe this time, so the reload blocks.
     agent.process.signal(Signal::HUP);
     agent.print(&["event", "tick"]);
     agent.process.terminate();
@@ -51,19 +61,25 @@ fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
 fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
     let place = Place::new(53);
     let [n1, mut n2, mut n3] = place.three();
+
     n2.process.terminate();
     until("n2 to be left", || n1.print(&["members", "--state", "left"]).contains("n2"));
+
     n3.process.signal(Signal::INT);
     assert_eq!(n3.process.end(), Some(0));
     until("n3 to be left", || n1.print(&["members", "--state", "left"]).contains("n3"));
+
     let mut n2 = place.start(2, &["--leave-on-terminate", "false"]);
     n1.print(&["members", "--wait", "2"]);
     n2.process.terminate();
+
     let n2 = place.start(2, &[]);
     n2.print(&["members", "--wait", "2"]);
+
     let lines = n1.print(&["watch", "--after", "0", "--count", "6", "member"]);
     let lines: Vec<_> =
         lines.lines().map(|line| line.split("  ").skip(1).take(2).collect::<Vec<_>>().join(" ")).collect();
+    // The first two lines report that n2 and n3 have joined.
     let end = &lines[2..];
     assert_eq!(end, ["n2 member.left", "n3 member.left", "n2 member.alive", "n2 member.restarted"], "{lines:?}");
 }
@@ -71,12 +87,13 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
 #[test]
 fn leaving_with_events_that_nobody_took_is_a_failure() {
     let place = Place::new(180);
-    // Their seed does not run.
+    // Their seed n1 is not running, so each agent stays alone.
     let [mut n2, n3] = [2, 3].map(|number| place.start(number, &[]));
     for agent in [&n2, &n3] {
         agent.print(&["members", "--wait", "1"]);
         agent.print(&["event", "lost"]);
     }
+
     n2.process.signal(Signal::TERM);
     assert_eq!(n3.run(&["leave"]).code, Some(1));
     assert_eq!(n2.process.end(), Some(1));
@@ -91,19 +108,23 @@ fn a_log_that_cannot_be_written_ends_nothing() {
     let _reader = File::options().read(true).write(true).open(&pipe).unwrap();
     let blocked: Stdio = File::options().write(true).open(&pipe).unwrap().into();
     let full: Stdio = File::options().write(true).open("/dev/full").unwrap().into();
+
     for (number, error) in [(1, blocked), (2, full)] {
         let api = place.path(&format!("{number}.sock"));
         let api = api.to_str().unwrap();
         let bind = place.address(number);
         let child = hearsay(&["agent", "--bind", &bind, "--api", api, "--log", "trace"]).stderr(error).spawn();
         let mut child = Process(child.unwrap());
+
         let ended = run(&["members", "--api", api, "--wait", "1"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        // Each writes a line of some 100 bytes at least, and the pipe holds 64 KiB.
+
+        // Each signal makes the agent log at least about 100 bytes, so 1000 signals overfill the pipe's 64 KiB.
         for _ in 0..1000 {
             child.signal(Signal::USR1);
             std::thread::sleep(Duration::from_millis(1));
         }
+
         let ended = run(&["members", "--api", api]);
         assert!(ended.out.contains(&bind), "{ended:?}");
         child.terminate();
@@ -118,16 +139,20 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     let data = folder.to_str().unwrap();
     let mut n2 = place.start(2, &["--data", data]);
     n2.print(&["members", "--wait", "2"]);
+
     let snapshot = folder.join("snapshot");
     until("a snapshot with both", || fs::metadata(&snapshot).is_ok_and(|file| file.len() > 0));
+    // The first snapshot may not have n1 yet. The next one follows 2 s later.
     std::thread::sleep(Duration::from_secs(3));
     n2.process.0.kill().unwrap();
     assert_eq!(n2.process.end(), None, "it was killed");
+
     let api = place.path("again.sock");
     let (log, api) = (place.path("again.log"), api.to_str().unwrap());
     let mut command = hearsay(&["agent", "--name", "n2", "--bind", &place.address(2), "--data", data, "--api", api]);
     let mut again = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     wait_for(&log, "restored from a snapshot");
+
     let members = run(&["members", "--api", api, "--wait", "2"]);
     assert!(members.out.contains("n1"), "{members:?}");
     assert!(!n1.print(&["members", "--state", "dead"]).contains("n2"));
@@ -140,26 +165,31 @@ fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
     let path = place.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+
     let bind = place.address(1);
     let mut command = hearsay(&["agent", "--bind", &bind, "--api", place.path("n1.sock").to_str().unwrap()]);
+    // systemd gives the watchdog's timeout in microseconds.
     let command = command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "200000").stderr(Stdio::null());
     let mut process = Process(command.spawn().unwrap());
+
     let next = || {
         let mut buffer = [0; 64];
         let len = socket.recv(&mut buffer).unwrap();
         String::from_utf8_lossy(&buffer[..len]).trim().to_owned()
     };
     assert_eq!([next(), next(), next()], ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
+
     process.terminate();
     until("the last word", || next() == "STOPPING=1");
 }
 
 #[test]
 fn an_agent_without_a_named_socket_is_found() {
-    // The folder of the service takes precedence.
+    // A socket in /run/hearsay, the folder of the system's service, would take precedence.
     if !require_that(!Path::new("/run/hearsay").exists(), "a machine without /run/hearsay") {
         return;
     }
+
     let place = Place::new(57);
     let runtime = place.path("");
     let folder = place.path("hearsay");
@@ -168,11 +198,13 @@ fn an_agent_without_a_named_socket_is_found() {
         command.env("XDG_RUNTIME_DIR", &runtime).stderr(Stdio::null());
         command
     };
+
     let mut agent = Process(command(&["agent", "--name", "n1", "--bind", &place.address(1)]).spawn().unwrap());
     let members = || command(&["members"]).output().unwrap();
     until("the agent", || String::from_utf8_lossy(&members().stdout).contains("n1"));
     assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
     agent.terminate();
+
     fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
     let ended = command(&["agent", "--bind", &place.address(1)]).stderr(Stdio::piped()).output().unwrap();
     assert_eq!(ended.status.code(), Some(1));
@@ -189,14 +221,18 @@ fn an_agent_that_started_before_the_network_follows_it() {
         return;
     }
     let place = Place::new(185);
+
+    // The agent starts in a network namespace that has only loopback. Another address appears once it has begun to log.
     let script = r#"ip link set lo up
         (until [ -s log ] || [ ! -e log ]; do sleep 0.1; done; ip address add 10.9.0.1/24 dev lo) &
         exec "$0" agent --api socket --join 10.9.0.1:9"#;
+
     let log = place.write("log", "");
     let mut command = clean("unshare");
     command.args(["--map-root-user", "--net", "sh", "-ec", script]);
     command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
     let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
+
     for text in ["127.0.0.1:7400 is a guess", "restarting at 10.9.0.1", "address=10.9.0.1:7400"] {
         wait_for(Path::new(&log), text);
     }
@@ -207,6 +243,8 @@ fn an_agent_that_started_before_the_network_follows_it() {
 fn an_agent_removes_only_its_own_socket() {
     let place = Place::new(76);
     let [mut n1, n2, _n3] = place.three();
+
+    // The path of n1's socket now leads to n2, and must survive the exit of n1.
     std::fs::rename(&n2.api, &n1.api).unwrap();
     n1.process.terminate();
     assert!(n1.print(&["info"]).contains("n2"));

@@ -1,4 +1,6 @@
-//! Headless Chromium, which a test uses as a person does.
+//! Drives headless Chromium through the DevTools protocol, so that tests can use a web UI as a person does: by reading,
+//! clicking and typing. The tests in this file check the files of the server's web UI, and its implementation of
+//! SHA-256.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,49 +15,60 @@ use test_support::{need, require, until, within};
 
 use crate::support::{Process, hearsay};
 
-/// Longest time until a page shows something. A host is dead after 15 s.
+/// The longest wait for a page to show something. It allows for the 15 s after which a host counts as dead.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// An open page.
+/// A Chromium process with one open page.
 pub(crate) struct Browser {
+    /// The pipe that carries DevTools commands to the browser.
     orders: ChildStdin,
+    /// The pipe that carries the browser's responses and events.
     answers: BufReader<ChildStdout>,
+    /// The DevTools session of the page. It is `None` only while `open` is running.
     session: Option<String>,
+    /// The id of the last command.
     last: u64,
     _process: Process,
     _folder: TempDir,
 }
 
 impl Browser {
-    /// Opens a page. The test requires `need::CHROMIUM` first.
+    /// Starts a browser, and opens the URL `address`. The test must first have checked `need::CHROMIUM`.
     pub(crate) fn open(address: &str) -> Self {
         let folder = TempDir::new().unwrap();
-        // The browser reads orders from file 3, and writes answers to file 4.
+        // Chromium reads commands from file descriptor 3 and writes responses to file descriptor 4. The shell connects
+        // these to the child's standard input and output.
         let script = "exec chromium --remote-debugging-pipe \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1";
         let mut command = Command::new("sh");
         command.args(["-c", script, "sh", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run"]);
         command.args(["--disable-background-networking", "--disable-component-update"]);
         command.arg(format!("--user-data-dir={}", folder.path().display()));
+
         let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let (orders, answers) = (process.0.stdin.take().unwrap(), BufReader::new(process.0.stdout.take().unwrap()));
         let mut browser = Self { orders, answers, session: None, last: 0, _process: process, _folder: folder };
+
         let target = browser.order("Target.createTarget", &json!({ "url": address }))["targetId"].take();
         let attached = browser.order("Target.attachToTarget", &json!({ "targetId": target, "flatten": true }));
         browser.session = Some(attached["sessionId"].as_str().unwrap().to_owned());
         browser
     }
 
+    /// Sends a DevTools command, and returns its result. Events that arrive in the meantime are skipped.
     fn order(&mut self, method: &str, parameters: &Value) -> Value {
         self.last += 1;
         let mut order = json!({ "id": self.last, "method": method, "params": parameters });
         if let Some(session) = &self.session {
             order["sessionId"] = session.as_str().into();
         }
+        // A NUL byte ends each message, in both directions.
         self.orders.write_all(format!("{order}\0").as_bytes()).unwrap();
+
         loop {
             let mut answer = Vec::new();
             self.answers.read_until(0, &mut answer).unwrap();
             assert_eq!(answer.pop(), Some(0), "the browser has ended");
+
             let mut answer: Value = serde_json::from_slice(&answer).unwrap();
             if answer["id"] == self.last {
                 assert!(answer["error"].is_null(), "{method}: {answer}");
@@ -71,7 +84,7 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
-    /// Waits until the page shows a text, or no longer shows it.
+    /// Waits until the page shows `text`, or until it no longer does if `is_there` is false.
     #[track_caller]
     pub(crate) fn wait(&mut self, text: &str, is_there: bool) {
         let what = format!("{text:?} {} the page", if is_there { "on" } else { "gone from" });
@@ -79,12 +92,13 @@ impl Browser {
         within(PAGE_TIMEOUT, &what, page, |page| page.contains(text) == is_there);
     }
 
+    /// Waits until the page shows `text`.
     #[track_caller]
     pub(crate) fn see(&mut self, text: &str) {
         self.wait(text, true);
     }
 
-    /// Clicks on the link or button with this text.
+    /// Waits for an enabled link or button whose first line is `text`, and clicks on it.
     pub(crate) fn click(&mut self, text: &str) {
         let script = format!(
             "(() => {{ const found = [...document.querySelectorAll('a, button')].find(it => it.innerText.split('\\n')[0].trim() === {}
@@ -94,7 +108,7 @@ impl Browser {
         until(&format!("a link or button {text:?}"), || self.run(&script) == true);
     }
 
-    /// Writes into the field of this name.
+    /// Waits for the form field with this name, and sets its value to `text`.
     pub(crate) fn write(&mut self, name: &str, text: &str) {
         let script = format!(
             "(() => {{ const field = document.querySelector('[name={name}]'); if (!field) return false
@@ -105,7 +119,7 @@ impl Browser {
     }
 }
 
-/// A demo of one host, which ends with its test.
+/// A demo cluster with a server and one host, which is stopped when this value is dropped.
 struct Site(TempDir);
 
 impl Site {
@@ -115,12 +129,14 @@ impl Site {
         site
     }
 
+    /// Runs a subcommand of `hearsay demo`, which must succeed.
     fn demo(&self, arguments: &[&str]) {
         let login = self.0.path().join("login.toml");
         let output = hearsay(&["demo"]).args(arguments).env("HEARSAY_LOGIN", login).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
+    /// Returns the address of the server's web UI.
     fn address(&self) -> String {
         let ports = fs::read_to_string(self.0.path().join("demo/ports")).unwrap();
         format!("127.0.0.1:{}", ports.split(' ').next().unwrap())
@@ -137,17 +153,22 @@ impl Drop for Site {
 fn every_file_that_the_page_names_is_served() {
     let site = Site::start();
     let (mut waiting, mut served) = (vec![String::new()], BTreeSet::new());
+
     while let Some(file) = waiting.pop() {
         if !served.insert(file.clone()) {
             continue;
         }
+
         let response = Request::new("GET", &format!("/{file}")).send(http::connect(site.address()));
         assert_eq!(response.status, 200, "/{file} is missing in server/src/page.rs: {response:?}");
+
+        // These patterns find the imports, style sheets and scripts that the file refers to.
         for (before, after) in [(" from './", '\''), ("\"stylesheet\" href=\"", '"'), ("\"module\" src=\"", '"')] {
             waiting
                 .extend(response.body.split(before).skip(1).map(|rest| rest.split(after).next().unwrap().to_owned()));
         }
     }
+
     for file in ["updates.css", "sha256.js", "vendor/vue.js"] {
         assert!(served.contains(file), "nothing names {file}: {served:?}");
     }
@@ -158,10 +179,12 @@ fn the_page_computes_sha256_in_pieces_of_any_size() {
     if !require(&[need::CHROMIUM]) {
         return;
     }
+
     let site = Site::start();
     let mut page = Browser::open(&format!("http://{}/", site.address()));
     page.see("Log in");
-    // The examples of NIST. The padding of the third needs a block of its own.
+
+    // These are the example vectors of NIST. The padding of the third needs a block of its own.
     let two_blocks = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq";
     for (text, times, digest) in [
         ("", 1, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),

@@ -1,4 +1,4 @@
-//! Hosts that change their cluster.
+//! Tests moving a host to another cluster with `hearsay host move`, on a demo of local processes.
 
 use crate::jobs::Demo;
 
@@ -17,6 +17,7 @@ fn a_token_for_another_cluster_is_refused_and_a_move_keeps_labels_and_session() 
     demo.print(&["exec", "--on", "h1", "--detach", "--shell", "sleep 60"]);
     assert!(demo.run(&["host", "move", "h1", "--cluster", "db"]).error.contains("job 1 is open on h1"));
     demo.print(&["job", "cancel", "1"]);
+    // This waits until the cancelled job has ended.
     demo.run(&["job", "follow", "1"]);
 
     assert_eq!(demo.print(&["host", "move", "h1", "--cluster", "db"]), "h1 is in the cluster db\n");

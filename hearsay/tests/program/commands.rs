@@ -1,4 +1,8 @@
-//! The commands against three agents.
+//! Tests the commands that talk to a local gossip agent, such as `members`, `event` and `watch`, against real agent
+//! processes.
+//!
+//! `Place::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named n1,
+//! n2 and so on, and use n1 as their seed.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -10,11 +14,12 @@ use test_support::until;
 
 use crate::support::{Agent, Ended, Place, run};
 
-/// Returns lines without the time at their beginning.
+/// Splits output into lines, and removes the timestamp at the start of each.
 fn without_time(lines: &str) -> Vec<&str> {
     lines.lines().map(|line| line.split_once("  ").unwrap().1).collect()
 }
 
+/// Asserts that a command fails with exit code 1, one line of error and no other output. Returns the error.
 fn refused(agent: &Agent, arguments: &[&str]) -> String {
     let Ended { code, out, error } = agent.run(arguments);
     assert_eq!((code, out.as_str()), (Some(1), ""), "{arguments:?}: {error}");
@@ -26,6 +31,7 @@ fn refused(agent: &Agent, arguments: &[&str]) -> String {
 fn all_members_see_an_event() {
     let place = Place::new(60);
     let agents = place.three();
+
     let table = "NAME  ADDRESS          STATE  TAGS\n\
                  n1    127.0.60.1:7400  alive\n\
                  n2    127.0.60.2:7400  alive\n\
@@ -33,11 +39,13 @@ fn all_members_see_an_event() {
     assert_eq!(agents[0].print(&["members"]), table);
     let versions = agents[0].print(&["members", "--versions", "--state", "alive"]);
     assert_eq!(versions.matches(concat!("alive  ", env!("CARGO_PKG_VERSION"), "\n")).count(), 3, "{versions}");
+
     assert_eq!(agents[0].print(&["event", "deploy", "v2"]), "");
     for agent in &agents {
         let line = agent.print(&["watch", "--after", "0", "--count", "1", "event"]);
         assert_eq!(without_time(&line), ["n1  event  deploy v2"]);
     }
+
     let json = agents[1].print(&["watch", "--json", "--after", "0", "--count", "1", "event:deploy"]);
     assert!(json.contains(r#""who":"n1","what":"event","name":"deploy","payload":"v2""#), "{json}");
     let json = agents[1].print(&["members", "--json"]);
@@ -49,15 +57,18 @@ fn all_members_see_an_event() {
 fn payloads_are_bytes_and_messages_reach_one_member() {
     let place = Place::new(61);
     let [n1, n2, _n3] = place.three();
+
     let bytes = b"\xff\x00\n\x1b";
     let mut event = n1.command(&["event", "raw", "-"]).stdin(Stdio::piped()).spawn().unwrap();
     event.stdin.take().unwrap().write_all(bytes).unwrap();
     assert!(event.wait().unwrap().success());
     let line = n2.print(&["watch", "--after", "0", "--count", "1", "event"]);
     assert_eq!(without_time(&line), ["n1  event  raw \u{fffd}\\u{0}\\n\\u{1b}"]);
+
     assert_eq!(n1.print(&["send", "n2", "hello"]), "");
     let line = n2.print(&["watch", "--after", "0", "--count", "1", "message"]);
     assert_eq!(without_time(&line), ["n1  message  hello"]);
+
     assert!(refused(&n1, &["send", "n9", "hello"]).contains("there is no member n9"));
     assert!(refused(&n1, &["event", "long", &"x".repeat(5000)]).contains("5000"));
 }
@@ -66,13 +77,16 @@ fn payloads_are_bytes_and_messages_reach_one_member() {
 fn tags_change_and_vanish() {
     let place = Place::new(62);
     let [n1, n2, _n3] = place.three();
+
     assert_eq!(n1.print(&["tags"]), "");
     assert_eq!(n1.print(&["tags", "rack=9", "zone=b"]), "rack=9\nzone=b\n");
     until("the tags at n2", || n2.print(&["members"]).contains("n1    127.0.62.1:7400  alive  rack=9,zone=b\n"));
+
     assert_eq!(n1.print(&["tags", "zone="]), "rack=9\n");
     assert_eq!(n1.print(&["reload"]), "", "a reload leaves them");
     assert_eq!(n1.print(&["tags"]), "rack=9\n");
     assert_eq!(n1.run(&["tags", "rack"]).code, Some(2));
+
     let info = n1.print(&["info"]);
     assert!(info.contains("name  n1\n") && info.contains("address  127.0.62.1:7400\n"), "{info}");
     assert!(n1.print(&["counters"]).lines().any(|line| line.starts_with("datagrams_sent  ")));
@@ -82,19 +96,23 @@ fn tags_change_and_vanish() {
 fn members_join_leave_and_are_removed() {
     let place = Place::new(63);
     let [n1, mut n2, mut n3] = place.three();
+
     let mut n4 = place.start(4, &["--join", ""]);
     n4.print(&["members", "--wait", "1"]);
     assert_eq!(n4.print(&["join", &place.address(2)]), "");
     n1.print(&["members", "--wait", "4"]);
     assert!(refused(&n4, &["join", "127.0.63.99"]).contains("no seed has answered"));
+
     assert_eq!(n4.print(&["leave"]), "");
     assert_eq!(n4.process.end(), Some(0));
     assert_eq!(n2.print(&["leave"]), "");
     assert_eq!(n2.process.end(), Some(0));
+
     assert!(refused(&n1, &["remove", "n3"]).contains("dead"));
     n3.process.0.kill().unwrap();
     until("the death of n3", || n1.print(&["members", "--state", "dead"]).contains("n3"));
     assert_eq!(n1.print(&["remove", "n3"]), "");
+
     let left = n1.print(&["members", "--state", "left"]);
     assert!(["n2", "n3", "n4"].iter().all(|name| left.contains(name)), "{left}");
 }
@@ -105,9 +123,11 @@ fn a_join_names_the_seeds_that_it_did_not_reach() {
     let [n1, n2] = [1, 2].map(|number| place.start(number, &["--join", ""]));
     n1.print(&["members", "--wait", "1"]);
     n2.print(&["members", "--wait", "1"]);
+
     let ended = n2.run(&["join", &place.address(1), &place.address(2), &place.address(9)]);
     assert_eq!((ended.code, ended.error.lines().count()), (Some(0), 1), "{ended:?}");
     assert!(ended.error.contains(&format!("not through all seeds: no answer from {}", place.address(9))), "{ended:?}");
+
     assert_eq!(n2.print(&["join", &place.address(1), &place.address(2)]), "");
 }
 
@@ -118,6 +138,8 @@ fn members_waits_for_late_names_but_not_for_ever() {
         let place = Place::new(0);
         let api = place.path("api.sock");
         let listener = UnixListener::bind(&api).unwrap();
+
+        // This mock agent shows the member's address in place of its name in the first responses.
         std::thread::spawn(move || {
             for (index, stream) in listener.incoming().enumerate() {
                 let mut stream = stream.unwrap();
@@ -127,6 +149,7 @@ fn members_waits_for_late_names_but_not_for_ever() {
                 write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
             }
         });
+
         let ended = run(&["members", "--api", api.to_str().unwrap(), "--wait", "1"]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         assert!(ended.out.lines().nth(1).unwrap().starts_with(expected), "{ended:?}");
@@ -144,6 +167,7 @@ fn without_an_agent_a_command_says_how_to_start_one() {
             "hearsay: no agent answers at /none: start one with \"hearsay agent\", or name its socket with --api\n";
         assert_eq!((ended.code, ended.error.as_str()), (Some(3), expected), "{arguments:?}");
     }
+
     let n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
     let api = n1.api.to_str().unwrap();
@@ -158,6 +182,7 @@ fn output_that_nobody_takes() {
     let place = Place::new(65);
     let n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
+
     let full =
         n1.command(&["members"]).stdout(File::options().write(true).open("/dev/full").unwrap()).output().unwrap();
     let full = Ended::from(full);
@@ -169,9 +194,10 @@ fn output_that_nobody_takes() {
     let mut watch = n1.command(&["watch", "event"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut reader = BufReader::new(watch.stdout.take().unwrap());
     let mut line = String::new();
+
     std::thread::scope(|scope| {
         let events = scope.spawn(|| {
-            // It may not watch yet when the first events happen.
+            // `watch` may miss the first events, so they are sent until it notices the closed pipe and exits.
             until("the first line", || {
                 n1.print(&["event", "tick"]);
                 watch.try_wait().unwrap().is_some()
@@ -181,6 +207,7 @@ fn output_that_nobody_takes() {
         drop(reader);
         events.join().unwrap();
     });
+
     assert!(line.ends_with("  n1  event  tick\n"));
     let mut error = String::new();
     watch.stderr.take().unwrap().read_to_string(&mut error).unwrap();
@@ -194,9 +221,11 @@ fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
     n1.print(&["members", "--wait", "1"]);
     assert_eq!(n1.print(&["page"]), "http://127.0.66.1:7402/#secret\n");
     until("Serf's port", || TcpStream::connect("127.0.66.1:7373").is_ok());
+
     let n2 = place.start(2, &[]);
     n2.print(&["members", "--wait", "1"]);
     assert_eq!(refused(&n2, &["page"]), "hearsay: the agent has no page: start it with --http 127.0.0.1:7402\n");
+
     let other = place.path("n3.sock");
     let public = ["agent", "--bind", "127.0.66.3", "--serf-rpc", "0.0.0.0:7373", "--log", "error", "--api"];
     let ended = run(&[&public[..], &[other.to_str().unwrap()]].concat());
@@ -206,6 +235,7 @@ fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
 #[test]
 fn keys_and_completions_need_no_agent() {
     let key = run(&["keygen", "2"]).out;
+    // The line is the key's id, a space and 64 digits.
     assert!(key.starts_with("2 ") && key.trim_end().len() == 66, "{key}");
     assert_ne!(key, run(&["keygen", "2"]).out);
     assert_eq!(run(&["keygen", "256"]).code, Some(2));

@@ -1,4 +1,5 @@
-//! `demo up` when another program has a port that the demo wants.
+//! Tests `hearsay demo up` when another program holds the port that the demo wants for its server. The demo saves its
+//! ports in the file `demo/ports`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use crate::jobs::Demo;
 use crate::support::Place;
 
-/// Responds to each request as a healthy server would. Returns the first lines of the requests.
+/// Responds to each request as a healthy server would. Returns a channel that receives the first line of each request.
 fn impersonate_server(listener: TcpListener) -> Receiver<String> {
     let (sender, requests) = mpsc::channel();
 
@@ -26,6 +27,7 @@ fn impersonate_server(listener: TcpListener) -> Receiver<String> {
     requests
 }
 
+/// Returns the HTTP port that the demo has saved, or `None` if it has not chosen one yet.
 fn http_port(demo: &Demo) -> Option<u16> {
     fs::read_to_string(demo.0.path("demo/ports")).ok()?.split_once(' ')?.0.parse().ok()
 }

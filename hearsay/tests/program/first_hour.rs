@@ -1,4 +1,5 @@
-//! An administrator's first steps: choosing hosts, scripts, input, variables, files and labels.
+//! Tests the commands that an administrator meets first: choosing hosts, labels, scripts with input and variables, and
+//! copying files. They run against a demo, which is a server and hosts as local processes.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -16,8 +17,10 @@ fn labels_are_merged_and_choose_hosts() {
         demo.print(&["host", "label", host, "--add", "role=web,rack=3"]);
         demo.print(&["host", "label", host, "--add", "env=test", "--remove", "rack"]);
     }
+
     let replaced = demo.run(&["host", "label", "h2", "role=web"]);
     assert!(replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"), "{replaced:?}");
+
     let table = demo.print(&["host", "ls", "--on", "h1"]);
     assert!(table.ends_with("  env=test,role=web\n"), "{table}");
     assert!(table.contains(concat!("  ", env!("CARGO_PKG_VERSION"), "  ")), "{table}");
@@ -27,6 +30,7 @@ fn labels_are_merged_and_choose_hosts() {
         assert_eq!(demo.print(&["exec", "--on", on, "--dry-run", "--", "false"]), format!("1 exec  {expected}\n"));
     }
     assert_eq!(demo.print(&["--json", "job", "ls"]), "");
+
     let commands = demo.print(&["host", "add", "h9"]);
     assert!(commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"), "{commands}");
     assert!(!commands.contains(" > "), "no settings are overwritten: {commands}");
@@ -37,20 +41,26 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
     let demo = Demo::up("1");
     let (ready, go) = (demo.0.path("ready"), demo.0.path("go"));
     let script =
+        // The script creates the file `ready` and then waits for `go`, so that the process list can be read while it
+        // runs.
         "#!/bin/sh\r\n# hidden-7f3a\r\ntouch $1\r\nuntil [ -e $2 ]; do sleep 0.1; done\r\ncat; echo \"$A $PWD\"\r\n";
     let script = demo.0.write("run.sh", script);
+
     let flags = ["exec", "--on", "h1", "--script", &script, "--stdin", "--env", "A=hidden-7f3a", "--cwd", "/etc", "--"];
     let mut exec = start(&demo, &[&flags[..], &[ready.to_str().unwrap(), go.to_str().unwrap()]].concat());
     exec.stdin.take().unwrap().write_all(b"hidden-7f3a\n").unwrap();
+
     until("the script", || ready.exists());
     for process in fs::read_dir("/proc").unwrap() {
         let arguments = fs::read(process.unwrap().path().join("cmdline")).unwrap_or_default();
         assert!(!String::from_utf8_lossy(&arguments).contains("hidden-7f3a"));
     }
+
     fs::write(go, "").unwrap();
     let ended = finish(exec);
     let expected = "h1  hidden-7f3a\nh1  hidden-7f3a /etc\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n";
     assert_eq!((ended.out.as_str(), ended.error.as_str()), (expected, ""));
+
     let shown = demo.print(&["job", "show", "1"]);
     assert!(shown.contains("\n  env       A\n  stdin     12 bytes, hidden\n"), "{shown}");
 
@@ -66,9 +76,11 @@ fn put_warns_when_a_private_file_becomes_readable() {
     let (key, copy) = (demo.0.write("key", "secret\n"), demo.0.path("copy").display().to_string());
     fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
     let put = ["put", &key, &copy, "--on", "h1"];
+
     let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
     assert!(planned.error.contains("would be readable by other users on h1"), "{planned:?}");
     assert!(demo.print(&["job", "ls"]).ends_with(" (dry run)\n"));
+
     let ended = demo.run(&put);
     assert!(ended.code == Some(0) && ended.error.contains("private (mode 600), but its copy is readable"), "{ended:?}");
 

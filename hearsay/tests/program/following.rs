@@ -1,4 +1,5 @@
-//! Output and exit code of the command line while it follows a job.
+//! Tests the output and the exit code of the command line while it follows a running job. The tests use a demo, which
+//! is a server and hosts as local processes.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Stdio};
@@ -10,17 +11,19 @@ use test_support::until;
 use crate::jobs::Demo;
 use crate::support::{Ended, Signal, hearsay};
 
+/// Starts `hearsay` with the demo's login, and with pipes for all three standard streams.
 pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
     let mut command = hearsay(arguments);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
+/// Waits until a command has exited, and returns its exit code and its remaining output.
 pub(crate) fn finish(child: Child) -> Ended {
     child.wait_with_output().unwrap().into()
 }
 
-/// Stops the server or an agent, and waits until it has exited.
+/// Stops a process of the demo with SIGTERM, and waits until it has exited. `name` is `server` or the name of a host.
 pub(crate) fn stop(demo: &Demo, name: &str) {
     let lock = demo.0.path(&format!("demo/{name}/lock"));
     let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
@@ -38,7 +41,9 @@ fn a_rollout_outlives_its_reader_and_exits_as_it_ended() {
     for (end, code) in [("true", 0), ("test $HEARSAY_HOST != h3", 1)] {
         let trace = demo.0.write("trace", "");
         let line = format!("echo a; sleep 0.7; echo b; echo $HEARSAY_HOST >> {trace}; {end}");
+
         let mut exec = start(&demo, &["exec", "--on", "all", "--parallel", "1", "--shell", &line]);
+        // Reading the first line also closes the pipe.
         assert_eq!(first_line(exec.stdout.take().unwrap()), "h1  a");
         assert_eq!(finish(exec).code, Some(code));
         assert_eq!(std::fs::read_to_string(trace).unwrap(), "h1\nh2\nh3\n");
@@ -52,8 +57,10 @@ fn stages_are_in_order_and_output_is_intact() {
         { on = "all", name = "count", exec.command = ["seq", "100000"] },
         { on = "h2", exec.command = ["printf", 'a\tb\033[31m!\n1%%\r2%%'] },
     ]"#;
+
     let out = demo.print(&["job", "submit", &demo.0.write("job.toml", job)]);
     let lines: Vec<&str> = out.lines().collect();
+
     assert_eq!(lines[0], "--- stage 1 of 2: count");
     let numbers = lines[1..=200_000].iter().filter_map(|line| line.strip_prefix("h1  ")?.parse::<u32>().ok());
     assert!(numbers.eq(1..=100_000));
@@ -63,6 +70,7 @@ fn stages_are_in_order_and_output_is_intact() {
     let last = demo.run(&["job", "log", "1", "--host", "h2"]);
     assert!(last.out == "a\tb\x1b[31m!\n1%\r2%" && last.error.contains("--stage"), "{last:?}");
     assert_eq!(demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"]).lines().count(), 100_000);
+    // The log has the same lines, except for the summary at the end.
     assert_eq!(demo.print(&["job", "log", "1"]).lines().count(), lines.len() - 1);
 }
 
@@ -72,11 +80,13 @@ fn more_hosts_than_connections_are_live_at_once() {
     let mut exec = start(&demo, &["exec", "--on", "all", "--shell", "echo up; exec sleep 600"]);
     let mut lines = BufReader::new(exec.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.by_ref().take(70).all(|line| line.ends_with("  up")));
+
     kill_process(Pid::from_child(&exec), Signal::INT).unwrap();
     assert_eq!(lines.filter(|line| line.ends_with("CANCELED  cancelled")).count(), 70);
     assert_eq!(finish(exec).code, Some(1));
 
     let history = demo.print(&["history", "--job", "1"]);
+    // Each of the 70 tasks has an event for its start and one for its end.
     assert!(history.lines().count() > 140 && history.lines().next().unwrap().contains("admin  job.submitted"));
     let newest = demo.run(&["history"]);
     assert!(newest.out.lines().count() == 100 && newest.error.contains("--limit 0"), "{newest:?}");
@@ -88,8 +98,10 @@ fn more_hosts_than_connections_are_live_at_once() {
 fn a_waiting_job_says_what_it_waits_for() {
     let demo = Demo::up("2");
     assert_eq!(demo.print(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]), "job 1\n");
+
     let mut exec = start(&demo, &["exec", "--on", "h1", "--exclusive", "--", "true"]);
     assert_eq!(first_line(exec.stderr.as_mut().unwrap()), "hearsay: job 2 waits for job 1 on h1");
+
     demo.print(&["job", "cancel", "1"]);
     assert_eq!(finish(exec).code, Some(0));
     assert_eq!(demo.run(&["job", "follow", "1"]).code, Some(1));
@@ -106,9 +118,11 @@ fn a_cancellation_waits_for_a_server_that_restarts() {
     let command = ["exec", "--on", "h1", "--key", "k", "--shell", "echo up; exec sleep 600"];
     let mut exec = start(&demo, &command);
     assert_eq!(first_line(exec.stdout.as_mut().unwrap()), "h1  up");
+
     stop(&demo, "server");
     kill_process(Pid::from_child(&exec), Signal::TERM).unwrap();
     demo.print(&["demo", "up", "1"]);
+
     assert!(finish(exec).error.ends_with("job 1 CANCELED: 0 of 1 hosts succeeded\n"));
     assert!(demo.run(&command).error.starts_with("hearsay: the key belongs to job 1 "));
 }
@@ -127,6 +141,7 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
         ]",
         mended.display()
     );
+
     let ended = demo.run(&["job", "submit", "--keep-going", &demo.0.write("job.toml", &job)]);
     assert_eq!((ended.code, ended.error.as_str()), (Some(1), "hearsay: job 2 FAILED: 4 of 6 tasks succeeded\n"));
     assert!(ended.out.ends_with("h1  CANCELED  skipped: h1 failed in stage 1\nh2  done\nh3  done\n"), "{ended:?}");
@@ -136,7 +151,9 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     std::fs::write(mended, "").unwrap();
     let out = demo.print(&["job", "retry", "3", "--follow"]);
     assert!(out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"), "{out}");
+
     let newest = demo.run(&["job", "ls", "--limit", "3"]);
+    // The table has a heading and three jobs.
     assert!(newest.out.lines().count() == 4 && newest.error.contains("--limit 0"), "{newest:?}");
 }
 
@@ -146,7 +163,9 @@ fn output_is_grouped_quiet_or_json() {
     let exec = |flag, line| demo.run(&["exec", "--on", "all", flag, "--shell", line]);
     let line = "if [ $HEARSAY_HOST = h1 ]; then printf 'no\\377'; exit 3; fi; echo yes";
     let failure = "=== h1 (1 host)  FAILED  exit code 3\nno\u{fffd}\n";
+
     assert_eq!(exec("--group", line).out, format!("=== h2,h3 (2 hosts)\nyes\n{failure}"));
+
     let quiet = exec("--quiet", line);
     assert_eq!((quiet.code, quiet.out.as_str()), (Some(1), failure));
     assert_eq!(demo.print(&["exec", "--on", "all", "--quiet", "--", "echo", "yes"]), "");
@@ -154,6 +173,7 @@ fn output_is_grouped_quiet_or_json() {
     let ended = exec("--json", line);
     let tasks = &serde_json::from_str::<Value>(&ended.out).unwrap()["stages"][0]["tasks"];
     let found = json!([ended.code, tasks[0]["exit_code"], tasks[0]["output_base64"], tasks[2]["output"]]);
+    // "bm//" is the output of h1 in base64, because it is not UTF-8.
     assert_eq!(found, json!([1, 3, "bm//", "yes\n"]));
 }
 
@@ -162,6 +182,7 @@ fn cancel_on_close_ends_a_pipeline_with_0() {
     let demo = Demo::up("1");
     let mut child =
         start(&demo, &["exec", "--on=h1", "--cancel-on-close", "--shell", "while sleep 0.1; do echo ready; done"]);
+
     assert!(first_line(child.stdout.take().unwrap()).contains("ready"));
     assert_eq!(finish(child).code, Some(0));
     until("the cancellation", || demo.print(&["job", "show", "1"]).contains(" CANCELED by admin"));

@@ -15,9 +15,10 @@ use super::digest;
 use super::folder::Folder;
 use super::render::{Templates, compare};
 
+/// The `stack.toml` of a minimal stack with the single role `front`.
 const MANIFEST: &str = "name = 'web'\nversion = '1'\n[settings]\nword = 'hi'\nloud = false\n[[role]]\nname = 'front'\n";
 
-/// h1 and h2 share an address.
+/// Returns three hosts. h1 and h2 share an IPv4 address, and h3 has an IPv6 address.
 fn hosts() -> Vec<Host> {
     let host = |(name, address): (&str, &str)| Host {
         name: name.to_owned(),
@@ -32,39 +33,51 @@ fn hosts() -> Vec<Host> {
         enrolled_at: Time(0),
         seen_at: Time(0),
     };
+
     [("h1", "192.0.2.1"), ("h2", "192.0.2.1"), ("h3", "[2001:db8::3]")].map(host).into()
 }
 
+/// Plans a new service of the stack in `archive` on all three hosts, and renders its files. `uses` lists the services
+/// that it depends on.
 fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle), String> {
     let folder = Folder::read(archive)?;
+
     let mut request = Request::default();
     request.stack = Some(Stack::new(folder.manifest.clone(), digest(archive)));
     request.placement.on = Some("all".to_owned().try_into().unwrap());
     (request.package, request.settings) = (Some(digest(b"")), serde_json::from_value(settings).unwrap());
     request.uses = uses.iter().map(|service| service.name.clone()).collect();
+
     let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
     Templates::new(&folder)?.render(&draft).map(|bundle| (draft, bundle))
 }
 
+/// Renders the latest version of a built-in stack with its default settings. It also asserts that bash accepts each
+/// member's `env` file.
 fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
     let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == name).unwrap();
     let (draft, bundle) = render(archive, json!({}), uses).unwrap();
+
     for member in &bundle.members {
         let output = Command::new("bash").args(["-euc", &member.files["env"]]).output().unwrap();
         assert!(output.status.success() && output.stderr.is_empty(), "{name}: {output:?}");
     }
+
     (draft, bundle)
 }
 
+/// Asserts that a rendered file of the member with this index contains each of `lines`, apart from indentation.
 fn has(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
     let text = &bundle.members[member].files[file];
     lines.iter().for_each(|line| assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}"));
 }
 
+/// Returns a line of a Hadoop configuration file.
 fn property(name: &str, value: &str) -> String {
     format!("<property><name>{name}</name><value>{value}</value></property>")
 }
 
+/// Returns the archive of a minimal stack, with `files` added or replaced. The content `MISSING` leaves a file out.
 fn web(files: &[(&str, &str)]) -> Vec<u8> {
     let usual = [("stack.toml", MANIFEST), ("front/run.sh", "true"), ("front/check.sh", "true")];
     let all: BTreeMap<&str, &str> = usual.into_iter().chain(files.iter().copied()).collect();
@@ -74,6 +87,7 @@ fn web(files: &[(&str, &str)]) -> Vec<u8> {
 #[test]
 fn all_files_of_the_folder_are_built_in() {
     let current = &builtin::all()[builtin::all().len() - builtin::STACKS.len()..];
+
     for ((stack, _), files) in current.iter().zip(builtin::STACKS) {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("stacks").join(&stack.manifest.name);
         let found = Command::new("find").args(["-L", ".", "-type", "f"]).current_dir(folder).output().unwrap().stdout;
@@ -81,6 +95,7 @@ fn all_files_of_the_folder_are_built_in() {
         found.sort_unstable();
         assert_eq!(found, files.iter().map(|(path, _)| *path).collect::<Vec<_>>());
     }
+
     let untested = current.iter().filter(|(stack, _)| stack.manifest.untested);
     assert_eq!(untested.map(|(stack, _)| &stack.manifest.name).collect::<Vec<_>>(), ["hdfs", "kafka", "yarn"]);
 }
@@ -105,6 +120,7 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
         let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == name).unwrap();
         render(archive, settings, &[]).map(|(_, bundle)| bundle)
     };
+
     has(
         &render("redis", json!({"conf.maxclients": 100, "conf.save": ""})).unwrap(),
         1,
@@ -114,6 +130,7 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
     let zookeeper = render("zookeeper", json!({"conf.snapCount": "5000", "conf.4lw.commands.whitelist": "stat"}));
     has(&zookeeper.unwrap(), 0, "zoo.cfg", &["snapCount=5000", "4lw.commands.whitelist=srvr,ruok,mntr,conf,stat"]);
     has(&render("kafka", json!({"conf.num.io.threads": 4})).unwrap(), 3, "server.properties", &["num.io.threads=4"]);
+
     for (stack, settings, expected) in [
         ("redis", json!({"maxclients": 1}), "write conf.maxclients"),
         ("redis", json!({"conf.AppendOnly": "no"}), "is managed by the stack"),
@@ -131,10 +148,12 @@ fn optional_scripts_count_only_in_format_2() {
     let old = Folder::read(web(&[("front/join.sh", "true"), ("front/leave.py", "")]).as_slice()).unwrap();
     assert!(old.manifest.roles[0].scripts.is_empty());
     assert_eq!(old.warnings(), ["front/join.sh runs only with `format = 2` in stack.toml"]);
+
     let read = |more: &str, script| {
         Folder::read(web(&[("stack.toml", &format!("format = 2\n{MANIFEST}{more}")), (script, "true")]).as_slice())
     };
     assert_eq!(read("shrink = true", "front/join.sh").unwrap().manifest.roles[0].scripts, [Script::Join]);
+
     for (more, script, expected) in [
         ("", "front/Leave.sh", "but no front/leave.sh"),
         ("scripts = ['join']", "front/join.sh", "follows from the files"),
@@ -152,6 +171,7 @@ fn a_plus_keeps_the_line_break_after_a_tag() {
     let line = |end| format!("{{% for it in roles.front %}}{{{{ it.id }}}}{{% endfor {end}\nnext\n");
     let (_, bundle) =
         render(&web(&[("templates/a.j2", &line("%}")), ("templates/b.j2", &line("+%}"))]), json!({}), &[]).unwrap();
+
     assert_eq!([&bundle.members[0].files["a"], &bundle.members[0].files["b"]], ["123next\n", "123\nnext\n"]);
 }
 
@@ -160,6 +180,7 @@ fn zookeeper_and_redis_get_ports_of_their_own() {
     let (_, zookeeper) = builtin("zookeeper", &[]);
     let servers = ["server.1=192.0.2.1:2888:3888", "server.2=192.0.2.1:2889:3889", "server.3=[2001:db8::3]:2888:3888"];
     has(&zookeeper, 1, "zoo.cfg", &[&servers[..], &["clientPort=2182", "clientPortAddress=192.0.2.1"]].concat());
+
     let (_, redis) = builtin("redis", &[]);
     assert_eq!(redis.members.iter().map(|it| &it.role).collect::<Vec<_>>(), ["primary", "replica", "replica"]);
     assert!(!redis.members[0].files["redis.conf"].contains("replicaof"));
@@ -173,6 +194,8 @@ fn kafka_has_one_quorum_and_distinct_nodes() {
     has(&kafka, 0, "server.properties", &[voters, "process.roles=controller", "listeners=CONTROLLER://192.0.2.1:9193"]);
     let broker = [voters, "node.id=4", "listeners=PLAINTEXT://192.0.2.1:9094", "min.insync.replicas=2"];
     has(&kafka, 3, "server.properties", &broker);
+
+    // A Kafka cluster id is a UUID of 16 bytes, in base64.
     let id = kafka.members[0].files["env"].lines().find_map(|line| line.strip_prefix("CLUSTER_ID=")).unwrap();
     assert_eq!(base64::Engine::decode(&base64::engine::general_purpose::URL_SAFE_NO_PAD, id).unwrap().len(), 16);
 }
@@ -200,11 +223,13 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
     let own = [property("dfs.datanode.address", "192.0.2.1:9876"), property("dfs.replication", "2")];
     has(&hdfs, 1, "hdfs-site.xml", &[&own[0], &own[1]]);
     has(&hdfs, 0, "hdfs-site.xml", &[&property("dfs.namenode.datanode.registration.ip-hostname-check", "false")]);
+
     let service = json!({
         "cluster": "c", "name": "fs", "wanted": "running", "members": draft.members, "uses": {}, "last_version": 1,
         "deployment": draft.deployment(digest(b""), BTreeMap::new()), "revision": 1, "operation": 1,
         "first_operation": 1, "established": true,
     });
+
     let (_, yarn) = builtin("yarn", &[serde_json::from_value(service).unwrap()]);
     has(&yarn, 2, "core-site.xml", &[&default]);
     let own = [
@@ -218,11 +243,14 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
 fn a_setting_stays_text() {
     let template = "{{ settings.word | quote }} {{ settings.word | xml }} {{ settings.loud }}\n";
     let archive = web(&[("templates/a.j2", template)]);
+
     let (_, old) = render(&archive, json!({}), &[]).unwrap();
     let (_, new) = render(&archive, json!({"word": "it's <{{ 1 }}>", "loud": "TRUE"}), &[]).unwrap();
+
     assert_eq!(new.members[0].files["a"], "'it'\\''s <{{ 1 }}>' it's &lt;{{ 1 }}&gt; true\n");
     let diffs = json!(compare(&old, &new));
     assert_eq!((diffs.as_array().unwrap().len(), &diffs[0]["hosts"]), (1, &json!(["h1", "h2", "h3"])));
+
     assert!(render(&archive, json!({"word": "a\nb=c"}), &[]).unwrap_err().contains("line break"));
 }
 
@@ -235,6 +263,7 @@ fn files_from_windows_give_the_same_result() {
 
 #[test]
 fn an_archive_from_macos_gives_the_same_result() {
+    // For a file with extended attributes, the tar of macOS adds an AppleDouble file whose name begins with `._`.
     let attributes = "\0\u{5}\u{16}\u{7}Mac OS X\r\n";
     let files = [("front/._run.sh", attributes), ("templates/._a.j2", attributes), ("templates/a.j2", "text")];
 
@@ -246,6 +275,7 @@ fn an_archive_from_macos_gives_the_same_result() {
 fn each_mistake_is_named_with_its_place() {
     let endless = "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
     let (typo, list) = (MANIFEST.replace("[[role]]", "[[roles]]"), MANIFEST.replace("'hi'", "[1]"));
+
     for (files, expected) in [
         (&[("front/run.sh", "MISSING")][..], "has no front/run.sh"),
         (&[("front/Safe.sh", "true")], "has front/Safe.sh, but no front/safe.sh"),
@@ -267,5 +297,6 @@ fn each_mistake_is_named_with_its_place() {
         let error = render(&web(files), json!({}), &[]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
+
     assert!(Folder::read(&[b'x'; 1024][..]).unwrap_err().contains("no tar archive"));
 }

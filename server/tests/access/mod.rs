@@ -1,4 +1,5 @@
-//! Who may do what, and what is refused.
+//! Tests access control in the server's API: what each role may do and see, and how passwords and tokens end. It also
+//! covers the limits on requests, the statistics, and the OpenAPI document.
 
 use std::time::Duration;
 
@@ -13,9 +14,11 @@ use tokio::time::timeout;
 
 use crate::support::{Agent, Client, start};
 
+/// The password of every account that `World::account` adds.
 const PASSWORD: &str = "correct horse";
 
-/// A server with the host h1 in the cluster web and the host h2 in the cluster db.
+/// A running server with the host h1 in the cluster `web` and the host h2 in the cluster `db`. Neither host is
+/// connected.
 pub(crate) struct World {
     pub(crate) data: TempDir,
     pub(crate) server: Server,
@@ -27,9 +30,11 @@ impl World {
         let data = tempfile::tempdir().unwrap();
         let server = start(data.path()).await;
         let admin = Client::login(&server, data.path()).await;
+
         for (cluster, host) in [("web", "h1"), ("db", "h2")] {
             Agent::new(admin.join_token(json!({ "cluster": cluster })).await, host).enrol().await.unwrap();
         }
+
         Self { data, server, admin }
     }
 
@@ -41,17 +46,20 @@ impl World {
         self.admin.log_in(name, PASSWORD).await
     }
 
-    /// Adds accounts for three people, and lets job 1 run on both hosts, and job 2 on h1.
+    /// Adds the accounts vera (viewer in `web`), olga (operator in `web`, viewer in `db`) and adam (admin in `web`),
+    /// and returns their clients in this order. It also runs job 1 on both hosts, and job 2 on h1 only.
     async fn people(&self) -> [Client; 3] {
         let vera = self.account("vera", json!({ "web": "viewer" })).await;
         let olga = self.account("olga", json!({ "web": "operator", "db": "viewer" })).await;
         let adam = self.account("adam", json!({ "web": "admin" })).await;
-        // For olga `all` means the hosts that she may operate.
+
+        // For olga, `all` means only the hosts that she may operate.
         for client in [&self.admin, &olga] {
             let (status, answer) = client.send("POST", "/api/jobs", &[], &job("all")).await;
             assert_eq!(status, 202, "{answer}");
             self.admin.ended(answer["id"].as_u64().unwrap()).await;
         }
+
         let tasks = &self.admin.get("/api/jobs/2").await["stages"][0]["tasks"];
         assert_eq!(names(tasks, "host"), ["h1"]);
 
@@ -59,11 +67,13 @@ impl World {
     }
 }
 
+/// Returns a job for the hosts `on`. It fails at once on a host that is not connected.
 fn job(on: &str) -> Value {
     json!({ "stage": [{ "on": on, "wait": "0s", "exec": { "command": ["true"] } }] })
 }
 
-/// Sends requests that are refused, and compares status and text.
+/// Sends each request, and asserts the status and the detail of its refusal. An entry is the client, the method, the
+/// path, the body, the expected status and the expected detail.
 async fn refuse(requests: &[(&Client, &str, &str, Value, u16, &str)]) {
     for (client, method, path, body, status, detail) in requests {
         let (found, answer) = client.send(method, path, &[], body).await;
@@ -75,6 +85,7 @@ async fn refuse(requests: &[(&Client, &str, &str, Value, u16, &str)]) {
     }
 }
 
+/// Returns the field `key` of each object in a JSON array.
 fn names(list: &Value, key: &str) -> Vec<Value> {
     list.as_array().unwrap().iter().map(|row| row[key].clone()).collect()
 }
@@ -83,6 +94,7 @@ fn names(list: &Value, key: &str) -> Vec<Value> {
 async fn accounts_do_only_what_their_roles_allow() {
     let world = World::new().await;
     let [vera, olga, adam] = world.people().await;
+
     let no_job = "there is no job 1: `hearsay job ls` lists the jobs";
     let no_host = "there is no host h2: `hearsay host ls` lists the hosts";
     let operator =
@@ -94,6 +106,7 @@ async fn accounts_do_only_what_their_roles_allow() {
     let join = "adam needs the role admin in the cluster default: `hearsay account role adam admin --cluster default` gives it";
     let all = "adam needs the role admin in all clusters: `hearsay account role adam admin` gives it";
     let new = json!({ "name": "eve", "roles": { "*": "admin" } });
+
     refuse(&[
         (&vera, "POST", "/api/jobs", job("all"), 403, operator),
         (&vera, "POST", "/api/jobs", job("h2"), 403, nowhere),
@@ -124,6 +137,7 @@ async fn accounts_do_only_what_their_roles_allow() {
         ),
     ])
     .await;
+
     world.server.end().await;
 }
 
@@ -132,23 +146,27 @@ async fn accounts_see_only_their_clusters() {
     let world = World::new().await;
     let admin = &world.admin;
     let [vera, olga, adam] = world.people().await;
+
     assert_eq!(names(&vera.get("/api/hosts").await, "name"), ["h1"]);
     assert_eq!(names(&vera.get("/api/accounts").await, "name"), ["vera"]);
     assert_eq!(names(&vera.get("/api/statistics?by=host").await, "name"), ["h1"]);
     assert_eq!(names(&olga.get("/api/hosts").await, "name"), ["h1", "h2"]);
+
     for (client, jobs) in [(&vera, &[2][..]), (&olga, &[2, 1]), (&adam, &[2]), (admin, &[2, 1])] {
         assert_eq!(names(&client.get("/api/jobs").await, "id"), jobs);
         let events = client.get("/api/events").await;
         let submitted = events.as_array().unwrap().iter().filter(|event| event["what"] == "job.submitted");
         assert!(submitted.map(|event| &event["job"]).eq(jobs.iter().rev()), "{events}");
     }
+
     assert!(!names(&vera.get("/api/events").await, "host").contains(&json!("h2")));
     assert!(names(&admin.get("/api/events").await, "what").contains(&json!("account.added")));
 
-    // The history of a removed host stays with those who saw it.
+    // The jobs of a removed host stay visible to the accounts that could see them.
     assert_eq!(adam.send("DELETE", "/api/hosts/h1", &[], &Value::Null).await.0, 204);
     assert_eq!(names(&vera.get("/api/jobs").await, "id"), [2]);
-    // Its name does not give the host to the admin of another cluster.
+
+    // A join token for a host's name does not let the admin of another cluster take over that host.
     let token = adam.join_token(json!({ "cluster": "web", "host": "h3" })).await;
     Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3").enrol().await.unwrap();
     let thief = Agent { key: "another-key-0123456789abcdef".to_owned(), ..Agent::new(token, "h3") };
@@ -157,6 +175,7 @@ async fn accounts_see_only_their_clusters() {
         refusal.message(),
         "h3 is in the cluster db, and not in web: run `hearsay host move h3 --cluster web` first"
     );
+
     world.server.end().await;
 }
 
@@ -165,11 +184,13 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
     let world = World::new().await;
     let admin = &world.admin;
     let olga = world.account("olga", json!({ "*": "viewer" })).await;
+
     let (status, token) = olga.send("POST", "/api/tokens", &[], &json!({ "valid": "90d" })).await;
     assert_eq!(status, 201, "{token}");
     let program = Client { token: token["token"].as_str().unwrap().to_owned(), ..olga.clone() };
     let tokens = program.get("/api/tokens").await;
     assert_eq!(names(&tokens, "purpose"), ["api", "login"]);
+
     let login = "the token of a program cannot do this: log in with a password";
     refuse(&[
         (&program, "POST", "/api/tokens", json!({ "valid": "90d" }), 403, login),
@@ -178,22 +199,28 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
     ])
     .await;
 
-    // A new password ends the logins, also answers that go on. Programs keep their tokens until somebody removes them.
+    // A new password ends the account's logins, including their streaming responses. API tokens stay valid until
+    // somebody removes them.
     let (_, mut follower) = olga.follow("/api/events?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"}\n") {
         follower.read_buf(&mut seen).await.unwrap();
     }
+
     assert_eq!(olga.send("PATCH", "/api/accounts/olga", &[], &json!({ "password": "another horse" })).await.0, 200);
+    // The read may end with an error. All that matters is that it ends.
     timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the login").ok();
+
     let ended =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
     refuse(&[(&olga, "GET", "/api/hosts", Value::Null, 401, ended)]).await;
     assert_eq!(names(&program.get("/api/tokens").await, "purpose"), ["api"]);
+
     let olga = admin.log_in("olga", "another horse").await;
     let path = format!("/api/tokens/{}", tokens[0]["id"]);
     assert_eq!(olga.send("DELETE", &path, &[], &Value::Null).await.0, 204);
     assert_eq!(program.send("GET", "/api/hosts", &[], &Value::Null).await.0, 401);
+
     world.server.end().await;
 }
 
@@ -204,20 +231,25 @@ async fn who_loses_a_role_reads_no_further() {
     h3.enrol().await.unwrap();
     let mut session = h3.session(0, &[]).await.unwrap();
     let vera = world.account("vera", json!({ "web": "viewer" })).await;
+
     let sleep = json!({ "stage": [{ "on": "h3", "exec": { "command": ["sleep", "60"] } }] });
     assert_eq!(world.admin.send("POST", "/api/jobs", &[], &sleep).await.0, 202);
     session.order().await;
     session.log(1, 0, "public").await;
+
     let (_, mut follower) = vera.follow("/api/jobs/1/log?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"public") {
         timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen").unwrap();
     }
+
     let roles = json!({ "roles": { "web": null } });
     assert_eq!(world.admin.send("PATCH", "/api/accounts/vera", &[], &roles).await.0, 200);
     session.log(1, 6, "secret").await;
+
     timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the role").ok();
     assert!(seen.ends_with(b"public"));
+
     world.server.end().await;
 }
 
@@ -226,6 +258,7 @@ async fn somebody_can_always_change_accounts() {
     let world = World::new().await;
     let admin = &world.admin;
     let olga = world.account("olga", json!({ "*": "viewer" })).await;
+
     let last = "admin is the last admin of all clusters with a password: make another one first";
     let nobody = "there is no account paul: `hearsay account ls` lists the accounts";
     refuse(&[
@@ -262,39 +295,47 @@ async fn somebody_can_always_change_accounts() {
     ])
     .await;
 
-    // Now admin is not the last one, and may go.
+    // Once olga is an admin of all clusters too, the account `admin` can be removed.
     assert_eq!(admin.send("PATCH", "/api/accounts/olga", &[], &json!({ "roles": { "*": "admin" } })).await.0, 200);
     assert_eq!(admin.send("DELETE", "/api/accounts/admin", &[], &Value::Null).await.0, 204);
     assert_eq!(admin.send("GET", "/api/hosts", &[], &Value::Null).await.0, 401);
     assert_eq!(names(&olga.get("/api/accounts").await, "name"), ["olga"]);
+
     world.server.end().await;
 }
 
 #[tokio::test]
 async fn what_is_too_much_is_refused() {
     let world = World::new().await;
+
     let long = json!({ "name": "x".repeat(1 << 20) });
     let wrong = json!({ "name": "admin", "password": "wrong" });
     let password =
         "name or password is wrong. The first password is in the file first-password of the server's data folder";
     refuse(&[(&world.admin, "POST", "/api/jobs", long, 413, "it may have 1048576 bytes: send less")]).await;
+
+    // After five wrong passwords within a minute, the server refuses further attempts for that name.
     for _ in 0..5 {
         refuse(&[(&world.admin, "POST", "/api/login", wrong.clone(), 401, password)]).await;
     }
     refuse(&[(&world.admin, "POST", "/api/login", wrong, 429, "wait for a minute")]).await;
 
-    // The last of 2,049 connections waits until another one ends. Both of their ends are files of this process.
+    // The server accepts 2,048 connections at once, so the next one waits until another closes. Both ends of each
+    // connection are file descriptors of this process, which therefore needs a higher limit.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
     let mut idle = Vec::new();
     for _ in 0..2048 {
         idle.push(tokio::net::TcpStream::connect(world.server.http()).await.unwrap());
     }
+
     let ask = world.admin.get("/api/hosts");
     tokio::pin!(ask);
     assert!(timeout(Duration::from_millis(500), &mut ask).await.is_err(), "there is room for more");
+
     idle.pop();
     timeout(TIMEOUT, ask).await.expect("the connection gets its turn");
+
     world.server.end().await;
     drop(world.data);
 }
@@ -306,6 +347,7 @@ async fn tasks_are_counted() {
     let agent = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     for order in 1..=3 {
         let (status, answer) = admin.send("POST", "/api/jobs", &[], &job("h3")).await;
         assert_eq!(status, 202, "{answer}");
@@ -314,6 +356,8 @@ async fn tasks_are_counted() {
         assert_eq!(session.receive().await.unwrap(), ToHost::Forget(order));
         admin.ended(answer["id"].as_u64().unwrap()).await;
     }
+
+    // These two tasks fail, because their hosts are not connected.
     let (_, answer) = admin.send("POST", "/api/jobs", &[], &job("h1,h2")).await;
     admin.ended(answer["id"].as_u64().unwrap()).await;
 
@@ -325,10 +369,12 @@ async fn tasks_are_counted() {
     );
     assert_eq!((&hosts[2]["count"], &hosts[2]["failures"]), (&json!(3), &json!(0)));
     assert!(hosts[2]["median_ms"].as_u64().unwrap() < 60_000);
+
     for (by, name) in [("author", "admin"), ("action", "exec")] {
         let rows = admin.get(&format!("/api/statistics?by={by}")).await;
         assert_eq!((rows.as_array().unwrap().len(), &rows[0]["name"], &rows[0]["count"]), (1, &json!(name), &json!(5)));
     }
+
     let (status, metrics) = admin.text("GET", "/metrics", &[], &Value::Null).await;
     assert_eq!(status, 200);
     for line in [
@@ -339,6 +385,7 @@ async fn tasks_are_counted() {
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line}: {metrics}");
     }
+
     world.server.end().await;
 }
 
@@ -346,7 +393,9 @@ async fn tasks_are_counted() {
 async fn the_document_names_the_methods_that_the_routes_have() {
     let world = World::new().await;
     let document = world.admin.get("/api/openapi.json").await;
+
     for (path, operations) in document["paths"].as_object().unwrap() {
+        // No route has the method TRACE, so the refusal lists the route's methods in its `Allow` header.
         let response = world.admin.call("TRACE", path, b"").await;
         let allowed = response.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> = allowed.split(',').map(str::to_lowercase).filter(|it| it != "head").collect();
@@ -357,6 +406,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
             "{path}"
         );
     }
+
     world.server.end().await;
 }
 
@@ -364,12 +414,15 @@ async fn the_document_names_the_methods_that_the_routes_have() {
 async fn a_repeated_revocation_hits_no_other_token() {
     let world = World::new().await;
     let add = async || assert_eq!(world.admin.send("POST", "/api/tokens", &[], &json!({ "valid": "1h" })).await.0, 201);
+
     add().await;
     let tokens = world.admin.get("/api/tokens").await;
     let last = tokens.as_array().unwrap().iter().filter_map(|token| token["id"].as_u64()).max().unwrap();
     let revoke = async || world.admin.text("DELETE", &format!("/api/tokens/{last}"), &[], &Value::Null).await.0;
+
     assert_eq!(revoke().await, 204);
     add().await;
     assert_eq!(revoke().await, 404);
+
     world.server.end().await;
 }

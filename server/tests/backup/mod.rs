@@ -1,4 +1,5 @@
-//! Backups of a running server, and their restore. Beside `.ci/postgres` they also cross between the databases.
+//! Tests backups of a running server, and restoring them. When the tests run under `.ci/postgres`, a backup of
+//! PostgreSQL is restored into both SQLite and PostgreSQL.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,6 +12,7 @@ use tokio::task::spawn_blocking;
 use crate::batches::{host, next_item, upload};
 use crate::support::{Client, Session, database, sqlite_config, start};
 
+/// Backs up the data folder `data` into `file`. `url` names a PostgreSQL database, and `None` means SQLite.
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
     let (data, file) = (data.to_owned(), file.to_owned());
     spawn_blocking(move || server::back_up(&data, url, &file)).await.unwrap()
@@ -21,6 +23,7 @@ async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup
     spawn_blocking(move || server::restore(&file, &data, url)).await.unwrap()
 }
 
+/// Returns the sorted names of the entries of a folder.
 fn names(folder: &Path) -> Vec<String> {
     let mut names: Vec<_> =
         folder.read_dir().unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
@@ -33,6 +36,7 @@ fn assert_refused(result: Result<Backup, Error>, expected: &str) {
     assert!(error.contains(expected), "{error}");
 }
 
+/// Runs job 1 on h1, with a secret script and a log, and then causes many events.
 async fn make_history(client: &Client, session: &mut Session) {
     let job = json!({ "stage": [{ "on": "h1", "exec": { "script": "echo secret" } }] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
@@ -40,20 +44,25 @@ async fn make_history(client: &Client, session: &mut Session) {
     session.log(order, 0, "output").await;
     session.succeed(order, 6).await;
     client.ended(1).await;
-    // More rows than are copied at once.
+
+    // Each change adds an event. A backup copies 200 rows at a time, so 210 events need a second page.
     for number in 0..210 {
         let labels = json!({ "labels": { "n": number.to_string() } });
         assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &labels).await.0, 200);
     }
 }
 
+/// Writes a backup twice to the same file, which must be private and the only file in its folder. Then it checks that
+/// the backup of an empty server cannot replace that file.
 async fn back_up_twice(data: &Path, file: &Path) {
     for _ in 0..2 {
         let backup = back_up(data, database::url(data), file).await.unwrap();
         assert_eq!((backup.hosts, backup.last_job, backup.warnings.len()), (1, 2, 0));
     }
+
     assert_eq!(names(file.parent().unwrap()), ["server.tar.gz"]);
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+
     let empty = tempfile::tempdir().unwrap();
     start(empty.path()).await.end().await;
     assert_refused(back_up(empty.path(), database::url(empty.path()), file).await, "has jobs up to 2");
@@ -66,11 +75,13 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
     let client = Client::login(&server, data.path()).await;
     let mut agent = host(&client, "h1", "web").await;
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let artifact = upload(&client, b"content").await;
     make_history(&client, &mut session).await;
     let batch = json!({ "on": "all", "command": ["echo", "{}"], "items": ["a", "b", "c"] });
     assert_eq!(client.send("POST", "/api/batches", &[], &batch).await.0, 202);
     let (order, _) = next_item(&mut session).await;
+
     let paths = ["/api/jobs/1", "/api/jobs/1/log", "/api/events?kinds=all&after=0&limit=215", "/api/artifacts"];
     let read = async |client: &Client| {
         futures_util::future::join_all(paths.map(|path| client.text("GET", path, &[], &Value::Null))).await
@@ -79,6 +90,8 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
 
     let file = backups.path().join("server.tar.gz");
     back_up_twice(data.path(), &file).await;
+
+    // The batch goes on after the backup, so the backup does not know the agent's latest order.
     session.succeed(order, 0).await;
     let (order, item) = next_item(&mut session).await;
     assert_eq!(item, "b");
@@ -89,6 +102,7 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let url = database::url(target.path()).filter(|_| !is_sqlite);
         let restored = restore(&file, target.path(), url.clone()).await.unwrap();
         assert!(restored.warnings[0].starts_with("batch 1 was open and is cancelled"), "{restored:?}");
+
         assert_eq!(target.path().join("hearsay.db").exists(), url.is_none());
         assert_eq!(fs::read(target.path().join("artifacts").join(&artifact)).unwrap(), b"content");
         assert_refused(restore(&file, target.path(), url.clone()).await, "is not empty");
@@ -103,6 +117,7 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let server = Server::start(Config { database: url, ..sqlite_config(target.path()) }).await.unwrap();
         let client = Client { http: server.http(), token: client.token.clone() };
         assert_eq!(read(&client).await, before);
+
         agent.token.server = server.agents().to_owned();
         assert_eq!(client.exec(&["echo", "new", "job", "3"]).await, 3);
         let mut session = agent.session(order, &[]).await.unwrap();
@@ -111,10 +126,12 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
             (order + 1, "3".to_owned()),
             "a new job waits for its host, and runs"
         );
+
         client.ended(2).await;
         let batch = client.get("/api/batches/1").await;
         assert_eq!((&batch["state"], &batch["running"]), (&json!("CANCELED"), &json!(0)), "{batch}");
         assert_eq!(client.exec(&["true"]).await, 4, "no item has started again");
+
         server.end().await;
     }
 }
@@ -123,14 +140,18 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
 async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
     let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (file, target) = (other.path().join("backup"), other.path().join("target"));
+
     assert_refused(back_up(data.path(), None, &file).await, "has no identity.pem");
+
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     assert_refused(back_up(data.path(), None, &data.path().join("backup")).await, "is in the data folder");
     assert_refused(back_up(data.path(), None, other.path()).await, "is not a regular file");
+
     fs::write(&file, "a letter").unwrap();
     assert_refused(back_up(data.path(), None, &file).await, "is not a backup");
     assert_refused(restore(&file, &target, None).await, "is not a file that `hearsay server backup` has written");
     assert_eq!(fs::read(&file).unwrap(), b"a letter");
+
     fs::remove_file(&file).unwrap();
     back_up(data.path(), None, &file).await.unwrap();
     assert_refused(restore(&file, data.path(), None).await, "another server uses");
@@ -138,21 +159,25 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
 
     let whole = fs::read(&file).unwrap();
     let mut wrong_checksum = whole.clone();
+    // A gzip file ends with its CRC-32 and its length, of four bytes each.
     wrong_checksum[whole.len() - 8] ^= 1;
     let truncated = (1..whole.len()).rev().step_by(whole.len() / 20).map(|length| &whole[..length]);
+
     for damaged in truncated.chain([&wrong_checksum[..]]) {
         fs::write(&file, damaged).unwrap();
         assert_refused(restore(&file, &target, None).await, "cannot restore");
         assert_eq!(names(&target), ["lock"], "{}", damaged.len());
     }
 
-    // As a restore that was killed leaves it.
+    // A restore that was killed leaves these files.
     fs::write(&file, whole).unwrap();
     for name in ["restore-unfinished", "identity.pem"] {
         fs::write(target.join(name), "").unwrap();
     }
+
     let error = Server::start(sqlite_config(&target)).await.unwrap_err().to_string();
     assert!(error.contains("repeat `hearsay server restore`"), "{error}");
+
     restore(&file, &target, None).await.unwrap();
     Server::start(sqlite_config(&target)).await.unwrap().end().await;
 }

@@ -1,4 +1,5 @@
-//! Batches: their rows across restarts, rights, lists and clean-up.
+//! Tests batches through the server's API: their state across restarts, access rights, lists of items, and removal. A
+//! batch runs one command for each of many items, and each attempt at an item is a job of its own.
 
 use std::path::Path;
 
@@ -10,20 +11,24 @@ use test_support::until_async;
 
 use crate::support::{Agent, Client, Session, start};
 
+/// The body of a request that has none.
 const NONE: &Value = &Value::Null;
 
+/// Enrols a host, without opening a session.
 pub(crate) async fn host(admin: &Client, name: &str, cluster: &str) -> Agent {
     let agent = Agent::new(admin.join_token(json!({ "cluster": cluster })).await, name);
     agent.enrol().await.unwrap();
     agent
 }
 
+/// Adds an account, and logs in to it.
 async fn account(admin: &Client, name: &str, roles: Value) -> Client {
     let body = json!({ "name": name, "password": "a long password", "roles": roles });
     assert_eq!(admin.send("POST", "/api/accounts", &[], &body).await.0, 201);
     admin.log_in(name, "a long password").await
 }
 
+/// Uploads an artifact, and returns its SHA-256.
 pub(crate) async fn upload(client: &Client, content: &[u8]) -> String {
     let name = Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string();
     let response = client.call("PUT", &format!("/api/artifacts/{name}"), content).await;
@@ -31,20 +36,23 @@ pub(crate) async fn upload(client: &Client, content: &[u8]) -> String {
     name
 }
 
-/// Returns the number and the item of the next order.
+/// Waits for the next order, skipping other messages. Returns the order's number and its item.
 pub(crate) async fn next_item(session: &mut Session) -> (u64, String) {
     loop {
         if let ToHost::Order(Order { number, action, .. }) = session.receive().await.unwrap() {
             let action: Value = serde_json::from_str(&action).unwrap();
+            // The command is `env HEARSAY_ITEM=… echo ITEM`, so the item is its fourth word.
             return (number, action["exec"]["command"][3].as_str().unwrap().to_owned());
         }
     }
 }
 
+/// Returns the field `key` of each object in a JSON array.
 fn column(list: &Value, key: &str) -> Value {
     list.as_array().unwrap().iter().map(|row| row[key].clone()).collect()
 }
 
+/// Returns whether the data folder has the log of any job.
 fn has_logs(data: &Path) -> bool {
     data.join("logs").read_dir().unwrap().next().is_some()
 }
@@ -55,11 +63,13 @@ async fn a_route_without_a_dry_run_refuses_one() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     host(&client, "h1", "web").await;
+
     let batch = json!({ "on": "all", "command": ["true"], "count": 1 });
     for (method, path) in [("POST", "/api/batches?dry_run=true"), ("DELETE", "/api/hosts/h1?dry_run")] {
         let (status, refusal) = client.send(method, path, &[], &batch).await;
         assert_eq!((status, &refusal["field"]), (400, &json!("dry_run")), "{path}");
     }
+
     assert_eq!(client.send("POST", "/api/batches?dry_run=false", &[], &batch).await.1["id"], 1);
     server.end().await;
 }
@@ -71,10 +81,12 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let client = Client::login(&server, data.path()).await;
     let mut agent = host(&client, "h1", "web").await;
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let (body, key) =
         (json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]}), ["Idempotency-Key: k"]);
     let (status, batch) = client.send("POST", "/api/batches", &key, &body).await;
     assert_eq!((status, &batch["id"], &batch["pending"], &batch["running"]), (202, &json!(1), &json!(2), &json!(1)));
+
     assert_eq!(next_item(&mut session).await, (1, "a b".to_owned()));
     session.fail(1, "no luck").await;
     assert_eq!(next_item(&mut session).await, (2, "c".to_owned()));
@@ -85,11 +97,14 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     agent.token = client.join_token(json!({})).await;
     let mut session = agent.session(2, &[2]).await.unwrap();
     assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["replayed"], true);
+
     session.succeed(2, 2).await;
     session.log(2, 0, "C\n").await;
     assert_eq!(next_item(&mut session).await, (3, "d".to_owned()));
     let page = client.get("/api/batches/1/output").await;
     assert_eq!((column(&page["parts"], "text"), &page["next"]["number"]), (json!(["", "C\n"]), &json!(2)));
+
+    // This log begins at offset 5, so its first five bytes count as lost.
     session.log(3, 5, "D\n").await;
     session.succeed(3, 7).await;
     until_async("the failure", async || client.get("/api/batches/1").await["state"] == "FAILED").await;
@@ -101,11 +116,13 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 409);
     session.succeed(4, 0).await;
     until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+
     let page = client.get("/api/batches/1/output?number=1&offset=1").await;
     let parts = (column(&page["parts"], "text"), column(&page["parts"], "lost"), &page["next"]);
     assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
     let page = client.get(&format!("/api/batches/1/output?number=1&offset={}", u64::MAX)).await;
     assert_eq!(column(&page["parts"], "text"), json!(["", "D\n"]));
+
     assert_eq!(client.get("/api/jobs").await, json!([]));
     assert_eq!(column(&client.get("/api/jobs?batch=1").await, "id"), json!([4, 3, 2, 1]));
 
@@ -115,6 +132,7 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
         column(&client.get("/api/jobs?batch=1").await, "id") == json!([]) && !has_logs(data.path())
     })
     .await;
+
     assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["id"], 2);
     server.end().await;
 }
@@ -128,12 +146,15 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
     host(&admin, "h2", "db").await;
     let olga = account(&admin, "olga", json!({"web": "operator"})).await;
     let vera = account(&admin, "vera", json!({"web": "viewer"})).await;
+
     let body = json!({"on": "all", "command": ["true"], "count": 3});
     assert_eq!(admin.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1", "h2"]));
     assert_eq!(olga.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1"]));
     assert_eq!(vera.send("POST", "/api/batches", &[], &body).await.0, 403);
+
     assert_eq!(column(&vera.get("/api/batches").await, "id"), json!([2]));
     assert_eq!(column(&admin.get("/api/batches").await, "id"), json!([2, 1]));
+
     for (client, method, path, status) in [
         (&olga, "GET", "1", 404),
         (&olga, "GET", "1/items", 404),
@@ -148,9 +169,11 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
     ] {
         assert_eq!(client.send(method, &format!("/api/batches/{path}"), &[], NONE).await.0, status, "{method} {path}");
     }
+
     let events = column(&vera.get("/api/events?kinds=all").await, "what");
     assert_eq!(events, json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"]));
     assert!(!admin.get("/api/events").await.to_string().contains("batch."));
+
     server.end().await;
 }
 
@@ -160,10 +183,12 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let mut session = host(&client, "h1", "web").await.session(0, &[]).await.unwrap();
+
     let run = async |content: &[u8]| {
         let body = json!({"on": "all", "command": ["echo", "{}"], "artifact": upload(&client, content).await});
         client.send("POST", "/api/batches", &[], &body).await
     };
+
     for (content, expected) in [
         (&b"a\n\xe4\n"[..], "line 2 of the list: this is not UTF-8"),
         (b"\n\na\0", "line 3 of the list: the item has the character U+0000"),
@@ -173,14 +198,17 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
         let (status, problem) = run(content).await;
         assert!(status == 400 && problem["detail"].as_str().unwrap().starts_with(expected), "{problem}");
     }
-    // So long that they need several rows.
+
+    // These items are so long that the list needs several rows in the database.
     let items: Vec<String> = (0..20).map(|number| format!("{number:<4000}")).collect();
     assert_eq!(run(format!("\u{feff}{}", items.join("\r\n\r\n")).as_bytes()).await.1["count"], 20);
+
     for expected in items {
         let (order, item) = next_item(&mut session).await;
         assert_eq!(item, expected);
         session.succeed(order, 0).await;
     }
     until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+
     server.end().await;
 }

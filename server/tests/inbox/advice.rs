@@ -1,4 +1,5 @@
-//! The adviser, with a model that the test plays.
+//! Tests the adviser, which passes a user's question to a language model and may return a proposed job. A local mock of
+//! the chat completions API plays the model.
 
 use std::sync::{Arc, Mutex};
 
@@ -12,31 +13,41 @@ use tokio::net::TcpListener;
 use super::{Site, job};
 use crate::support::Client;
 
+/// Returns the options of a server that uses the model at `url`, with the API key `the-key`.
 fn options(url: String) -> Options {
     let mut options = Options::default();
     options.llm = Some(Model::new(url, "m".to_owned(), Some("the-key".to_owned())));
     options
 }
 
-/// Starts a model that proposes a job on the host that the question names. Returns the requests that it gets.
+/// Starts a mock model that proposes a job on the host named by the last word of the question. The word `quota` gets an
+/// error response instead, and `malformed` an invalid job.
+///
+/// Returns the options for a server that uses this model, and the list in which the model records its requests.
 async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
     let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::<Mutex<Vec<Value>>>::default());
     let (url, seen) = (format!("http://{}/v1/", listener.local_addr().unwrap()), Arc::clone(&requests));
+
     let complete = async move |headers: HeaderMap, Json(request): Json<Value>| {
         assert_eq!(headers["authorization"], "Bearer the-key");
         let host = request["messages"][1]["content"].as_str().unwrap().rsplit(' ').next().unwrap().to_owned();
         seen.lock().unwrap().push(request);
+
         if host == "quota" {
             return (StatusCode::TOO_MANY_REQUESTS, Json(json!({ "error": { "message": "no quota for the-key" } })));
         }
+
         let job = if host == "malformed" { json!({ "stage": [{ "on": 7 }] }) } else { job(&host) };
+        // The server must remove the escape character, which would otherwise reach the user's terminal.
         let content = json!({ "answer": "look\u{1b}[2J", "job": job }).to_string();
         (StatusCode::OK, Json(json!({ "choices": [{ "message": { "content": content } }] })))
     };
+
     tokio::spawn(axum::serve(listener, Router::new().route("/v1/chat/completions", post(complete))).into_future());
     (options(url), requests)
 }
 
+/// Asks the adviser. `query` is the URL's query with its `?`, or is empty.
 async fn ask(client: &Client, query: &str, question: Value) -> (u16, Value) {
     client.send("POST", &format!("/api/advice{query}"), &[], &question).await
 }
@@ -46,6 +57,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     let (data, (options, requests)) = (tempfile::tempdir().unwrap(), start_model().await);
     let site = Site::new(data.path(), options).await;
     let (ci, mut session) = (site.admin.log_in("ci", "password of ci").await, site.h1.session(0, &[]).await.unwrap());
+
     for host in ["h1", "d1"] {
         assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job(host)).await.0, 202);
     }
@@ -54,6 +66,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     session.succeed(order, 10).await;
     site.admin.ended(1).await;
 
+    // A dry run returns the prompt, without sending it to the model.
     let told = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
     let (plain, with_job) = (told(&ci, Value::Null).await.1.to_string(), told(&ci, json!(1)).await.1.to_string());
     assert!(plain.contains("job.ended job 1") && !plain.contains("d1") && !plain.contains("disk full"), "{plain}");
@@ -63,14 +76,17 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 
     let advice = ask(&ci, "", json!({ "question": "h1" })).await;
     assert_eq!(advice, (200, json!({ "answer": "look[2J", "job": job("h1") })));
+
     for (host, reason) in [("d1", "it fails a dry run: "), ("nobody", "nobody"), ("malformed", "no valid job: stage")] {
         let (status, advice) = ask(&ci, "", json!({ "question": host })).await;
         assert_eq!((status, &advice["answer"], &advice["job"]), (200, &json!("look[2J"), &Value::Null));
         assert!(advice["job_dropped"].as_str().unwrap().contains(reason), "{advice}");
     }
+
     let (status, problem) = ask(&ci, "", json!({ "question": "quota" })).await;
     assert!(status == 502 && problem["detail"].as_str().unwrap().ends_with("no quota for …"), "{problem}");
     assert_eq!((ask(&ci, "", json!({ "question": " " })).await.0, site.jobs().await), (400, 2));
+
     site.server.end().await;
 }
 
@@ -78,27 +94,34 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 async fn a_missing_model_is_told_from_one_that_is_down() {
     let data = tempfile::tempdir().unwrap();
     let site = Site::new(data.path(), Options::default()).await;
+
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 501);
-    // It has the port, and does not listen.
+
+    // This socket reserves a port but does not listen, so connections to it are refused.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let site = site.restart(data.path(), options(format!("http://{}/v1", socket.local_addr().unwrap())), || ()).await;
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 502);
+
     site.server.end().await;
 }
 
-/// Starts a model that refuses schemas, thinks aloud, and answers with what it was sent. Returns its address.
+/// Starts a mock model that refuses the response format `json_schema`, and wraps its JSON in reasoning and prose. Its
+/// answer repeats the request's URI, response format, and the headers `authorization` and `api-key`. Returns the
+/// model's URL.
 async fn start_echo() -> String {
     let complete = async |uri: Uri, headers: HeaderMap, Json(request): Json<Value>| {
         let format = request["response_format"]["type"].as_str().unwrap_or("none");
         if format == "json_schema" {
             return (StatusCode::BAD_REQUEST, Json(json!({ "error": { "message": "no such format." } })));
         }
+
         let keys = ["authorization", "api-key"].map(|name| headers.get(name).map_or("-", |it| it.to_str().unwrap()));
         let advice = json!({ "answer": format!("{uri} {format} {}", keys.join(" ")), "job": job("h1") });
         let parts = json!([{ "type": "text", "text": format!("<think>{{}}</think>Here:\n```json\n{advice}\n```") }]);
         (StatusCode::OK, Json(json!({ "choices": [{ "message": { "content": parts } }] })))
     };
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, Router::new().fallback(complete)).into_future());
@@ -109,12 +132,14 @@ async fn start_echo() -> String {
 async fn options_suit_servers_without_schemas_and_azure() {
     let (data, address) = (tempfile::tempdir().unwrap(), start_echo().await);
     let mut site = Site::new(data.path(), options(format!("{address}/v1"))).await;
+
     let (status, problem) = ask(&site.admin, "", json!({ "question": "?" })).await;
     let detail = problem["detail"].as_str().unwrap();
     assert!(
         status == 502 && detail.contains("no such format. If") && detail.contains("?format=json_object"),
         "{detail}"
     );
+
     for (url, sent) in [
         ("/v1?format=json_object", "/v1/chat/completions json_object Bearer the-key -"),
         ("/v1?format=text&key-header=Api-Key", "/v1/chat/completions none - the-key"),
@@ -131,5 +156,6 @@ async fn options_suit_servers_without_schemas_and_azure() {
         let advice = ask(&site.admin, "", json!({ "question": "?" })).await;
         assert_eq!(advice, (200, json!({ "answer": sent, "job": job("h1") })));
     }
+
     site.server.end().await;
 }

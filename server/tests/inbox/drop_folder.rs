@@ -1,4 +1,6 @@
-//! The drop folder.
+//! Tests the drop folder, from which the server takes jobs as files. A user writes `in/NAME.json` or `in/NAME.toml`,
+//! and then the empty marker `in/NAME.ready`. The server moves the job to `work/`, runs it, and writes the result to
+//! `out/NAME.json`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,21 +13,25 @@ use test_support::until_async;
 
 use super::{Site, job, until_found};
 
+/// Returns the options of a server that takes jobs from `folder`, and runs them as the account `ci`.
 fn options(folder: &Path) -> Options {
     let mut options = Options::default();
     options.drop = Some(Source::new(folder.display().to_string(), "ci".to_owned()));
     options
 }
 
+/// Writes the marker which says that the job `name` is completely uploaded.
 fn mark(folder: &Path, name: &str) {
     fs::write(folder.join(format!("in/{name}.ready")), "").unwrap();
 }
 
+/// Writes a job and its marker into `in/`.
 fn upload(folder: &Path, name: &str, job: &Value) {
     fs::write(folder.join(format!("in/{name}.json")), job.to_string()).unwrap();
     mark(folder, name);
 }
 
+/// Waits for the result file of the job `name`, and returns its contents.
 async fn result(folder: &Path, name: &str) -> Value {
     let text = until_found(name, || fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()).await;
     serde_json::from_str(&text).unwrap()
@@ -37,24 +43,29 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     let (data, folder) = (data.path(), folder.path());
     let site = Site::new(data, options(folder)).await;
     let mut session = site.h1.session(0, &[]).await.unwrap();
+
     fs::write(folder.join("in/unmarked.json"), job("h1").to_string()).unwrap();
     fs::write(folder.join("out/a.h7.log"), "of an earlier job").unwrap();
     upload(folder, "a", &job("all"));
     let order = session.order().await.number;
     assert!(!folder.join("out/a.json").exists());
 
-    // As after a crash between the move of the job and the deletion of its marker.
+    // A crash after moving the job, but before deleting its marker, would leave this marker.
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
     let session = site.h1.session(order, &[order]).await.unwrap();
     until_async("the marker to go", async || !folder.join("in/a.ready").exists()).await;
+
     session.log(order, 0, "hello\n").await;
     session.succeed(order, 6).await;
+
     let ended = result(folder, "a").await;
     assert_eq!((&ended["state"], &ended["author"]), (&json!("SUCCESSFUL"), &json!("ci")), "{ended}");
     assert_eq!(ended["stages"][0]["tasks"].as_array().unwrap().len(), 1, "`all` are the account's hosts");
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "hello\n");
     until_async("work/ to be empty", async || fs::read_dir(folder.join("work")).unwrap().next().is_none()).await;
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
+
+    // A marker without a job gets a refusal as its result. The job's real result is kept, under another name.
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
     until_async("the repeated marker to go", async || !folder.join("in/a.ready").exists()).await;
     mark(folder, "a");
@@ -62,6 +73,7 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     assert!(result(folder, "a").await["detail"].as_str().unwrap().ends_with("out/a.json.replaced-1"));
     assert!(!folder.join("out/a.json.replaced-2").exists());
     assert!(fs::read_to_string(folder.join("out/a.json.replaced-1")).unwrap().contains("SUCCESSFUL"));
+
     assert_eq!(site.jobs().await, 1);
     site.server.end().await;
 }
@@ -70,9 +82,12 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
 async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (data, folder) = (data.path(), folder.path());
+
     fs::create_dir(folder.join("in")).unwrap();
     upload(folder, "early", &job("h1"));
+    // The pause makes the marker clearly older than the server's first start.
     tokio::time::sleep(Duration::from_millis(50)).await;
+
     let site = Site::new(data, options(folder)).await;
     let mut session = site.h1.session(0, &[]).await.unwrap();
 
@@ -86,9 +101,11 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     upload(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
     upload(folder, "from", &json!({ "stage": [{ "on": "h1", "file": { "from": "/a", "to": "/b" } }] }));
     upload(folder, "foreign", &job("d1"));
+
     upload(folder, "z", &job("h1"));
     session.order().await;
     upload(folder, "stop", &json!({ "cancel": 1 }));
+
     for (name, detail) in [
         ("early", "before the server first used"),
         ("link", "is a link"),
@@ -102,10 +119,12 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
         let problem = result(folder, name).await;
         assert!(problem["detail"].as_str().is_some_and(|text| text.contains(detail)), "{name}: {problem}");
     }
+
     assert!(matches!(session.receive().await.unwrap(), control::session::ToHost::Cancel(_)));
     assert_eq!((site.jobs().await, fs::read_to_string(target).unwrap()), (1, job("h1").to_string()));
     assert!(folder.join("in/early.json").exists());
     let refusals = async |path| site.admin.get(path).await.to_string().matches("inbox.refused").count();
+    // Of the eight refusals, `early` and `alone` cause no event.
     assert_eq!((refusals("/api/events").await, refusals("/api/events?kinds=all").await), (0, 6));
     site.server.end().await;
 }
@@ -114,6 +133,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
 async fn the_output_folder_of_another_program_is_refused() {
     let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
+
     let started = server::Server::start_with(crate::support::config(data.path()), options(folder.path())).await;
     assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
 }
@@ -123,10 +143,13 @@ async fn a_folder_that_is_gone_shows_in_the_health() {
     let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (site, incoming) = (Site::new(data.path(), options(folder.path())).await, folder.path().join("in"));
     site.until_source_is("drop", "healthy").await;
+
     fs::remove_dir(&incoming).unwrap();
     let failing = site.until_source_is("drop", "failing").await;
     assert!(failing["problem"]["detail"].as_str().unwrap().contains("cannot use the drop folder"), "{failing}");
+
     fs::create_dir(&incoming).unwrap();
     site.until_source_is("drop", "healthy").await;
+
     site.server.end().await;
 }

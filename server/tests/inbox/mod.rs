@@ -1,4 +1,5 @@
-//! Jobs from outside services.
+//! Tests the server's integrations: the sources of jobs other than the API (a drop folder, Kafka and Redis), which
+//! together are called the inbox, and the adviser. This file has the fixture that they share.
 
 #[cfg(feature = "advice")]
 mod advice;
@@ -18,7 +19,8 @@ use test_support::until_seen_async;
 
 use crate::support::{Agent, Client, config};
 
-/// A server with the hosts h1 in the cluster web and d1 in db, and the account `ci`, which operates web.
+/// A running server with the host h1 in the cluster `web`, the host d1 in the cluster `db`, and the account `ci`, which
+/// is an operator in `web`.
 #[allow(dead_code, reason = "each feature uses a part")]
 struct Site {
     server: Server,
@@ -31,44 +33,54 @@ impl Site {
     async fn new(data: &Path, options: Options) -> Self {
         let server = Server::start_with(config(data), options).await.unwrap();
         let admin = Client::login(&server, data).await;
+
         let h1 = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
         h1.enrol().await.unwrap();
         Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1").enrol().await.unwrap();
+
         let account = json!({ "name": "ci", "password": "password of ci", "roles": { "web": "operator" } });
         assert_eq!(admin.send("POST", "/api/accounts", &[], &account).await.0, 201);
+
         Self { server, admin, h1 }
     }
 
-    /// Ends the server, does something, and starts it again.
+    /// Stops the server, calls `meanwhile`, and starts the server again with `options`.
     async fn restart(mut self, data: &Path, options: Options, meanwhile: impl FnOnce()) -> Self {
         self.server.end().await;
         meanwhile();
+
         self.server = Server::start_with(config(data), options).await.unwrap();
+        // The new server listens on other ports.
         self.admin.http = self.server.http();
         self.h1.token.server = self.server.agents().to_owned();
         self
     }
 
-    /// Waits until the API and the metrics show this state of the only source, and returns the API's view.
+    /// Waits until both the API and the metrics show that the server's only source, `name`, is in `state`. Returns the
+    /// API's entry for that source.
     async fn until_source_is(&self, name: &str, state: &str) -> Value {
         let line = format!("\nhearsay_source_healthy{{source=\"{name}\"}} {}\n", u8::from(state == "healthy"));
         let look = async || {
             let has_line = self.admin.text("GET", "/metrics", &[], &Value::Null).await.1.contains(&line);
             (self.admin.get("/api/sources").await[0].take(), has_line)
         };
+
         until_seen_async(state, look, |(it, has_line)| it["name"] == name && it["state"] == state && *has_line).await.0
     }
 
+    /// Returns the number of jobs that the server has.
     async fn jobs(&self) -> usize {
         self.admin.get("/api/jobs").await.as_array().unwrap().len()
     }
 }
 
+/// Returns a job that runs `true` on the hosts `on`.
 #[allow(dead_code, reason = "not each feature uses it")]
 fn job(on: &str) -> Value {
     json!({ "stage": [{ "on": on, "exec": { "command": ["true"] } }] })
 }
 
+/// Polls `find` until it returns a value, and returns that value. `what` describes it in the message of a timeout.
 #[allow(dead_code, reason = "not each feature uses it")]
 async fn until_found<T: Debug>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     until_seen_async(what, async || find(), Option::is_some).await.unwrap()
@@ -79,6 +91,7 @@ async fn a_wrong_setting_is_named_without_its_password() {
     let (data, mut options) = (tempfile::tempdir().unwrap(), Options::default());
     options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
     assert!(!format!("{options:?}").contains("secret"));
+
     let error = Server::start_with(config(data.path()), options).await.unwrap_err().to_string();
     assert!(error.contains("--kafka") && !error.contains("secret"), "{error}");
 }

@@ -1,4 +1,7 @@
-//! Redis, played by a few lines that know the commands which the server sends. `.ci/services/redis.sh` has real ones.
+//! Tests Redis as a source of jobs, against a small mock that implements only the commands that the server sends.
+//! `.ci/services/redis.sh` tests with real Redis servers.
+//!
+//! The server reads jobs from the stream `hearsay:tasks`, and answers in the stream `hearsay:status`.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,29 +17,37 @@ use crate::support::block_writes;
 
 #[derive(Default)]
 struct State {
-    /// The ID and the job of each entry.
+    /// The ID and the job of each entry that was ever added to `hearsay:tasks`.
     tasks: Vec<(String, String)>,
-    /// Number of the first entries that are gone.
+    /// The number of entries at the start of `tasks` that count as trimmed away.
     trimmed: usize,
+    /// While this is true, `XADD` fails as it does when Redis is out of memory.
     is_full: bool,
+    /// All commands that the mock has received, each as its words.
     commands: Vec<Vec<String>>,
 }
 
+/// A handle to the mock Redis server.
 #[derive(Clone, Default)]
 struct Redis(Arc<Mutex<State>>);
 
+/// Encodes a text as a bulk string of the Redis protocol (RESP).
 fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
 
+/// Reads one command, and returns its words. Returns `None` when the connection has ended.
 async fn read_command(stream: &mut BufReader<TcpStream>) -> Option<Vec<String>> {
+    /// Reads a line such as `*3` or `$5`, and returns its number.
     async fn length(stream: &mut BufReader<TcpStream>) -> Option<usize> {
         let mut line = String::new();
         stream.read_line(&mut line).await.ok()?;
         line.get(1..)?.trim().parse().ok()
     }
+
     let mut words = Vec::new();
     for _ in 0..length(stream).await? {
+        // The two extra bytes are the CRLF after the word.
         let mut word = vec![0; length(stream).await? + 2];
         stream.read_exact(&mut word).await.ok()?;
         words.push(String::from_utf8_lossy(&word).trim_end().to_owned());
@@ -45,23 +56,29 @@ async fn read_command(stream: &mut BufReader<TcpStream>) -> Option<Vec<String>> 
 }
 
 impl Redis {
+    /// Starts listening, and returns the options of a server that uses this mock.
     async fn start(&self) -> Options {
         let (listener, redis) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self.clone());
         let mut options = Options::default();
         options.redis = Some(Source::new(format!("redis://{}", listener.local_addr().unwrap()), "ci".to_owned()));
+
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(redis.clone().serve(BufReader::new(stream)));
             }
         });
+
         options
     }
 
+    /// Serves one connection. The result is always `None`, and only allows `?` to end the connection.
     async fn serve(self, mut stream: BufReader<TcpStream>) -> Option<()> {
         let mut queued = 0;
         loop {
             let words = read_command(&mut stream).await?;
+            // This counts the commands since `MULTI`, because `EXEC` needs one reply for each command before itself.
             queued = if words[0] == "MULTI" { 0 } else { queued + 1 };
+
             let response = match words[0].as_str() {
                 "XREAD" => self.read_after(words.last()?).await,
                 "EXISTS" => format!(":{}\r\n", self.0.lock().unwrap().tasks.len().min(1)),
@@ -70,19 +87,24 @@ impl Redis {
                 "EXEC" => format!("*{}\r\n{}", queued - 1, ":1\r\n".repeat(queued - 1)),
                 _ => "+OK\r\n".to_owned(),
             };
+
             self.0.lock().unwrap().commands.push(words);
             stream.write_all(response.as_bytes()).await.ok()?;
         }
     }
 
+    /// Answers `XREAD` with the first remaining entry after `id`, or with a null array if there is none.
     async fn read_after(&self, id: &str) -> String {
+        // The pause stands in for a blocking read, so that the server does not poll in a tight loop.
         tokio::time::sleep(Duration::from_millis(20)).await;
+
         let State { tasks, trimmed, .. } = &*self.0.lock().unwrap();
         let next = tasks.get(tasks.iter().position(|task| task.0 == id).map_or(0, |index| index + 1).max(*trimmed));
         let Some((id, job)) = next else { return "*-1\r\n".to_owned() };
         format!("*1\r\n*2\r\n{}*1\r\n*2\r\n{}*2\r\n{}{}", bulk("hearsay:tasks"), bulk(id), bulk("job"), bulk(job))
     }
 
+    /// Answers `XINFO` about the stream of jobs.
     fn facts(&self) -> String {
         let State { tasks, trimmed, .. } = &*self.0.lock().unwrap();
         let facts = [
@@ -94,21 +116,25 @@ impl Redis {
         format!("*8\r\n{}", facts.map(|(name, value)| bulk(name) + &value).concat())
     }
 
-    /// Adds an entry that is some seconds old, and returns its ID.
+    /// Adds a job with the idempotency key `key`, as an entry that is `age` seconds old. Returns the entry's ID.
     fn add(&self, age: u64, key: &str, mut job: Value) -> String {
         let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() - Duration::from_secs(age);
         let tasks = &mut self.0.lock().unwrap().tasks;
         let id = format!("{}-{}", time.as_millis(), tasks.len());
+
         job["key"] = key.into();
         tasks.push((id.clone(), job.to_string()));
         id
     }
 
+    /// Returns the commands with this name that the server has sent.
     fn sent(&self, name: &str) -> Vec<Vec<String>> {
         self.0.lock().unwrap().commands.iter().filter(|words| words[0] == name).cloned().collect()
     }
 
+    /// Waits for the server's status message of the kind `what` about the job with this key, and returns it.
     async fn status(&self, key: &str, what: &str) -> Value {
+        // The message is the last word of `XADD KEY MAXLEN ~ N * status JSON`.
         let all = || self.sent("XADD").into_iter().map(|words| serde_json::from_str::<Value>(&words[7]).unwrap());
         until_found(what, || all().find(|status| status["key"] == key && status["what"] == what)).await
     }
@@ -121,12 +147,16 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let site = Site::new(data.path(), options.clone()).await;
     let mut session = site.h1.session(0, &[]).await.unwrap();
     until_found("a read", || redis.sent("XREAD").pop()).await;
+
+    // Jobs older than 10 minutes are refused, and the account `ci` has no role in the cluster of d1.
     redis.add(601, "old", job("h1"));
     redis.add(0, "foreign", job("d1"));
     redis.add(0, "k", job("h1"));
     let order = session.order().await.number;
+    // The queue is a sorted set, in which a job's number is both score and member.
     until_found("the queue", || redis.sent("ZADD").pop().filter(|words| words[1..] == ["hearsay:queue", "1", "1"]))
         .await;
+
     session.succeed(order, 0).await;
     assert_eq!(redis.status("k", "job.ended").await["state"], "SUCCESSFUL");
     assert!(redis.status("old", "refused").await["detail"].as_str().unwrap().contains("more than 10m ago"));
@@ -139,12 +169,14 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let refused = redis.status("k", "refused").await;
     assert!(refused["detail"].as_str().unwrap().contains("belongs to job 1"));
     assert_eq!(refused["message"], format!("redis-{last}"));
+
     let written = format!("{:?}", [redis.sent("XADD"), redis.sent("HSET")]);
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 
     let site = site.restart(data.path(), options, || redis.0.lock().unwrap().commands.clear()).await;
     assert_eq!(until_found("a read", || redis.sent("XREAD").into_iter().next()).await.last(), Some(&last));
     assert_eq!(site.jobs().await, 1);
+
     site.server.end().await;
 }
 
@@ -152,12 +184,15 @@ async fn messages_are_answered_and_a_restart_reads_on() {
 async fn a_message_waits_while_the_server_cannot_save() {
     let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
     let site = Site::new(data.path(), redis.start().await).await;
+
     let blocked = block_writes(data.path());
     redis.add(0, "k", job("h1"));
     assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job("h1")).await.0, 503);
+
     drop(blocked);
     assert_eq!(redis.status("k", "job.submitted").await["job"], 1);
     assert_eq!(site.jobs().await, 1);
+
     site.server.end().await;
 }
 
@@ -166,9 +201,12 @@ async fn trimmed_entries_and_refused_writes_show_in_the_health() {
     let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
     let options = redis.start().await;
     let site = Site::new(data.path(), options.clone()).await;
+
     redis.add(0, "a", job("h1"));
     redis.status("a", "job.submitted").await;
     assert_eq!(site.until_source_is("redis", "healthy").await["loss"], Value::Null);
+
+    // While the server is down, the entries a, b and c are trimmed. It has read only a, so two are lost.
     let overflow = || {
         for key in ["b", "c", "d"] {
             redis.add(0, key, job("h1"));
@@ -177,12 +215,15 @@ async fn trimmed_entries_and_refused_writes_show_in_the_health() {
         (state.trimmed, state.is_full) = (3, true);
     };
     let site = site.restart(data.path(), options, overflow).await;
+
     until_seen_async("the second job", async || site.jobs().await, |&jobs| jobs == 2).await;
     let failing = site.until_source_is("redis", "failing").await;
     assert!(failing["problem"]["detail"].as_str().unwrap().contains("cannot write hearsay:status"), "{failing}");
     assert!(failing["loss"]["detail"].as_str().unwrap().starts_with("2 entries of hearsay:tasks"), "{failing}");
+
     redis.0.lock().unwrap().is_full = false;
     site.until_source_is("redis", "healthy").await;
     redis.status("d", "job.submitted").await;
+
     site.server.end().await;
 }

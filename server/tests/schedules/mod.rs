@@ -1,4 +1,5 @@
-//! Saved and scheduled work, with hosts that never connect.
+//! Tests schedules through the server's API. A schedule is saved work, such as a job, that runs on request or at set
+//! times. The hosts never connect, so a job either fails at once or waits.
 
 use serde_json::{Value, json};
 use test_support::until_seen_async;
@@ -7,18 +8,22 @@ use crate::access::World;
 use crate::secrets::stolen;
 use crate::support::{Agent, Client, database, start};
 
+/// A cron expression that is due every second.
 const EACH_SECOND: &str = "* * * * * *";
+/// The body of a request that has none.
 const NULL: &Value = &Value::Null;
 
-/// A job that fails at once.
+/// Returns a job that fails at once, because it does not wait for its hosts to connect.
 fn job(on: &str) -> Value {
     json!({ "stage": [{ "on": on, "wait": "0s", "exec": { "command": ["true"] } }] })
 }
 
+/// Returns a schedule that runs `job` at the times of a cron expression, in UTC.
 fn timed(name: &str, cron: &str, job: &Value) -> Value {
     json!({ "name": name, "cron": cron, "zone": "UTC", "job": job })
 }
 
+/// Sends a request, written as `METHOD PATH`, and asserts the status of the response. Returns the response's body.
 async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Value {
     let (method, path) = request.split_once(' ').unwrap();
     let (found, answer) = client.send(method, path, &[], body).await;
@@ -26,25 +31,28 @@ async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Valu
     answer
 }
 
+/// Asserts that a request fails with `status`, and with a message that contains `detail`.
 async fn refused(client: &Client, request: &str, body: &Value, status: u16, detail: &str) {
     let answer = send(client, request, body, status).await;
     assert!(answer["detail"].as_str().unwrap().contains(detail), "{request}: {answer}");
 }
 
-/// Returns the events about schedules that a client sees.
+/// Returns the events about schedules that the client may see, each as `WHO WHAT DETAIL`.
 async fn events(client: &Client) -> Vec<String> {
     let events = client.get("/api/events?kinds=all&limit=1000").await;
     let line = |it: &Value| ["who", "what", "detail"].map(|key| it[key].as_str().unwrap()).join(" ");
     events.as_array().unwrap().iter().map(line).filter(|line| line.contains(" schedule.")).collect()
 }
 
+/// Waits until the server has skipped a run of the schedule `name`, with a message that contains `reason`.
 async fn until_skipped(client: &Client, name: &str, reason: &str) {
     let begin = format!("server schedule.skipped {name}: ");
     let has = |lines: &Vec<String>| lines.iter().any(|line| line.starts_with(&begin) && line.contains(reason));
     until_seen_async(reason, async || events(client).await, has).await;
 }
 
-/// Runs a schedule to its end, and returns the author and the hosts of its job.
+/// Runs a schedule once as `client`, and waits until its job has ended. Returns the job's author and hosts, separated
+/// by spaces.
 async fn run(world: &World, client: &Client, name: &str) -> String {
     let started = send(client, &format!("POST /api/schedules/{name}/run"), NULL, 202).await;
     let job = world.admin.ended(started["job"].as_u64().unwrap()).await;
@@ -58,8 +66,10 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
     let admin = &world.admin;
     let olga = world.account("olga", json!({ "web": "operator" })).await;
     let paul = world.account("paul", json!({ "web": "operator" })).await;
+
     send(&olga, "POST /api/schedules", &json!({ "name": "a", "job": job("all") }), 201).await;
     assert_eq!(run(&world, admin, "a").await, "olga h1");
+
     Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3").enrol().await.unwrap();
     assert_eq!(run(&world, &paul, "a").await, "olga h1 h3");
 
@@ -73,8 +83,11 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
     until_skipped(admin, "a", "olga needs the role operator").await;
     send(admin, "DELETE /api/accounts/olga", NULL, 204).await;
     until_skipped(admin, "a", "its owner olga was removed").await;
+
+    // A new account with the same name does not become the owner.
     world.account("olga", json!({ "*": "operator" })).await;
     refused(admin, "POST /api/schedules/a/run", NULL, 409, "its owner olga was removed").await;
+
     send(admin, "POST /api/schedules?replace=true", &json!({ "name": "a", "job": job("h2") }), 200).await;
     assert_eq!(run(&world, admin, "a").await, "admin h2");
 }
@@ -85,24 +98,29 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
     let admin = &world.admin;
     let vera = world.account("vera", json!({ "web": "viewer" })).await;
     let olga = world.account("olga", json!({ "web": "operator" })).await;
+
     let exec = json!({ "script": "echo SCRIPT", "stdin": "SECRET", "env": { "A": "SECRET" } });
     let stages = json!([{ "on": "h1", "exec": exec }, { "on": "h1", "file": { "to": "/a", "content": "SECRET" } }]);
     let saved = send(admin, "POST /api/schedules", &timed("web", "@yearly", &json!({ "stage": stages })), 201).await;
     send(admin, "POST /api/schedules", &json!({ "name": "both", "job": job("all") }), 201).await;
+
     let [operator, viewer] = [olga.get("/api/schedules/web").await, vera.get("/api/schedules/web").await];
     for (view, has_script) in [(saved, true), (operator, true), (viewer, false)] {
         let text = view.to_string();
+        // U0VDUkVU is SECRET in base64.
         assert!(
             !text.contains("SECRET") && !text.contains("U0VDUkVU") && text.contains("SCRIPT") == has_script,
             "{text}"
         );
     }
     assert_eq!(vera.get("/api/schedules").await.as_array().unwrap().len(), 1);
+
     for request in ["POST /web/run", "POST /web/pause", "POST /web/resume", "DELETE /web"] {
         let request = request.replace(" /", " /api/schedules/");
         send(&vera, &request, NULL, 403).await;
         refused(&olga, &request.replace("web", "both"), NULL, 404, "there is no schedule both").await;
     }
+
     send(&vera, "POST /api/schedules", &json!({ "name": "new", "job": job("h1") }), 403).await;
     refused(&olga, "POST /api/schedules?replace=true", &json!({ "name": "both", "job": job("h1") }), 409, "taken")
         .await;
@@ -112,9 +130,11 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
     }
     let replaced = send(&olga, "POST /api/schedules?replace=true", &timed("web", "0  3 1 1 *", &job("h1")), 200).await;
     assert_eq!((&replaced["paused"], replaced["events"].as_array().unwrap().len()), (&json!(true), 3));
+
     send(&olga, "POST /api/schedules/web/resume", NULL, 200).await;
     send(&olga, "DELETE /api/schedules/web", NULL, 204).await;
     send(admin, "DELETE /api/schedules/both", NULL, 204).await;
+
     let expected = [
         "admin schedule.added web: runs at @yearly in UTC as admin",
         "olga schedule.paused web: paused",
@@ -122,6 +142,7 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
         "olga schedule.resumed web: resumed",
         "olga schedule.removed web: removed",
     ];
+    // The admin also sees the two events of the schedule `both`.
     assert_eq!((events(&vera).await, events(admin).await.len()), (expected.map(str::to_owned).to_vec(), 7));
 }
 
@@ -131,10 +152,12 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
     let admin = &world.admin;
     let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
     let keyed = async || admin.send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NULL).await.1;
+
     send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
     assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": false }));
     assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": true }));
     refused(admin, "POST /api/schedules/a/run", NULL, 409, "job 1 of an earlier run has not ended").await;
+
     send(admin, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &waiting), 200).await;
     until_skipped(admin, "a", "job 1 of an earlier run has not ended").await;
     send(admin, "POST /api/jobs/1/cancel", NULL, 202).await;
@@ -153,6 +176,7 @@ async fn mistakes_are_refused_and_change_nothing() {
     let admin = &world.admin;
     send(admin, "POST /api/schedules", &json!({ "name": "a", "job": job("h1") }), 201).await;
     let before = admin.get("/api/schedules/a").await;
+
     let artifact = json!({ "stage": [{ "on": "h1", "file": { "to": "/a", "artifact": "0".repeat(64) } }] });
     for (body, status, detail) in [
         (json!({ "name": "a b", "job": job("h1") }), 400, "is not a name"),
@@ -167,6 +191,7 @@ async fn mistakes_are_refused_and_change_nothing() {
     ] {
         refused(admin, "POST /api/schedules?replace=true", &body, status, detail).await;
     }
+
     refused(admin, "POST /api/schedules", &json!({ "name": "a", "job": job("h2") }), 409, "--replace").await;
     refused(admin, "POST /api/schedules/a/pause", NULL, 409, "only on request").await;
     send(admin, "POST /api/schedules?replace=true&dry_run=true", &timed("a", "@daily", &job("h2")), 200).await;
@@ -181,13 +206,17 @@ async fn mistakes_are_refused_and_change_nothing() {
 #[tokio::test]
 async fn a_restart_reports_the_times_that_it_missed() {
     let World { data, server, admin } = World::new().await;
+
     send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job("h1")), 201).await;
     until_seen_async("a run", async || admin.get("/api/schedules/a").await, |it| it["last_run"]["job"].is_u64()).await;
+
     server.end().await;
-    // Each second is due.
+    // The schedule is due every second, so the server misses at least one run during this pause.
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
+
     let server = start(data.path()).await;
     let admin = Client { http: server.http(), ..admin };
+
     until_skipped(&admin, "a", "the server was stopped").await;
     let resumed = |lines: &Vec<String>| lines.last().unwrap().contains("schedule.started");
     until_seen_async("a later run", async || events(&admin).await, resumed).await;
@@ -196,9 +225,11 @@ async fn a_restart_reports_the_times_that_it_missed() {
 #[tokio::test]
 async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     let World { data, server, admin } = World::new().await;
+
     let job = json!({ "stage": [{ "on": "h1", "wait": "0s", "exec": { "script": "echo script-secret" } }] });
     send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job), 201).await;
     until_seen_async("a run", async || admin.get("/api/schedules/a").await, |it| it["last_run"]["job"].is_u64()).await;
+
     let stolen = stolen(data.path(), database::url(data.path()));
     assert!(stolen.contains(EACH_SECOND) && !stolen.contains("script-secret"));
     server.end().await;
@@ -206,8 +237,10 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     std::fs::remove_dir_all(data.path().join("database-keys")).unwrap();
     let server = start(data.path()).await;
     let admin = Client { http: server.http(), ..admin };
+
     until_skipped(&admin, "a", "database-keys").await;
     assert_eq!(admin.get("/api/schedules").await[0]["name"], "a");
+
     send(&admin, "POST /api/schedules?replace=true", &json!({ "name": "a", "job": job }), 200).await;
     assert_eq!(admin.get("/api/schedules/a").await["job"]["stages"][0]["options"]["script"], "echo script-secret");
 }
@@ -221,6 +254,7 @@ async fn a_retry_is_a_run_of_its_schedule() {
         send(admin, &format!("POST /api/jobs/{job}/cancel"), NULL, 202).await;
         admin.ended(job).await;
     };
+
     send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
 
     send(admin, "POST /api/schedules/a/run", NULL, 202).await;
@@ -229,7 +263,7 @@ async fn a_retry_is_a_run_of_its_schedule() {
     refused(admin, "POST /api/jobs/1/retry", NULL, 409, "job 2 of the same schedule has not ended").await;
     cancel(2).await;
 
-    // Job 3 repeats the last run, and job 5 the retry of an older one.
+    // Job 3 is a retry of the last run. Job 4 is a retry of an older run, and job 5 is a retry of job 4.
     send(admin, "POST /api/jobs/2/retry", NULL, 202).await;
     refused(admin, "POST /api/schedules/a/run", NULL, 409, "job 3 of an earlier run has not ended").await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 3);

@@ -1,4 +1,5 @@
-//! Secrets in the database: their encryption, a missing key, and the removal of jobs.
+//! Tests how the server protects the secrets of jobs in its database: their encryption, the behaviour when a key is
+//! missing, and the removal of jobs.
 
 use std::fs;
 use std::path::Path;
@@ -13,24 +14,30 @@ use crate::support::{Agent, Client, Session, config, database, sqlite_config, st
 /// The secrets of [`job`]. Standard input is stored as base64.
 const SECRETS: [&str; 4] = ["script-secret", "env-secret", "c3RkaW4tc2VjcmV0", "file-secret"];
 
+/// Returns a job for h1 whose script, environment, standard input and file each contain a secret.
 fn job() -> Value {
     let exec = json!({ "script": "echo script-secret", "env": { "A": "env-secret" }, "stdin": "stdin-secret" });
     let file = json!({ "to": "/etc/db.conf", "content": "file-secret" });
     json!({ "name": "deploy-name", "stage": [{ "on": "h1", "exec": exec }, { "on": "h1", "file": file }] })
 }
 
-/// Returns all that a thief of the database gets: its live files, or a dump.
+/// Returns everything that a thief of the database would get, as text: the live files of SQLite, or a dump of the
+/// PostgreSQL database at `url`.
 pub(crate) fn stolen(data: &Path, url: Option<String>) -> String {
     let bytes = match url {
         Some(url) => Command::new("pg_dump").arg(url).output().unwrap().stdout,
-        // Another process reads them: closing a file here would release the locks of the server's connections.
+        // Another process reads the files, because closing one in this process would release the locks of the server's
+        // connections.
         None => Command::new("cat").args(["hearsay.db", "hearsay.db-wal"]).current_dir(data).output().unwrap().stdout,
     };
+
     let text = String::from_utf8_lossy(&bytes).into_owned();
+    // This proves that the database was read, so that the absence of a secret means something.
     assert!(text.contains("job.submitted"));
     text
 }
 
+/// Enrols the host h1, and opens its session.
 async fn host(client: &Client) -> (Agent, Session) {
     let agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
@@ -38,6 +45,7 @@ async fn host(client: &Client) -> (Agent, Session) {
     (agent, session)
 }
 
+/// Waits for the next order, and skips other messages.
 async fn next_order(session: &mut Session) -> Order {
     loop {
         if let ToHost::Order(order) = session.receive().await.unwrap() {
@@ -46,6 +54,7 @@ async fn next_order(session: &mut Session) -> Order {
     }
 }
 
+/// Submits a job, always with the same idempotency key.
 async fn submit(client: &Client, job: &Value) -> (u16, Value) {
     client.send("POST", "/api/jobs", &["Idempotency-Key: k1"], job).await
 }
@@ -59,6 +68,7 @@ async fn fail_job(client: &Client, session: &mut Session) {
     client.ended(1).await;
 }
 
+/// Sends a request without a body. Returns the status and the error's detail, which is empty if the request succeeds.
 async fn refusal(client: &Client, method: &str, path: &str) -> (u16, String) {
     let (status, response) = client.send(method, path, &[], &Value::Null).await;
     (status, response["detail"].as_str().unwrap_or_default().to_owned())
@@ -77,6 +87,7 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
     let client = Client { http: server.http(), ..client };
     agent.token.server = server.agents().to_owned();
     let mut session = agent.session(1, &[]).await.unwrap();
+
     assert_eq!(submit(&client, &job()).await.1["replayed"], true);
     assert_eq!(refusal(&client, "POST", "/api/jobs/1/retry").await.0, 202);
     let first = next_order(&mut session).await;
@@ -84,12 +95,15 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
     let second = next_order(&mut session).await;
     session.succeed(second.number, 0).await;
     client.ended(2).await;
+
     let (orders, stolen) = (first.action + &second.action, stolen(data.path(), database::url(data.path())));
     for secret in SECRETS {
         assert!(orders.contains(secret) && !stolen.contains(secret), "{secret}");
     }
+
     let by_action = client.get("/api/statistics?by=action").await;
     assert_eq!((&by_action[1]["name"], &by_action[1]["count"]), (&json!("file"), &json!(1)));
+
     server.end().await;
 }
 
@@ -97,7 +111,9 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
 async fn the_migration_leaves_clear_text_only_in_its_copy() {
     let data = tempfile::tempdir().unwrap();
     let old = crate::released::load(data.path(), include_str!("../released/schema-2.sql"));
-    // More than a page of the migration, and a job that has been deleted.
+
+    // The migration encrypts 200 jobs at a time, so these jobs need several pages. The deleted stages leave their
+    // secrets in the free space of the file.
     let more = r#"
         WITH RECURSIVE n(id) AS (SELECT 100 UNION ALL SELECT id + 1 FROM n WHERE id < 600)
         INSERT INTO job SELECT n.id, name, state, reason, author, n.id, 'hash-secret', exclusive, NULL, created_at,
@@ -108,14 +124,18 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
         PRAGMA secure_delete = OFF; DELETE FROM stage WHERE job_id < 300 AND job_id >= 100;"#;
     old.execute_batch(more).unwrap();
     drop(old);
+
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
+    // Before it migrates, the server copies the database to a file that is named after the old schema version.
     let copy = String::from_utf8_lossy(&fs::read(data.path().join("hearsay.db.2")).unwrap()).into_owned();
     let stolen = stolen(data.path(), None);
     for secret in ["file-secret", "hash-secret", r#""script":"exit 3""#] {
         assert!(copy.contains(secret) && !stolen.contains(secret), "{secret}");
     }
+
     let client = Client::login(&server, data.path()).await;
     assert_eq!(client.get("/api/jobs/600").await["stages"][0]["action"], json!({ "file": { "to": "/a" } }));
+
     server.end().await;
 }
 
@@ -134,39 +154,46 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     fs::rename(&key, &aside).unwrap();
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
+
     for (method, path) in [("GET", "/api/jobs/1"), ("POST", "/api/jobs/1/retry")] {
         let (status, detail) = refusal(&client, method, path).await;
         assert!(status == 409 && detail.contains(key.to_str().unwrap()), "{status} {detail}");
     }
     assert_eq!(submit(&client, &job()).await.0, 409, "it must not run again");
     assert_eq!(client.get(&format!("/api/jobs/{plain}")).await["id"], plain);
+
     let (folder, url, backups) = (data.path().to_owned(), database::url(data.path()), tempfile::tempdir().unwrap());
     let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
     assert!(backup.await.unwrap().unwrap_err().to_string().contains("a backup would be incomplete"));
+
     let (_, later) = client.send("POST", "/api/jobs", &[], &job()).await;
     server.end().await;
 
     fs::rename(&aside, &key).unwrap();
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
+
     for id in [&json!(1), &later["id"]] {
         let shown = client.get(&format!("/api/jobs/{id}")).await;
         assert_eq!(shown["stages"][0]["options"]["script"], "echo script-secret");
     }
     server.end().await;
 
-    // The later job is open.
+    // The later job is still open, so the server does not start without its key.
     fs::rename(&keys, &aside).unwrap();
     let error = Server::start(config(data.path())).await.unwrap_err().to_string();
     assert!(error.contains("job 1, 3.") && error.contains("--erase-unreadable"), "{error}");
+
     let mut options = Options::default();
     options.erase_unreadable = true;
     let server = Server::start_with(config(data.path()), options).await.unwrap();
     let client = Client { http: server.http(), ..client };
+
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);
     assert!(client.get("/api/events?kinds=all").await.to_string().contains("for lack of their key: job 1, 3"));
     assert!(!data.path().join("logs/1").exists());
     assert_eq!(client.exec(&["true"]).await, 4);
+
     server.end().await;
 }
 
@@ -177,6 +204,7 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
     let client = Client::login(&server, data.path()).await;
     let (_, mut session) = host(&client).await;
     fail_job(&client, &mut session).await;
+
     let viewer = json!({ "name": "viewer", "password": "a-password-1", "roles": { "*": "viewer" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &viewer).await.0, 201);
     assert_eq!(refusal(&client.log_in("viewer", "a-password-1").await, "DELETE", "/api/jobs/1").await.0, 403);
@@ -184,25 +212,31 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
 
     assert_eq!(refusal(&client, "DELETE", "/api/jobs/1").await.0, 204);
     assert!(!data.path().join("logs/1").exists());
+
     for (method, path) in [("DELETE", ""), ("GET", ""), ("GET", "/log"), ("POST", "/retry")] {
         assert_eq!(refusal(&client, method, &format!("/api/jobs/1{path}")).await.0, 404);
     }
     assert_eq!(client.get("/api/jobs").await, json!([]));
+
     let events = client.get("/api/events?kinds=all&job=1").await;
     let line = |event: &Value| format!("{} {} {}", event["who"], event["what"], event["detail"]).replace('"', "");
     let lines: Vec<String> = events.as_array().unwrap().iter().map(line).collect();
     assert_eq!(lines[0], "admin job.submitted ");
     assert_eq!(lines[lines.len() - 2..], ["server job.ended FAILED", "admin job.removed "]);
+
     let stolen = stolen(data.path(), database::url(data.path()));
     assert!(!stolen.contains("deploy-name") && !stolen.contains("reason-text"));
     server.end().await;
 
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
+
     let (status, repeated) = submit(&client, &job()).await;
     assert!(status == 409 && repeated["detail"].as_str().unwrap().contains("job 1, which was removed"), "{repeated}");
+
     assert_eq!(client.exec(&["true"]).await, 2);
     let (status, detail) = refusal(&client, "DELETE", "/api/jobs/2").await;
     assert!(status == 409 && detail.contains("still open"), "{detail}");
+
     server.end().await;
 }

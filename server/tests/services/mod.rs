@@ -1,17 +1,21 @@
-//! The rows of a service, on either database.
+//! Tests that the server stores a service, its settings and its artifacts across a restart, in SQLite or PostgreSQL.
+//! The test plays the host's agent, so no Redis really runs.
 
 use control::session::{FromHost, ToHost};
 use serde_json::{Value, json};
 
 use crate::support::{Agent, Client, Session, start};
 
+/// The API path of the service `cache` in the cluster `web`.
 const PATH: &str = "/api/services/web/cache";
 
-/// Lets all tasks of an operation succeed.
+/// Starts an operation on a service with this request, and reports success for each of its stages. Asserts that the
+/// operation succeeds.
 async fn operate(client: &Client, session: &mut Session, method: &str, path: &str, body: Value) {
     let (status, operation) = client.send(method, path, &[], &body).await;
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();
+
     for _ in client.get(&format!("/api/jobs/{id}")).await["stages"].as_array().unwrap() {
         let order = loop {
             if let ToHost::Order(order) = session.receive().await.unwrap() {
@@ -20,6 +24,7 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
         };
         session.succeed(order.number, 0).await;
     }
+
     client.ended(id).await;
     assert_eq!(client.get(&format!("/api/service-operations/{id}")).await["state"], "SUCCESSFUL");
 }
@@ -32,10 +37,13 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     let agent = Agent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let new = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
     let (status, problem) = client.send("POST", "/api/services", &[], &new).await;
     assert!(status == 400 && problem["detail"].as_str().unwrap().contains("address of h1 is unknown"), "{problem}");
+
     client.send("PATCH", "/api/hosts/h1", &[], &json!({ "labels": { "address": "db.example.org" } })).await;
+    // With the fact `stacks`, the agent says that it supports services.
     session.send(FromHost::Facts(json!({ "stacks": 1 }).to_string())).await;
     while client.get("/api/hosts/h1").await["facts"]["stacks"] != 1 {}
 
@@ -46,21 +54,27 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     operate(&client, &mut session, "PUT", &settings, json!({ "settings": { "port": null } })).await;
     assert_eq!(client.get(&format!("{settings}?version=1")).await["settings"]["port"], 7000);
     assert_eq!(client.get(&format!("{PATH}/history?after=2")).await[0]["kind"], "add");
+
     let stacks = client.get("/api/stacks").await;
     let stack = &stacks.as_array().unwrap().iter().rfind(|stack| stack["name"] == "redis").unwrap()["artifact"];
     let artifact = format!("/api/artifacts/{}", stack.as_str().unwrap());
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 409);
+
     let (_, metrics) = client.text("GET", "/metrics", &[], &Value::Null).await;
     assert!(metrics.contains(r#"_member_healthy{cluster="web",service="cache",role="primary",host="h1"} 0"#));
     assert!(!client.get("/api/events").await.to_string().contains("service.ended"), "old clients cannot parse it");
+
     server.end().await;
 
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
+    // The null value has reset the port to the stack's default.
     assert_eq!(client.get(&settings).await["settings"]["port"], 6379);
+
     let (status, removal) = client.send("POST", &format!("{PATH}/remove"), &[], &json!({ "skip_absent": true })).await;
     assert_eq!((status, &removal["state"], &removal["skipped"]), (202, &json!("SUCCESSFUL"), &json!(["h1"])));
     assert_eq!(client.get("/api/services").await, json!([]));
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 204);
+
     server.end().await;
 }

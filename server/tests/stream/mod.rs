@@ -1,4 +1,5 @@
-//! The stream of a job, and what it hides.
+//! Tests the stream of a job, which sends the job's stages, output and results as lines of JSON called frames. It also
+//! tests which secrets the API hides from viewers.
 
 use control::session::{FromHost, Log};
 use serde_json::{Value, json};
@@ -10,32 +11,38 @@ use tokio::time::timeout;
 
 use crate::support::{Agent, Client, Session, start};
 
+/// A reader of the frames of a job's stream.
 struct Frames(Lines<BufReader<TcpStream>>);
 
 impl Frames {
     async fn open(client: &Client, path: &str) -> Self {
         let (response, body) = client.follow(path).await;
+        // This header keeps a proxy such as nginx from buffering the stream.
         assert_eq!(response.header("x-accel-buffering"), Some("no"), "{response:?}");
         Self(body.lines())
     }
 
-    /// Returns the next frame in a few words. It passes over heartbeats and open states.
+    /// Returns a summary of the next frame, such as `task h1 SUCCESSFUL`, or `None` at the end of the stream. The
+    /// summary is the frame's kind and its main fields. Heartbeats and the frames of open jobs and tasks are skipped.
     async fn next(&mut self) -> Option<String> {
         loop {
             let line = timeout(TIMEOUT, self.0.next_line()).await.expect("a line comes").ok()??;
             let Ok(Value::Object(frame)) = serde_json::from_str(&line) else { continue };
             let (kind, body) = frame.into_iter().next().unwrap();
+
             let keys: &[&str] = match kind.as_str() {
                 "job" | "task" if body["ended_at"].is_null() => continue,
                 "stage" => &["number", "name"],
                 _ => &["host", "state", "offset", "text", "base64", "bytes"],
             };
+
             let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let words = keys.iter().map(|&key| &body[key]).filter(|value| !value.is_null()).map(word);
             return Some(std::iter::once(kind).chain(words).collect::<Vec<_>>().join(" "));
         }
     }
 
+    /// Asserts that the next frames have these summaries.
     async fn expect(&mut self, frames: &[&str]) {
         for &frame in frames {
             assert_eq!(self.next().await.as_deref(), Some(frame));
@@ -43,9 +50,11 @@ impl Frames {
     }
 }
 
+/// Starts a server with two connected hosts. Returns the server, the admin's client, and the sessions of h1 and h2.
 async fn cluster(data: &std::path::Path) -> (Server, Client, Session, Session) {
     let server = start(data).await;
     let client = Client::login(&server, data).await;
+
     let token = client.join_token(json!({ "uses": 2 })).await;
     let connect = async |name| {
         let agent = Agent::new(token.clone(), name);
@@ -53,9 +62,11 @@ async fn cluster(data: &std::path::Path) -> (Server, Client, Session, Session) {
         agent.session(0, &[]).await.unwrap()
     };
     let (h1, h2) = (connect("h1").await, connect("h2").await);
+
     (server, client, h1, h2)
 }
 
+/// Adds the account `vera`, a viewer of all clusters, and logs in to it.
 async fn viewer(client: &Client) -> Client {
     let account = json!({ "name": "vera", "password": "long enough", "roles": { "*": "viewer" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &account).await.0, 201);
@@ -71,17 +82,21 @@ async fn stages_come_in_order_although_a_log_is_late() {
         { "on": "h2", "name": "second", "exec": { "shell": "two" } },
     ] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
+
     let mut frames = Frames::open(&client, "/api/jobs/1/stream?follow=true").await;
     assert_eq!(h1.order().await.variables["HEARSAY_HOST"], "h1");
     h1.log(1, 0, "a\t").await;
     frames.expect(&["stage 1", "output h1 0 a\t"]).await;
 
+    // The log of h1 has 11 bytes. Its last byte arrives after the job has ended, and the 8 before it never do.
     h1.succeed(1, 11).await;
     h2.order().await;
     h2.log(1, 0, "b").await;
     h2.succeed(1, 1).await;
     client.ended(1).await;
     h1.send(FromHost::Log(Log { order: 1, offset: 10, data: vec![255] })).await;
+
+    // The byte 255 is not UTF-8, so the stream sends it in base64.
     let first = ["gap h1 2 8", "output h1 10 /w==", "task h1 SUCCESSFUL"];
     let second = ["stage 2 second", "output h2 0 b", "task h2 SUCCESSFUL", "job SUCCESSFUL", "end"];
     frames.expect(&[&first[..], &second].concat()).await;
@@ -98,27 +113,34 @@ async fn viewers_see_no_secrets_and_lose_their_stream_with_their_account() {
     let data = tempfile::tempdir().unwrap();
     let (_server, client, mut h1, mut h2) = cluster(data.path()).await;
     let viewer = viewer(&client).await;
+
     let job = json!({ "stage": [
         { "on": "h1", "file": { "to": "/a", "content": "SECRET1", "dry_run": true } },
         { "on": "h2", "exec": { "script": "SECRET2", "stdin": "SECRET3", "env": { "KEY": "SECRET4" } } },
     ] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
+
     h1.order().await;
+    // The log of a dry run shows the file's contents.
     h1.log(1, 0, "+SECRET1").await;
     h1.succeed(1, 8).await;
     assert!(h2.order().await.action.contains("SECRET4"));
+
     for path in ["/api/jobs", "/api/jobs/1", "/api/jobs/1/stream", "/api/events"] {
         let (status, text) = viewer.text("GET", path, &[], &Value::Null).await;
         assert!(status == 200 && !text.contains("SECRET"), "{path}: {text}");
     }
+
     let log = "/api/jobs/1/log?host=h1";
     assert_eq!(viewer.text("GET", log, &[], &Value::Null).await.0, 403);
     assert_eq!(client.text("GET", log, &[], &Value::Null).await, (200, "+SECRET1".to_owned()));
+
     let options = json!({ "env_names": ["KEY"], "stdin_bytes": 7, "script_bytes": 7, "script": "SECRET2" });
     assert_eq!(client.get("/api/jobs/1").await["stages"][1]["options"], options);
 
     let mut frames = Frames::open(&viewer, "/api/jobs/1/stream?follow=true").await;
     frames.expect(&["stage 1", "task h1 SUCCESSFUL", "stage 2"]).await;
+
     assert_eq!(client.send("DELETE", "/api/accounts/vera", &[], &Value::Null).await.0, 204);
     h2.log(1, 0, "later").await;
     assert_eq!(frames.next().await, None);
@@ -131,6 +153,7 @@ async fn options_survive_a_restart_and_a_retry() {
     let client = Client::login(&server, data.path()).await;
     let mut agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
+
     let job = json!({ "stage": [{ "on": "h1", "exec": { "command": ["id"], "user": "olga" } }] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
     server.end().await;
@@ -139,9 +162,12 @@ async fn options_survive_a_restart_and_a_retry() {
     let client = Client::login(&server, data.path()).await;
     server.agents().clone_into(&mut agent.token.server);
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let action = r#"{"exec":{"command":["id"],"user":"olga"}}"#;
     assert_eq!(session.order().await.action, action);
+
     session.fail(1, "no such user").await;
+    // This skips the message that tells the host to forget the order.
     session.receive().await.unwrap();
     assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await.0, 202);
     assert_eq!(session.order().await.action, action);
@@ -152,16 +178,19 @@ async fn hundreds_of_followers_leave_the_api_responsive() {
     let data = tempfile::tempdir().unwrap();
     let (_server, client, mut h1, mut h2) = cluster(data.path()).await;
     client.exec(&["true"]).await;
+
     let mut followers = Vec::new();
     for _ in 0..300 {
         followers.push(Frames::open(&client, "/api/jobs/1/stream?follow=true&host=h1").await);
     }
+
     h1.order().await;
     h2.order().await;
     h1.succeed(1, 0).await;
     for frames in &mut followers {
         frames.expect(&["stage 1", "task h1 SUCCESSFUL", "end"]).await;
     }
+
     h2.fail(1, "no").await;
     client.ended(1).await;
     let jobs = client.get("/api/jobs?host=h1&state=failed").await;

@@ -1,4 +1,5 @@
-//! A server on loopback, an agent that speaks gRPC, and a client of the API.
+//! The helpers of the server's integration tests: a real server on loopback, a client of its HTTP API, and a scripted
+//! agent that speaks the hosts' gRPC protocol.
 
 pub(crate) mod database;
 
@@ -22,12 +23,13 @@ use tokio::time::timeout;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Request, Status, Streaming};
 
-/// Returns the settings of a server.
+/// Returns the configuration of a server on free loopback ports. It uses PostgreSQL under `.ci/postgres`, and SQLite
+/// otherwise.
 pub(crate) fn config(data: &Path) -> Config {
     Config { database: database::url(data), ..sqlite_config(data) }
 }
 
-/// Returns the settings of a server that uses SQLite even beside `.ci/postgres`.
+/// Returns the configuration of a server that uses SQLite even under `.ci/postgres`.
 pub(crate) fn sqlite_config(data: &Path) -> Config {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
     Config {
@@ -45,26 +47,28 @@ pub(crate) async fn start(data: &Path) -> Server {
     Server::start(config(data)).await.unwrap()
 }
 
-/// Keeps the server from writing until the returned value is dropped.
+/// Locks the database, so that the server cannot save jobs until the returned value is dropped.
 pub(crate) fn block_writes(data: &Path) -> Box<dyn Any> {
     let Some(url) = database::url(data) else {
         let database = rusqlite::Connection::open(data.join("hearsay.db")).unwrap();
         database.execute_batch("BEGIN IMMEDIATE").unwrap();
         return Box::new(database);
     };
+
     let mut psql = Psql(Command::new("psql").arg(url).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     psql.0.stdin.as_ref().unwrap().write_all(b"BEGIN; LOCK TABLE job IN EXCLUSIVE MODE; SELECT 'locked';\n").unwrap();
+
     let lines = BufReader::new(psql.0.stdout.take().unwrap()).lines();
     assert!(lines.map_while(Result::ok).any(|line| line.contains("locked")));
     Box::new(psql)
 }
 
-/// A session that ends with this value.
+/// A `psql` process, whose database session and locks end when this value is dropped.
 struct Psql(Child);
 
 impl Drop for Psql {
     fn drop(&mut self) {
-        // This closes its standard input.
+        // `wait` first closes the standard input of `psql`, which makes it exit.
         let _ = self.0.wait();
     }
 }
@@ -77,13 +81,13 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Logs in with the first password.
+    /// Logs in as `admin`, with the password that the server has written to its data folder at its first start.
     pub(crate) async fn login(server: &Server, data: &Path) -> Self {
         let password = std::fs::read_to_string(data.join("first-password")).unwrap();
         Self { http: server.http(), token: String::new() }.log_in("admin", password.trim()).await
     }
 
-    /// Returns a client for another account.
+    /// Logs in to another account at the same server, and returns its client.
     pub(crate) async fn log_in(&self, name: &str, password: &str) -> Self {
         let login = json!({ "name": name, "password": password });
         let (status, answer) = self.send("POST", "/api/login", &[], &login).await;
@@ -105,24 +109,30 @@ impl Client {
         self.request(method, path).body(body).send_async(self.connect().await).await
     }
 
-    /// Begins a `GET` that must succeed, and returns the head of the response and a reader of its body.
+    /// Sends a `GET` for a streaming response, which must succeed. Returns the head of the response and a reader of its
+    /// body.
     pub(crate) async fn follow(&self, path: &str) -> (Response, tokio::io::BufReader<TcpStream>) {
         let (response, body) = self.request("GET", path).open_async(self.connect().await).await;
         assert_eq!(response.status, 200, "{path}: {response:?}");
         (response, body)
     }
 
+    /// Sends a request with a JSON body, or with none if `body` is null. Returns the status and the text of the
+    /// response.
     pub(crate) async fn text(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, String) {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let response = self.request(method, path).headers(headers).body(body).send_async(self.connect().await).await;
         (response.status, response.body)
     }
 
+    /// Sends a request as `text` does, and parses the response as JSON. A response that is not JSON becomes a JSON
+    /// string.
     pub(crate) async fn send(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, Value) {
         let (status, text) = self.text(method, path, headers, body).await;
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
+    /// Sends a `GET` that must succeed, and returns the JSON of the response.
     pub(crate) async fn get(&self, path: &str) -> Value {
         let (status, answer) = self.send("GET", path, &[], &Value::Null).await;
         assert_eq!(status, 200, "{path}: {answer}");
@@ -137,6 +147,7 @@ impl Client {
         answer["id"].as_u64().unwrap()
     }
 
+    /// Creates a join token, with which a host can enrol. `body` holds the options of the request.
     pub(crate) async fn join_token(&self, body: Value) -> JoinToken {
         let (status, answer) = self.send("POST", "/api/join-tokens", &[], &body).await;
         assert_eq!(status, 201, "{answer}");
@@ -150,19 +161,21 @@ impl Client {
     }
 }
 
-/// An agent that the test plays.
+/// The agent of a host, whose messages the test supplies. It runs no commands.
 #[derive(Clone)]
 pub(crate) struct Agent {
     pub(crate) token: JoinToken,
     pub(crate) name: String,
+    /// The secret with which the agent authenticates after its enrolment.
     pub(crate) key: String,
 }
 
-/// An open session.
+/// An open session between an agent and the server, in which the agent receives its tasks as numbered orders.
 #[derive(Debug)]
 pub(crate) struct Session {
     outgoing: mpsc::Sender<proto::FromHost>,
     incoming: Streaming<proto::ToHost>,
+    /// The server's first message in this session.
     pub(crate) welcome: Welcome,
 }
 
@@ -175,12 +188,14 @@ impl Agent {
         ControlClient::new(self.channel().await)
     }
 
+    /// Wraps a message in a gRPC request that carries the agent's key.
     pub(crate) fn with_key<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(grpc::KEY, self.key.parse().unwrap());
         request
     }
 
+    /// Opens a TLS connection to the server, and trusts only the certificate in the join token.
     pub(crate) async fn channel(&self) -> Channel {
         let tls = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(self.token.certificate_pem()))
@@ -189,7 +204,7 @@ impl Agent {
         endpoint.tls_config(tls).unwrap().connect().await.unwrap()
     }
 
-    /// Returns the keys of the gossip network.
+    /// Enrols the host with its join token, and returns the keys of the gossip network.
     pub(crate) async fn enrol(&self) -> Result<String, Status> {
         let request = proto::EnrolRequest {
             secret: self.token.secret_text(),
@@ -201,13 +216,17 @@ impl Agent {
         self.connect().await.enrol(request).await.map(|reply| reply.into_inner().gossip_key)
     }
 
+    /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
+    /// has.
     pub(crate) async fn session(&self, last_order: u64, open_orders: &[u64]) -> Result<Session, Status> {
         let (outgoing, mut messages) = mpsc::channel::<proto::FromHost>(16);
         let hello = Hello { version: VERSION, last_order, open_orders: open_orders.to_vec(), ..Hello::default() };
         outgoing.send(FromHost::Hello(hello).into()).await.unwrap();
+
         let stream = futures_util::stream::poll_fn(move |context| messages.poll_recv(context));
         let request = self.with_key(stream);
         let mut incoming = self.connect().await.session(request).await?.into_inner();
+
         let welcome = match receive(&mut incoming).await? {
             ToHost::Welcome(welcome) => welcome,
             other => panic!("{other:?} came before Welcome"),
@@ -216,6 +235,7 @@ impl Agent {
     }
 }
 
+/// Waits for the server's next message. If the server ends the session normally, the error has the code `Ok`.
 async fn receive(incoming: &mut Streaming<proto::ToHost>) -> Result<ToHost, Status> {
     let message = timeout(TIMEOUT, incoming.message()).await.expect("a message comes")?;
     let message = message.ok_or_else(|| Status::ok("the server has ended the session"))?;
@@ -227,6 +247,7 @@ impl Session {
         receive(&mut self.incoming).await
     }
 
+    /// Waits for the next message, which must be an order.
     pub(crate) async fn order(&mut self) -> Order {
         match self.receive().await.unwrap() {
             ToHost::Order(order) => order,
@@ -238,15 +259,18 @@ impl Session {
         self.outgoing.send(message.into()).await.unwrap();
     }
 
+    /// Sends a piece of an order's log, which begins at the byte `offset`.
     pub(crate) async fn log(&self, order: u64, offset: u64, text: &str) {
         self.send(FromHost::Log(Log { order, offset, data: text.as_bytes().to_vec() })).await;
     }
 
+    /// Reports that an order has succeeded, and that its whole log has `log_bytes` bytes.
     pub(crate) async fn succeed(&self, order: u64, log_bytes: u64) {
         let (outcome, reason) = (Outcome::Successful, String::new());
         self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes })).await;
     }
 
+    /// Reports that an order has failed, with an empty log.
     pub(crate) async fn fail(&self, order: u64, reason: &str) {
         let (outcome, reason) = (Outcome::Failed, reason.to_owned());
         self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes: 0 })).await;

@@ -1,4 +1,5 @@
-//! Webhooks with a receiver on loopback, and the audit's events.
+//! Tests webhooks, which post the server's events to a URL, with a receiver on loopback. It also tests the audit events
+//! for failed logins and changed labels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,12 +19,14 @@ use tokio::time::timeout;
 
 use crate::support::{Agent, Client, start};
 
-/// A request: its path, its headers and its body.
+/// The path, the headers and the body of a received request.
 type Received = (String, BTreeMap<String, String>, String);
 
+/// An HTTP server that records the requests of a webhook.
 struct Receiver {
+    /// The URL for the webhook. Its password and its path contain `url-secret`, which the server must never show.
     url: String,
-    /// The status of its responses.
+    /// The HTTP status with which the receiver responds.
     status: Arc<AtomicU16>,
     requests: mpsc::UnboundedReceiver<Received>,
 }
@@ -33,6 +36,7 @@ impl Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://user:url-secret@{}/hook/url-secret/?a=b", listener.local_addr().unwrap());
         let (status, (sender, requests)) = (Arc::new(AtomicU16::new(status)), mpsc::unbounded_channel());
+
         let current = Arc::clone(&status);
         let router = Router::new().fallback(async move |request: Request| {
             let status = StatusCode::from_u16(current.load(Ordering::SeqCst)).unwrap();
@@ -42,11 +46,12 @@ impl Receiver {
             let _ = sender.send((head.uri.to_string(), headers.collect(), body));
             (status, [("location", "/elsewhere")])
         });
+
         tokio::spawn(server_base::listener::serve(listener, None, router));
         Self { url, status, requests }
     }
 
-    /// Returns the next request that is not a repetition of the message `last`.
+    /// Returns the next request, and skips repeated deliveries of the message whose `webhook-id` is `last`.
     async fn next(&mut self, last: &str) -> Received {
         loop {
             let request = timeout(TIMEOUT, self.requests.recv()).await.unwrap().unwrap();
@@ -58,6 +63,7 @@ impl Receiver {
     }
 }
 
+/// Verifies a request's signature with the webhook's `secret`, and returns the request's JSON body.
 fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
     let key = STANDARD.decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap()).unwrap();
     let signed = format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]);
@@ -66,10 +72,12 @@ fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
     serde_json::from_str(body).unwrap()
 }
 
-/// Runs a job that fails, since its host does not connect.
+/// Runs a job with this name, which fails because its host is not connected. Its command and environment contain
+/// secrets.
 async fn fail(client: &Client, name: &str) {
     let exec = json!({ "command": ["mysql", "-pcommand-secret"], "env": { "A": "env-secret" } });
     let job = json!({ "name": name, "stage": [{ "on": "h1", "wait": "0s", "exec": exec }] });
+
     let (_, job) = client.send("POST", "/api/jobs", &[], &job).await;
     assert_eq!(client.ended(job["id"].as_u64().unwrap()).await["state"], "FAILED");
 }
@@ -80,18 +88,24 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    // This job fails before the webhook exists, so it is never delivered.
     fail(&client, "before").await;
+
     let mut moved = Receiver::start(307).await;
     let new = json!({ "name": "chat", "url": moved.url, "events": ["job.failed"] });
     let (status, added) = client.send("POST", "/api/webhooks", &[], &new).await;
     assert_eq!(status, 201, "{added}");
     assert_eq!(client.send("POST", "/api/webhooks", &[], &new).await.0, 409);
+
+    // The first job is named after its command, so the message must omit the name. The second name needs escaping.
     fail(&client, "mysql -pcommand-secret").await;
     fail(&client, "nightly <!here>").await;
+
     let first = moved.next("").await;
     let list = async || client.get("/api/webhooks").await;
     let failing = until_seen_async("the failure", list, |list| list[0]["state"] == "failing").await;
     assert!(failing[0]["problem"]["detail"].as_str().unwrap().contains("307 Temporary Redirect: redirects are not"));
+
     let shown = format!("{failing} {}", client.get("/api/events?kinds=all&who=admin&after=0").await);
     assert!(shown.contains("webhook.added") && !shown.contains("url-secret") && !shown.contains("whsec_"), "{shown}");
     server.end().await;
@@ -100,25 +114,30 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let client = Client { http: server.http(), ..client };
     let mut receiver = Receiver::start(204).await;
     assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &json!({ "url": receiver.url })).await.0, 200);
+
     let again = receiver.next("").await;
     assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
     assert_eq!(again.1["authorization"], format!("Basic {}", STANDARD.encode("user:url-secret")));
     let body = verify(&added["secret"], &again);
     assert_eq!((&body["type"], &body["text"]), (&json!("job.failed"), &json!("Job 2 of admin failed on h1")));
     assert!(!again.2.contains("secret"), "{}", again.2);
+
     let second = receiver.next(&first.1["webhook-id"]).await;
     let body = verify(&added["secret"], &second);
     assert_eq!(body["text"], "Job 3 (nightly &lt;!here&gt;) of admin failed on h1");
     assert_eq!((&body["data"]["name"], &body["data"]["hosts"]), (&json!("nightly <!here>"), &json!(["h1"])));
+
     let list = async || client.get("/api/webhooks").await;
     until_seen_async("the recovery", list, |list| list[0]["state"] == "healthy").await;
 
     receiver.status.store(500, Ordering::SeqCst);
     assert_eq!(client.send("POST", "/api/webhooks/chat/test", &[], &Value::Null).await.1["delivered"], false);
     assert_eq!(verify(&added["secret"], &receiver.next(&second.1["webhook-id"]).await)["type"], "webhook.test");
+
     for expected in [204, 404] {
         assert_eq!(client.send("DELETE", "/api/webhooks/chat", &[], &Value::Null).await.0, expected);
     }
+
     server.end().await;
 }
 
@@ -127,6 +146,7 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
+
     let url = "http://127.0.0.1:1/url-secret";
     for (settings, expected) in [
         (json!({ "url": "127.0.0.1/url-secret" }), "must begin with http://"),
@@ -144,8 +164,10 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         let (status, text) = client.text("POST", "/api/webhooks", &[], &settings).await;
         assert!(status == 400 && text.contains(expected) && !text.contains("url-secret"), "{settings}: {text}");
     }
+
     let new = json!({ "name": "a", "url": url });
     assert_eq!(client.send("POST", "/api/webhooks", &[], &new).await.0, 201);
+
     let account = json!({ "name": "ops", "password": "a-password-1", "roles": { "*": "operator", "web": "admin" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &account).await.0, 201);
     let ops = client.log_in("ops", "a-password-1").await;
@@ -154,6 +176,7 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
     {
         assert_eq!(ops.send(method, &format!("/api/webhooks{path}"), &[], &new).await.0, 403, "{method} {path}");
     }
+
     server.end().await;
 }
 
@@ -163,9 +186,11 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+
     for labels in [json!({ "rack": "r1", "role": "web" }), json!({ "rack": null, "role": "db" })] {
         assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &json!({ "merge": labels })).await.0, 200);
     }
+
     for name in ["typed-password"].into_iter().chain(["admin"; 29]) {
         let login = json!({ "name": name, "password": "wrong" });
         assert!([401, 429].contains(&client.send("POST", "/api/login", &[], &login).await.0));
@@ -174,20 +199,25 @@ async fn the_audit_has_wrong_passwords_and_labels() {
 
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
+
     let events = client.get("/api/events?kinds=all").await;
     let lines = |what: &str| -> Vec<String> {
         let chosen = events.as_array().unwrap().iter().filter(|event| event["what"] == what);
         chosen.map(|event| format!("{} {}", event["who"], event["detail"]).replace('"', "")).collect()
     };
     assert_eq!(lines("host.labelled"), ["admin rack=r1, role=web", "admin role=db, removed rack"]);
+
     let failed = lines("login.failed");
     assert_eq!(failed[..2], ["(unknown) from 127.0.0.1", "admin from 127.0.0.1"]);
+    // Of the 30 failures, the first ten get an event each. The rest are counted in a single event.
     assert_eq!(failed[10..], ["server 20 further failed logins within a minute"]);
+
     let last = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
     assert!(client.get(&format!("/api/events?kinds=all&since={last}")).await[0]["at"] == last);
     assert_eq!(client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await, json!([]));
     assert_eq!(client.get("/api/events?kinds=all&since=1h").await, events);
     assert!(!client.get("/api/events").await.to_string().contains("login.failed"), "old clients cannot parse it");
+
     server.end().await;
 }
 

@@ -1,4 +1,5 @@
-//! Batches from the command line, on the hosts of `hearsay demo`.
+//! Tests the `hearsay batch` commands, which run one command for each of many items. The tests use `hearsay demo`,
+//! which starts a server and hosts as local processes.
 
 mod options;
 
@@ -14,6 +15,8 @@ use crate::following::{finish, start, stop};
 use crate::jobs::Demo;
 use crate::support::{Ended, Signal, hearsay};
 
+/// Returns the JSON of `batch show` for a batch, or null if the command prints none, as for a batch that does not exist
+/// yet.
 fn show(demo: &Demo, id: &str) -> Value {
     serde_json::from_str(&demo.run(&["batch", "show", id, "--json"]).out).unwrap_or_default()
 }
@@ -23,11 +26,14 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
     let demo = Demo::up("2");
     let marker = demo.0.path("marker").display().to_string();
     let items = ["a  b ", &format!("$(touch {marker}); `id` '\"\\"), "-n", "{}", "A=b", "ü*"];
+
     let mut command = hearsay(&["batch", "run", "--on", "all", "--each", "-", "--", "sh", "-c"]);
     command.args([r#"[ "$1" = "<$HEARSAY_ITEM>" ] && printf '%s %s\n' $# "$1""#, "sh", "<{}>"]);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // The list has a byte order mark, Windows line endings and blank lines.
     write!(child.stdin.take().unwrap(), "\u{feff}{}", items.join("\r\n \r\n")).unwrap();
+
     let Ended { code, out, error } = finish(child);
     assert_eq!((code, &out), (Some(0), &items.map(|item| format!("1 <{item}>\n")).concat()), "{error}");
     assert!(error.contains("batch 1 SUCCESSFUL: 6 successful in ") && !fs::exists(marker).unwrap(), "{error}");
@@ -39,10 +45,11 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
     let ended = demo.run(&["batch", "run", "--on", "all", "--count", "4", "--", "sh", "-c", script]);
     assert!(ended.out == ["0", "1", "2", "3"].map(|digit| digit.repeat(300_000)).concat(), "{}", ended.error);
 
-    // So long a list travels as an artifact.
+    // A list of this size is uploaded as an artifact.
     let lines: String = (0..20).map(|number| format!("{number:04000}\n")).collect();
     let list = demo.0.write("list", &lines);
     assert!(demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"]).out == lines);
+    // The list of jobs has only its heading, because it leaves out the jobs of batches.
     assert_eq!(demo.print(&["job", "ls"]).lines().count(), 1);
     assert_eq!(demo.print(&["batch", "ls", "--json"]).lines().count(), 3);
 
@@ -61,17 +68,22 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
 fn failed_items_are_named_and_only_they_are_retried() {
     let demo = Demo::up("2");
     let (runs, cure) = (demo.0.path("runs"), demo.0.path("cure"));
+    // Item 2 fails until the file `cure` exists.
     let script = format!("echo {{}} | tee -a {}; [ {{}} != 2 ] || [ -e {} ]", runs.display(), cure.display());
+
     let ended = demo.run(&["batch", "run", "--on", "all", "--count", "4", "--retries", "1", "--", "sh", "-c", &script]);
     assert!(ended.code == Some(1) && ended.error.contains("hearsay: item 2 failed on h"), "{ended:?}");
     assert!(ended.error.contains("batch 1 FAILED: 3 successful, 1 failed in "), "{ended:?}");
+
     let shown = demo.print(&["batch", "show", "1"]);
     let row: Vec<&str> = shown.lines().last().unwrap().split_whitespace().collect();
     assert_eq!([row[0], row[1], row[4]], ["2", "FAILED", "2"], "{shown}");
     assert_eq!(demo.run(&["batch", "output", "1"]).code, Some(1));
+
     fs::write(cure, "").unwrap();
     assert!(demo.print(&["batch", "retry", "1"]).starts_with("batch 1 SUCCESSFUL: 4 successful in "));
     assert_eq!(demo.print(&["batch", "output", "1"]), "0\n1\n2\n3\n");
+    // Each of the four items has run once, and item 2 twice more: for `--retries` and for `batch retry`.
     assert_eq!(fs::read_to_string(runs).unwrap().lines().count(), 6);
 }
 
@@ -79,15 +91,19 @@ fn failed_items_are_named_and_only_they_are_retried() {
 fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
     let demo = Demo::up("2");
     let gate = demo.0.path("gate");
+    // Items from 3 on wait until the file `gate` exists.
     let script = format!("echo {{}}; [ {{}} -lt 3 ] || until [ -e {} ]; do sleep 0.05; done", gate.display());
     let arguments = ["batch", "run", "--on", "all", "--count", "30", "--", "sh", "-c", &script];
+
     let run = start(&demo, &arguments);
     until("the first items", || show(&demo, "1")["successful"] == 3);
     let partial = demo.run(&["batch", "output", "1"]);
     assert!(partial.out == "0\n1\n2\n" && partial.error.contains("ends before item 3"), "{partial:?}");
+
     stop(&demo, "server");
     fs::write(&gate, "").unwrap();
     demo.print(&["demo", "up", "2"]);
+
     let ended = finish(run);
     assert_eq!((ended.code, ended.out), (Some(0), (0..30).map(|number| format!("{number}\n")).collect()));
 
@@ -95,6 +111,7 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
     let mut run = start(&demo, &arguments);
     drop(run.stdout.take());
     until("the first items", || show(&demo, "2")["successful"] == 3);
+
     kill_process(Pid::from_child(&run), Signal::INT).unwrap();
     let ended = finish(run);
     assert!(ended.code == Some(1) && ended.error.contains("standard output was closed"), "{ended:?}");
@@ -104,8 +121,10 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
 #[test]
 fn the_habits_of_xargs_are_named() {
     let demo = Demo::up("1");
+
     let run =
         |list: &str| demo.run(&["batch", "run", "--on", "all", "--each", &demo.0.write("list", list), "--", "echo"]);
+
     assert!(run("a\n").error.contains("warning: the command has no {}"));
     assert!(run("a\0b\0").error.contains("has NUL characters"));
 }
@@ -113,11 +132,14 @@ fn the_habits_of_xargs_are_named() {
 #[test]
 fn the_demo_keeps_the_flags_of_its_server() {
     let demo = Demo::up("1");
+
     let refused = demo.run(&["demo", "up", "1", "--", "--nonsense"]);
     assert!(refused.code == Some(1) && refused.error.contains("unexpected argument '--nonsense'"), "{refused:?}");
+
     demo.print(&["demo", "up", "1", "--", "--advertise", "localhost"]);
     stop(&demo, "server");
     demo.print(&["demo", "up", "1"]);
+
     let token: Value = serde_json::from_str(&demo.print(&["host", "add", "--json"])).unwrap();
     let token: control::session::token::JoinToken = token["token"].as_str().unwrap().parse().unwrap();
     assert!(token.server.starts_with("localhost:"), "{}", token.server);

@@ -1,4 +1,5 @@
-//! Replacement strings, the options of `exec`, the dry run, the failure limit and `--stdout-only`.
+//! Tests the options of `hearsay batch run` on a local demo cluster: replacement strings such as `{.}`, the options
+//! that it shares with `exec`, the dry run, the failure limit and `--stdout-only`.
 
 use std::fs;
 use std::io::Write as _;
@@ -8,6 +9,7 @@ use crate::following::{finish, start};
 use crate::jobs::Demo;
 use crate::support::Ended;
 
+/// Runs `batch run --on all` with further arguments.
 fn run(demo: &Demo, arguments: &[&str]) -> Ended {
     demo.run(&[&["batch", "run", "--on", "all"], arguments].concat())
 }
@@ -19,11 +21,13 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
     let rename = |more: &[&str]| {
         run(&demo, &[&["--each", &list, "--cwd", &folder], more, &["--", "mv", "{}", "{.}.md"]].concat())
     };
+
     let plain = rename(&["--dry-run"]);
     assert!(plain.out.starts_with("mv a.txt '{.}.md'\n") && plain.error.contains("gets `{.}` unchanged"), "{plain:?}");
     assert_eq!(rename(&["--dry-run", "-I", "{}"]).error, "dry run: 3 items on h1\n");
     assert_eq!(rename(&["--dry-run", "--expand"]).out, "mv a.txt a.md\nmv 'b c.txt' 'b c.md'\nmv .d.txt .d.md\n");
     assert_eq!(demo.print(&["batch", "ls", "--json"]), "");
+
     for name in ["a", "b c", ".d"] {
         demo.0.write(&format!("{name}.txt"), name);
     }
@@ -41,16 +45,19 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
 #[test]
 fn items_get_the_options_of_exec_also_in_a_retry() {
     let demo = Demo::up("1");
+    // The script fails until the file `cure` exists.
     let script = demo.0.write("work.sh", "test -e cure && echo $1 $HEARSAY_ITEM $A $B $(cat) $(id -u)\n");
     let (secrets, folder) = (demo.0.write("secrets", "B=from-file\n"), demo.0.path("").display().to_string());
     let user = rustix::process::geteuid().as_raw().to_string();
     let flags = ["--script", &script, "--env", "A=hunter2", "--env-file", &secrets, "--cwd", &folder, "--user", &user];
+
     let mut first = start(
         &demo,
         &[&["batch", "run", "--on", "h1", "--count", "2", "--stdin"][..], &flags, &["--", "n{}"]].concat(),
     );
     first.stdin.take().unwrap().write_all(b"typed").unwrap();
     assert_eq!(finish(first).code, Some(1));
+
     demo.0.write("cure", "");
     demo.print(&["batch", "retry", "1"]);
     let expected = [0, 1].map(|item| format!("n{item} {item} hunter2 from-file typed {user}\n")).concat();
@@ -58,7 +65,9 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
 
     assert!(demo.print(&["batch", "show", "1"]).contains(&format!("user {user} · cwd {folder} · env A · env file")));
     let shown = [show(&demo, "1").to_string(), demo.print(&["job", "show", "1", "--json"]), demo.print(&["history"])];
+    // dHlwZWQ is "typed" in base64.
     assert!(!["hunter2", "typed", "dHlwZWQ"].iter().any(|secret| shown.concat().contains(secret)), "{shown:?}");
+
     assert_eq!(run(&demo, &["--count", "2", "--shell", "echo {} | tr 01 ab"]).out, "a\nb\n");
     assert!(run(&demo, &["--each", "-", "--stdin", "--", "cat"]).error.contains("cannot share standard input"));
 }
@@ -74,15 +83,18 @@ fn a_mistyped_program_stops_at_the_failure_limit() {
 #[test]
 fn standard_error_and_warnings_stay_out_of_the_output() {
     let demo = Demo::up("1");
-    // The host warns of this line.
+
+    // The quotes inside this value make the host print a warning.
     let secrets = demo.0.write("secrets", "A=\"{\"id\":7}\"\n");
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
     let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
     let output = |more: &[&str]| {
         start(&demo, &[&["batch", "run", "--on", "h1"], more, &flags].concat()).wait_with_output().unwrap()
     };
+
     let mixed = String::from_utf8_lossy(&output(&[]).stdout).into_owned();
     assert!(mixed.contains("hearsay: warning") && mixed.contains("trouble0"));
+
     let ended = output(&["--stdout-only"]);
     assert_eq!((ended.status.code(), &ended.stdout[..]), (Some(1), &b"out0\xffout2\xff"[..]));
     let error = String::from_utf8(ended.stderr).unwrap();
@@ -96,6 +108,8 @@ fn a_secret_is_masked_in_both_streams_and_never_shown() {
     let line = "echo ${#A}; echo $A >&2; [ {} = 0 ] || { echo $A; exit 1; }";
     let ended =
         run(&demo, &["--count", "2", "--secret-env", "A=hunter2", "--stdout-only", "-I", "{}", "--shell", line]);
+
+    // The first line is the secret's length, which proves that the command got the real value.
     assert!(ended.out == "7\n" && ended.error.contains("\n  7\n  ***\n  ***\n"), "{ended:?}");
     let shown = show(&demo, "1").to_string();
     assert!(shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"), "{shown}");

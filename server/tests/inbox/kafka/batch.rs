@@ -1,9 +1,13 @@
-//! Record batches, byte by byte after the section "Message Format" of Kafka's documentation.
+//! Encodes Kafka record batches byte by byte, following the section "Message Format" of Kafka's documentation. The mock
+//! broker and the unit tests of the server's decoder both use it.
 
 #![allow(dead_code, reason = "the tests of the decoder and those of the server each use a part")]
 
+/// The attribute bit which says that the broker has set the batch's time.
 pub(crate) const LOG_APPEND_TIME: i16 = 0x08;
+/// The attribute bit of a batch that belongs to a transaction.
 pub(crate) const TRANSACTIONAL: i16 = 0x10;
+/// The attribute bit of a batch that holds a transaction marker instead of messages.
 pub(crate) const CONTROL: i16 = 0x20;
 
 #[derive(Debug, Clone, Default)]
@@ -18,13 +22,18 @@ pub(crate) struct Record {
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) attributes: i16,
+    /// The last offset of the batch, relative to its first. It stays the same when compaction removes records.
     pub(crate) last_delta: i32,
+    /// The base timestamp in milliseconds, to which each record adds its `time_delta`.
     pub(crate) time: i64,
+    /// The latest timestamp in the batch. With `LOG_APPEND_TIME`, it is the broker's time.
     pub(crate) max_time: i64,
+    /// The producer's id, or -1 if there is none.
     pub(crate) producer: i64,
     pub(crate) records: Vec<Record>,
 }
 
+/// Encodes a number as a zigzag varint.
 fn varint(number: i64) -> Vec<u8> {
     let (mut rest, mut bytes) = (((number << 1) ^ (number >> 63)).cast_unsigned(), Vec::new());
     while rest >= 0x80 {
@@ -35,14 +44,19 @@ fn varint(number: i64) -> Vec<u8> {
     bytes
 }
 
+/// Prefixes bytes with their length. `None` is encoded as the length -1.
 fn sized(bytes: Option<&[u8]>) -> Vec<u8> {
     bytes.map_or_else(|| varint(-1), |bytes| [&varint(bytes.len() as i64), bytes].concat())
 }
 
-/// Puts the offset, the length, the magic byte and the CRC-32C in front of the rest of a batch.
+/// Completes a batch by putting the offset, the length, the leader epoch, the magic byte and the CRC-32C in front of
+/// `rest`.
 pub(crate) fn seal(offset: i64, rest: &[u8]) -> Vec<u8> {
+    // The constant is the reflected polynomial of CRC-32C.
     let step = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
     let crc = !rest.iter().fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step));
+
+    // The length also covers the leader epoch (4 bytes), the magic byte (1) and the checksum (4).
     let length = rest.len() as i32 + 9;
     [&offset.to_be_bytes()[..], &length.to_be_bytes(), &[0, 0, 0, 0, 2], &crc.to_be_bytes(), rest].concat()
 }
@@ -58,6 +72,7 @@ impl Record {
 }
 
 impl Batch {
+    /// Returns a batch outside any transaction, with one record for each value.
     pub(crate) fn new(time: i64, values: impl IntoIterator<Item = impl Into<Vec<u8>>>) -> Self {
         let record = |(value, offset_delta)| Record { offset_delta, value: Some(value), ..Record::default() };
         let records: Vec<_> = values.into_iter().map(Into::into).zip(0..).map(record).collect();
@@ -68,17 +83,21 @@ impl Batch {
         Self { attributes: self.attributes | TRANSACTIONAL, producer, ..self }
     }
 
-    /// Its key has a version and a type, and its value a version and the coordinator's epoch.
+    /// Returns the control batch that commits or aborts the transaction of `producer`. The key of its record holds a
+    /// version and the marker's type, and the value holds a version and the coordinator's epoch.
     pub(crate) fn marker(time: i64, producer: i64, commits: bool) -> Self {
         let mut marker = Self { attributes: CONTROL, ..Self::new(time, [[0; 6]]) };
         marker.records[0].key = Some(vec![0, 0, 0, commits.into()]);
         marker.in_transaction_of(producer)
     }
 
+    /// Encodes the batch without compression, with `offset` as its first offset.
     pub(crate) fn encode(&self, offset: i64) -> Vec<u8> {
         self.encode_with(offset, 0, <[u8]>::to_vec)
     }
 
+    /// Encodes the batch with the codec number `codec`, and passes its records through `compress`. The two need not
+    /// match, so that tests can build damaged batches.
     pub(crate) fn encode_with(&self, offset: i64, codec: i16, compress: impl FnOnce(&[u8]) -> Vec<u8>) -> Vec<u8> {
         let rest = [
             &(self.attributes | codec).to_be_bytes()[..],

@@ -1,4 +1,5 @@
-//! Two brokers that know the requests which the server sends. One of them leads all topics.
+//! A mock Kafka cluster of two brokers on loopback, which implements only the requests that the Hearsay server sends.
+//! One broker leads all topics, and each topic has one partition. Tests inject faults by changing `State`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -29,7 +30,9 @@ use tokio_rustls::TlsAcceptor;
 use super::batch::Batch;
 use super::log::Log;
 
-/// The key of each request, with its lowest and highest version.
+/// The requests that a broker supports, each as its API key and its lowest and highest version. The keys are Produce
+/// (0), Fetch (1), ListOffsets (2), Metadata (3), SaslHandshake (17), ApiVersions (18), CreateTopics (19),
+/// DescribeConfigs (32) and SaslAuthenticate (36).
 pub(super) type Versions = [(i16, i16, i16); 9];
 
 pub(super) const KAFKA_2_0: Versions =
@@ -37,25 +40,30 @@ pub(super) const KAFKA_2_0: Versions =
 pub(super) const KAFKA_4_0: Versions =
     [(0, 3, 12), (1, 4, 17), (2, 1, 10), (3, 0, 13), (17, 0, 1), (18, 0, 4), (19, 2, 7), (32, 1, 4), (36, 0, 2)];
 
+/// The state that both brokers share.
 #[derive(Default)]
 pub(super) struct State {
     pub(super) versions: Versions,
     pub(super) topics: BTreeMap<String, Log>,
+    /// The id of the broker that leads all topics, 0 or 1.
     pub(super) leader: i32,
-    /// While it is set, each request ends its connection.
+    /// While this is true, a broker closes the connection instead of answering a request.
     pub(super) is_down: bool,
-    /// Number of the next fetches that exceed the quota.
+    /// The number of upcoming fetches that get an empty, throttled response, as if they exceeded a quota.
     pub(super) throttled: u32,
-    /// The password of `ci`, and the time for which a login lasts.
+    /// The password of the user `ci`, and the lifetime of a login. With `None`, the brokers require no login.
     pub(super) login: Option<(&'static str, Duration)>,
+    /// The number of successful logins so far.
     pub(super) logins: u32,
+    /// The port of each broker, by its id.
     ports: Vec<u16>,
 }
 
+/// A handle to the running mock cluster.
 #[derive(Clone)]
 pub(super) struct Kafka(Arc<Mutex<State>>);
 
-/// Decodes a request and encodes its response.
+/// Decodes a request, passes it to `respond`, and returns the encoded response.
 fn answer<Q: Decodable, A: Encodable>(mut request: Bytes, version: i16, respond: impl FnOnce(Q) -> A) -> Vec<u8> {
     let mut response = Vec::new();
     respond(Q::decode(&mut request, version).unwrap()).encode(&mut response, version).unwrap();
@@ -66,9 +74,11 @@ fn answer<Q: Decodable, A: Encodable>(mut request: Bytes, version: i16, respond:
 impl Kafka {
     pub(super) async fn start(versions: Versions, tls: Option<TlsAcceptor>) -> Self {
         let kafka = Self(Arc::new(Mutex::new(State { versions, ..State::default() })));
+
         for node in 0..2 {
             let (listener, kafka, tls) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), kafka.clone(), tls.clone());
             kafka.state().ports.push(listener.local_addr().unwrap().port());
+
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     let (kafka, tls) = (kafka.clone(), tls.clone());
@@ -81,6 +91,7 @@ impl Kafka {
                 }
             });
         }
+
         kafka
     }
 
@@ -88,24 +99,30 @@ impl Kafka {
         self.0.lock().unwrap()
     }
 
+    /// Returns the address of broker 0, which clients contact first.
     pub(super) fn address(&self) -> String {
         format!("127.0.0.1:{}", self.state().ports[0])
     }
 
-    /// Works with a topic, which it creates if necessary.
+    /// Calls `work` with the log of a topic, and creates the topic first if necessary.
     pub(super) fn topic<T>(&self, name: &str, work: impl FnOnce(&mut Log) -> T) -> T {
         work(self.state().topics.entry(name.to_owned()).or_default())
     }
 
+    /// Serves one connection to the broker `node`. The result is always `None`, and only allows `?` to end the
+    /// connection.
     async fn serve(self, node: i32, mut stream: impl Stream) -> Option<()> {
         let mut logged_in_at = None;
         loop {
+            // The limit of 64 KiB also ends a connection on which the client speaks another protocol.
             let mut frame = vec![0; u16::try_from(stream.read_u32().await.ok()?).ok()?.into()];
             stream.read_exact(&mut frame).await.ok()?;
             let mut frame = Bytes::from(frame);
             let header = decode_request_header_from_buffer(&mut frame).ok()?;
             let key = ApiKey::try_from(header.request_api_key).unwrap();
+
             let body = self.state().respond(node, key, header.request_api_version, frame, &mut logged_in_at)?;
+
             let head = [body.len() as i32 + 4, header.correlation_id].map(i32::to_be_bytes).concat();
             stream.write_all(&[head, body].concat()).await.ok()?;
             stream.flush().await.ok()?;
@@ -114,6 +131,8 @@ impl Kafka {
 }
 
 impl State {
+    /// Returns the body of the response of the broker `node`, or `None` if it closes the connection instead. `login` is
+    /// the time of the connection's last login.
     fn respond(
         &mut self,
         node: i32,
@@ -128,6 +147,7 @@ impl State {
         if self.is_down || !is_known || !is_allowed {
             return None;
         }
+
         Some(match key {
             ApiKey::ApiVersions => answer(body, version, |_: kafka::ApiVersionsRequest| {
                 let api = |(key, min, max)| {
@@ -150,6 +170,7 @@ impl State {
         })
     }
 
+    /// Returns the log of a topic, or Kafka's error code if the topic is unknown or `node` is not its leader.
     fn log(&mut self, node: i32, name: &str) -> Result<&mut Log, i16> {
         let log = self.topics.get_mut(name).ok_or(UnknownTopicOrPartition.code())?;
         if node == self.leader { Ok(log) } else { Err(NotLeaderOrFollower.code()) }
@@ -166,6 +187,7 @@ impl State {
                 .with_error_code(SaslAuthenticationFailed.code())
                 .with_error_message(Some("Invalid".into()));
         }
+
         (*login, self.logins) = (Some(Instant::now()), self.logins + 1);
         response.with_session_lifetime_ms(lifetime.as_millis() as i64)
     }
@@ -175,6 +197,7 @@ impl State {
             let broker = MetadataResponseBroker::default().with_node_id(kafka::BrokerId(node));
             broker.with_host("127.0.0.1".into()).with_port(port.into())
         });
+
         let topics = request.topics.unwrap().into_iter().map(|it| {
             let topic = MetadataResponseTopic::default().with_name(it.name.clone());
             if !self.topics.contains_key(it.name.unwrap().as_str()) {
@@ -182,17 +205,20 @@ impl State {
             }
             topic.with_partitions(vec![MetadataResponsePartition::default().with_leader_id(self.leader.into())])
         });
+
         let response = kafka::MetadataResponse::default().with_controller_id(1.into());
         response.with_brokers(brokers.collect()).with_topics(topics.collect())
     }
 
     fn create(&mut self, request: &kafka::CreateTopicsRequest, version: i16) -> kafka::CreateTopicsResponse {
         let (topic, mut result) = (&request.topics[0], CreatableTopicResult::default());
+        // Two brokers allow at most two replicas. The value -1, which selects the default, exists from version 4 on.
         if matches!((topic.replication_factor, version), (1 | 2, _) | (-1, 4..)) {
             self.topics.entry(topic.name.to_string()).or_default();
         } else {
             result.error_code = InvalidReplicationFactor.code();
         }
+
         kafka::CreateTopicsResponse::default().with_topics(vec![result])
     }
 
@@ -206,12 +232,14 @@ impl State {
 
     fn offsets(&mut self, node: i32, request: &kafka::ListOffsetsRequest) -> kafka::ListOffsetsResponse {
         let (topic, result) = (&request.topics[0], ListOffsetsPartitionResponse::default());
+        // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records.
         let result = match (self.log(node, &topic.name), topic.partitions[0].timestamp, request.isolation_level) {
             (Err(code), ..) => result.with_error_code(code),
             (Ok(log), -2, _) => result.with_offset(log.start),
             (Ok(log), _, 0) => result.with_offset(log.end),
             (Ok(log), ..) => result.with_offset(log.stable_end()),
         };
+
         let topic = ListOffsetsTopicResponse::default().with_partitions(vec![result]);
         kafka::ListOffsetsResponse::default().with_topics(vec![topic])
     }
@@ -222,6 +250,7 @@ impl State {
             self.throttled -= 1;
             return response.with_throttle_time_ms(10);
         }
+
         let data = match self.log(node, &topic.topic) {
             Ok(log) => log.fetch(topic.partitions[0].fetch_offset, request.isolation_level == 1),
             Err(code) => PartitionData::default().with_error_code(code),
@@ -234,8 +263,10 @@ impl State {
         let mut bytes = topic.partition_data[0].records.clone().unwrap();
         let records = RecordBatchDecoder::decode(&mut bytes).unwrap().records;
         assert!(bytes.is_empty() && request.acks == -1, "one batch, for all replicas");
+
         let mut batch = Batch::new(records[0].timestamp, records.iter().map(|it| it.value.clone().unwrap()));
         batch.records.iter_mut().zip(&records).for_each(|(copy, it)| copy.key = it.key.clone().map(Vec::from));
+
         let result = match self.log(node, &topic.name) {
             Ok(log) if log.is_compacted && records.iter().any(|it| it.key.is_none()) => {
                 result.with_error_code(InvalidRecord.code())
@@ -243,6 +274,7 @@ impl State {
             Ok(log) => result.with_base_offset(log.append(batch)),
             Err(code) => result.with_error_code(code),
         };
+
         let topic = TopicProduceResponse::default().with_partition_responses(vec![result]);
         kafka::ProduceResponse::default().with_responses(vec![topic])
     }

@@ -1,4 +1,5 @@
-//! The one partition of a topic, with transactions, retention and compaction as Apache's broker has them.
+//! The single partition of a topic in the mock Kafka cluster. It models transactions, retention and compaction as
+//! Apache Kafka's broker implements them.
 
 use std::collections::BTreeMap;
 
@@ -8,35 +9,42 @@ use super::batch::{Batch, CONTROL, Record, TRANSACTIONAL};
 
 #[derive(Default)]
 pub(super) struct Log {
-    /// By base offset.
+    /// The record batches, by their first offset.
     pub(super) batches: BTreeMap<i64, Batch>,
+    /// The oldest offset that retention has kept.
     pub(super) start: i64,
+    /// The offset that the next record gets.
     pub(super) end: i64,
     pub(super) is_compacted: bool,
-    /// Number of the next fetches that get the high watermark 0, as from a new leader whose followers have not fetched.
+    /// The number of upcoming fetches that get the high watermark 0, as they would from a new leader whose followers
+    /// have not fetched yet.
     pub(super) lagging_fetches: u32,
     /// The offset of the latest fetch.
     pub(super) fetched: i64,
     /// The first offset of each producer's open transaction.
     open: BTreeMap<i64, i64>,
-    /// Producer, first offset and marker.
+    /// The aborted transactions, each as its producer, its first offset and the offset of its abort marker.
     aborted: Vec<(i64, i64, i64)>,
 }
 
 impl Log {
+    /// Appends a batch, and returns its first offset.
     pub(super) fn append(&mut self, batch: Batch) -> i64 {
         let offset = self.end;
         if batch.attributes & CONTROL != 0 {
+            // A key of four zero bytes marks an abort.
             let first = self.open.remove(&batch.producer).filter(|_| batch.records[0].key == Some(vec![0; 4]));
             self.aborted.extend(first.map(|first| (batch.producer, first, offset)));
         } else if batch.attributes & TRANSACTIONAL != 0 {
             self.open.entry(batch.producer).or_insert(offset);
         }
+
         self.end += i64::from(batch.last_delta) + 1;
         self.batches.insert(offset, batch);
         offset
     }
 
+    /// Returns the last stable offset: the start of the oldest open transaction, or the end of the log if none is open.
     pub(super) fn stable_end(&self) -> i64 {
         self.open.values().copied().min().unwrap_or(self.end)
     }
@@ -55,10 +63,12 @@ impl Log {
         }
     }
 
-    /// Returns two batches and the beginning of a third.
+    /// Answers a fetch at `offset` with at most two whole batches and the first 40 bytes of a third, as if a size limit
+    /// had cut the response. `is_committed` selects the isolation level `read_committed`.
     pub(super) fn fetch(&mut self, offset: i64, is_committed: bool) -> PartitionData {
         self.fetched = offset;
         if !(self.start..=self.end).contains(&offset) {
+            // The error code 1 is OFFSET_OUT_OF_RANGE.
             return PartitionData::default().with_error_code(1).with_high_watermark(-1);
         }
         if self.lagging_fetches > 0 {
@@ -70,9 +80,11 @@ impl Log {
         let batches = self.batches.range(..end).filter(|&(base, it)| base + i64::from(it.last_delta) >= offset);
         let parts = batches.zip([usize::MAX, usize::MAX, 40]);
         let records = parts.flat_map(|((&base, batch), length)| batch.encode(base).into_iter().take(length));
+
         let aborted = self.aborted.iter().filter(|it| is_committed && it.2 >= offset);
         let aborted =
             aborted.map(|it| AbortedTransaction::default().with_producer_id(it.0.into()).with_first_offset(it.1));
+
         PartitionData::default()
             .with_high_watermark(self.end)
             .with_last_stable_offset(self.stable_end())

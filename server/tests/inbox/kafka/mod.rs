@@ -1,4 +1,8 @@
-//! Kafka, played by [`broker`]. `checks/integrations` has other people's brokers.
+//! Tests Kafka as a source of jobs, against the mock in [`broker`]. `checks/integrations` has the tests with
+//! third-party brokers.
+//!
+//! The server reads jobs from the topic `tasks`, and answers in the topic `status`. Its *position* is the saved offset
+//! up to which it has read. Each job in these tests has an idempotency key, by which the tests recognise its answer.
 
 mod batch;
 mod broker;
@@ -21,17 +25,19 @@ use batch::{Batch, LOG_APPEND_TIME};
 use broker::{KAFKA_2_0, KAFKA_4_0, Kafka};
 use log::Log;
 
+/// Returns the current time as a Kafka timestamp, in milliseconds since the Unix epoch.
 fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
+/// Returns a job for h1 with this idempotency key.
 fn message(key: &str) -> Value {
     let mut job = job("h1");
     job["key"] = key.into();
     job
 }
 
-/// Returns a batch with a job for each key.
+/// Returns a record batch with one job for each of the space-separated keys.
 fn jobs(keys: &str) -> Batch {
     Batch::new(now(), keys.split(' ').map(|key| message(key).to_string()))
 }
@@ -47,6 +53,8 @@ impl Kafka {
         options
     }
 
+    /// Starts a server that uses this Kafka, and waits until the source is healthy. Also returns the server's data
+    /// folder.
     async fn site(&self) -> (Site, TempDir) {
         let data = tempfile::tempdir().unwrap();
         let site = Site::new(data.path(), self.options()).await;
@@ -54,17 +62,20 @@ impl Kafka {
         (site, data)
     }
 
+    /// Appends batches to the topic `tasks`.
     fn send(&self, batches: impl IntoIterator<Item = Batch>) {
         self.topic("tasks", |log| batches.into_iter().for_each(|batch| _ = log.append(batch)));
     }
 
-    /// Waits for the answer to a key, and returns all so far: the key of a job, or `refused:KEY` or `repeated:KEY`.
+    /// Waits for the server's answer to `key`, and returns all answers so far, separated by spaces. An answer is the
+    /// key of an accepted job, `refused:KEY` or `repeated:KEY`.
     async fn answers_up_to(&self, key: &str) -> String {
         let answers = async || {
             let parse = |it: &batch::Record| serde_json::from_slice::<Value>(it.value.as_ref().unwrap()).unwrap();
             let mut all: Vec<_> = self.topic("status", |log| log.records().map(parse).collect());
             all.sort_by_key(|it| it["event"].as_u64());
             all.dedup();
+
             let answers = all.iter().filter_map(|it| match (it["what"].as_str()?, it["key"].as_str().unwrap_or("?")) {
                 ("job.submitted", key) => Some(key.to_owned()),
                 (what @ ("refused" | "repeated"), key) => Some(format!("{what}:{key}")),
@@ -72,10 +83,12 @@ impl Kafka {
             });
             answers.collect::<Vec<_>>().join(" ")
         };
+
         until_seen_async(key, answers, |answers| answers.contains(key)).await
     }
 
-    /// Waits until the server has handled all that it may read.
+    /// Waits until the server fetches at the end of the committed records of `tasks`, which shows that it has handled
+    /// them all.
     async fn until_read(&self) {
         until_async("the fetch", async || self.topic("tasks", |log| log.fetched == log.stable_end())).await;
     }
@@ -86,10 +99,12 @@ async fn headers_are_ignored_by_old_and_new_brokers() {
     for versions in [KAFKA_2_0, KAFKA_4_0] {
         let kafka = Kafka::start(versions, None).await;
         let (site, _data) = kafka.site().await;
+
         let mut batch = jobs("a b");
         batch.records[0].headers = vec![(b"trace", None), (b"\xff", Some(b"x"))];
         kafka.send([batch]);
         assert_eq!(kafka.answers_up_to("b").await, "a b");
+
         site.server.end().await;
     }
 }
@@ -98,11 +113,15 @@ async fn headers_are_ignored_by_old_and_new_brokers() {
 async fn exactly_the_committed_jobs_run_also_across_restarts() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, data) = kafka.site().await;
+
     let of = |producer, keys| jobs(keys).in_transaction_of(producer);
     let (commit, abort) = (|it| Batch::marker(now(), it, true), |it| Batch::marker(now(), it, false));
+
+    // The keys `c1` to `c4` belong to committed transactions, and `no1` to `no5` to aborted ones.
     kafka.send([of(1, "no1"), of(2, "c1 c2"), of(1, "no2 no3"), jobs("plain"), commit(2), of(2, "c3")]);
     kafka.send([of(1, "no4"), jobs("behind"), abort(1), of(1, "c4"), of(3, "no5"), commit(1)]);
-    // The second transaction of producer 2 is open, so the position stays within the aborted one of producer 1.
+    // The second transaction of producer 2 is still open, so the server's position stays inside the aborted transaction
+    // of producer 1.
     assert_eq!(kafka.answers_up_to("plain").await, "c1 c2 plain");
     kafka.until_read().await;
     assert_eq!(site.jobs().await, 3);
@@ -110,11 +129,14 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     let site = site.restart(data.path(), kafka.options(), || kafka.send([commit(2), abort(3)])).await;
     assert_eq!(kafka.answers_up_to("c4").await, "c1 c2 plain c3 behind c4");
     kafka.until_read().await;
+
+    // Retention deletes all records. The server has read them, so it must report no loss.
     let expire = || kafka.topic("tasks", |log| (log.start, log.batches) = (log.end, [].into()));
     let site = site.restart(data.path(), kafka.options(), expire).await;
     kafka.send([jobs("last")]);
     assert_eq!(kafka.answers_up_to("last").await, "c1 c2 plain c3 behind c4 last");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
+
     site.server.end().await;
 }
 
@@ -123,20 +145,24 @@ async fn a_transaction_from_before_the_first_start_is_skipped() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     kafka.send([Batch { time: now() - 1000, ..jobs("early").in_transaction_of(1) }]);
     let (site, _data) = kafka.site().await;
+
     kafka.send([Batch::marker(now(), 1, true), jobs("new")]);
     assert_eq!(kafka.answers_up_to("new").await, "new");
+
     site.server.end().await;
 }
 
-/// Returns all that the topics have.
+/// Reads all of the server's messages, from the oldest to the current end of their topics.
 async fn read_all(client: &mut Client) -> Vec<Received> {
     client.start(Start::Oldest).await.unwrap();
     let mut received = Vec::new();
+
     until_async("the end", async || {
         received.extend(client.receive().await.unwrap());
         client.has_caught_up()
     })
     .await;
+
     received
 }
 
@@ -146,14 +172,17 @@ async fn compacted_topics_take_and_keep_all_messages() {
     for name in ["tasks", "admin_commands", "status", "logs"] {
         kafka.topic(name, |log| log.is_compacted = true);
     }
+
     let (site, _data) = kafka.site().await;
     let (mut session, mut client) = (site.h1.session(0, &[]).await.unwrap(), Client::new(&kafka.url()).unwrap());
+
     for message in [json!({ "key": "wrong" }), message("k"), json!({ "cancel": 99 })] {
         client.send(&message).await.unwrap();
     }
     let order = session.order().await.number;
     session.log(order, 0, "output").await;
     session.succeed(order, 6).await;
+
     let is_complete = |received: &Vec<Received>| {
         let text = format!("{received:?}");
         text.contains("job.ended") && text.contains("last: true") && text.matches("\"refused\"").count() == 2
@@ -162,7 +191,7 @@ async fn compacted_topics_take_and_keep_all_messages() {
     site.server.end().await;
 
     for name in ["status", "logs"] {
-        // The offsets at the end are those of records that are gone.
+        // Compaction may also remove the last records, which leaves unused offsets at the end of a topic.
         kafka.topic(name, |log| (log.compact(), log.end += 3));
     }
     let after = read_all(&mut client).await;
@@ -173,16 +202,20 @@ async fn compacted_topics_take_and_keep_all_messages() {
 async fn the_key_is_the_job_unless_the_topic_is_compacted() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
+
     let has_key =
         |fits: fn(&[u8]) -> bool| kafka.topic("status", |log| log.records().any(|it| fits(it.key.as_ref().unwrap())));
     kafka.send([jobs("a")]);
     until_async("the key 1", async || has_key(|key| key == b"1")).await;
+
     kafka.topic("status", |log| log.is_compacted = true);
+    // In a compacted topic, each message needs its own key, or it would replace the job's earlier messages.
     until_async("a key of its own", async || {
         kafka.send([jobs("a")]);
         has_key(|key| key.starts_with(b"1/"))
     })
     .await;
+
     site.server.end().await;
 }
 
@@ -190,14 +223,18 @@ async fn the_key_is_the_job_unless_the_topic_is_compacted() {
 async fn gaps_empty_batches_and_tombstones_are_passed() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
+
     let (mut thinned, empty) = (jobs("a deleted gone"), || Batch { records: Vec::new(), ..jobs("x y") });
     thinned.records.pop();
     thinned.records[1].value = None;
+
     kafka.send([empty(), empty(), empty(), thinned]);
     kafka.until_read().await;
+
     kafka.topic("tasks", |log| log.end += 100);
     kafka.send([jobs("b")]);
     assert_eq!(kafka.answers_up_to("b").await, "a b");
+
     site.server.end().await;
 }
 
@@ -205,14 +242,20 @@ async fn gaps_empty_batches_and_tombstones_are_passed() {
 async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, data) = kafka.site().await;
+
+    // Jobs older than 10 minutes are refused. Both of these have a producer's time of an hour ago, but the first also
+    // has the broker's time, which is now.
     let late = |key| Batch { time: now() - 3_600_000, ..jobs(key) };
     kafka.send([Batch { attributes: LOG_APPEND_TIME, ..late("a") }, late("old")]);
     assert_eq!(kafka.answers_up_to("old").await, "a refused:old");
-    // The position now has the producer's time of a record with the broker's, as release a4a1164 saved it.
+
+    // After this change, the saved position holds the producer's time of a record that has the broker's time. Release
+    // a4a1164 saved positions in that form.
     let stamp = || kafka.topic("tasks", |log| log.batches.values_mut().for_each(|it| it.attributes = LOG_APPEND_TIME));
     let site = site.restart(data.path(), kafka.options(), stamp).await;
     kafka.send([jobs("next")]);
     assert_eq!(kafka.answers_up_to("next").await, "a refused:old next");
+
     site.server.end().await;
 }
 
@@ -220,15 +263,17 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
 async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, data) = kafka.site().await;
+
     kafka.send([jobs("a1")]);
     kafka.answers_up_to("a1").await;
+
     kafka.state().leader = 1;
     kafka.state().throttled = 5;
     kafka.send([jobs("a2")]);
     assert_eq!(kafka.answers_up_to("a2").await, "a1 a2");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
-    // The new topic has a marker at the position.
+    // The topic is replaced by a new one, which has a transaction marker at the server's saved position.
     let renew = || {
         kafka.topic("tasks", |log| *log = Log::default());
         kafka.send([jobs("b1").in_transaction_of(1), Batch::marker(now(), 1, true), jobs("b2")]);
@@ -238,10 +283,12 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
     let loss = &site.until_source_is("kafka", "healthy").await["loss"];
     assert_eq!(loss["detail"], "the position 1 in tasks/0 is gone: continuing from the oldest, 0");
 
+    // The server creates a deleted topic again.
     kafka.state().topics.remove("tasks");
     until_found("the topic", || kafka.state().topics.get("tasks").map(drop)).await;
     kafka.send([jobs("c1")]);
     assert_eq!(kafka.answers_up_to("c1").await, "a1 a2 b1 b2 c1");
+
     site.server.end().await;
 }
 
@@ -249,6 +296,7 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
 async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, data) = kafka.site().await;
+
     kafka.send([jobs("a b")]);
     kafka.answers_up_to("b").await;
 
@@ -262,6 +310,7 @@ async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
     kafka.send([jobs("d")]);
     assert_eq!(kafka.answers_up_to("d").await, "a b c d");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
+
     site.server.end().await;
 }
 
@@ -269,20 +318,27 @@ async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
 async fn an_outage_shows_in_the_health() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
+
     kafka.state().is_down = true;
     let failing = site.until_source_is("kafka", "failing").await;
     assert!(failing["problem"]["detail"].as_str().unwrap().contains("has closed the connection"), "{failing}");
+    // Only an account with a role in all clusters sees the detail of a problem.
     let seen = site.admin.log_in("ci", "password of ci").await.get("/api/sources").await;
     assert_eq!((&seen[0]["state"], &seen[0]["problem"]["detail"]), (&json!("failing"), &Value::Null));
+
     kafka.state().is_down = false;
     assert_eq!(site.until_source_is("kafka", "healthy").await["problem"], Value::Null);
+
     site.server.end().await;
 }
 
+/// Returns a TLS acceptor with a new self-signed certificate for 127.0.0.1, and writes that certificate to the file
+/// `authority`.
 fn acceptor(authority: &Path) -> TlsAcceptor {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let text = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, made.cert.der());
     std::fs::write(authority, format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")).unwrap();
+
     let config = ServerConfig::builder_with_provider(server_base::certificate::provider());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let key = made.signing_key.serialize_der().try_into().unwrap();
@@ -298,8 +354,10 @@ async fn a_login_over_tls_is_renewed_before_it_expires() {
     for name in ["tasks", "admin_commands", "status", "logs"] {
         kafka.topic(name, |_| ());
     }
+
     let (address, ca) = (kafka.address(), authority.path().display());
     let url = format!("kafkas://ci:secret@{address}?sasl=plain&ca={ca}");
+
     for (url, reason) in [
         (url.replace("secret", "guess"), "cannot log in with PLAIN: SaslAuthenticationFailed: Invalid"),
         (url.replace("plain", "scram-sha-256"), "the broker offers [PLAIN]"),
@@ -308,9 +366,11 @@ async fn a_login_over_tls_is_renewed_before_it_expires() {
         let error = Client::new(&url).unwrap().start(Start::Now).await.unwrap_err().to_string();
         assert!(error.contains(reason), "{error}");
     }
+
     let mut client = Client::new(&url).unwrap();
     client.send(&message("a")).await.unwrap();
     let logins = kafka.state().logins;
+
     tokio::time::sleep(LIFETIME).await;
     client.send(&message("b")).await.unwrap();
     assert_eq!(kafka.topic("tasks", |log| log.end), 2);

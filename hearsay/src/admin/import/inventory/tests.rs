@@ -3,6 +3,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 
+/// An Ansible inventory with comments, ranges, ports, child groups and variables.
 const INI: &str = "\
 lone:2222
 [prod:children]
@@ -19,6 +20,7 @@ a = b
 [empty]
 ";
 
+/// The same inventory as `INI`, written in YAML with an anchor, a merge key and a tag.
 const YAML: &str = "\
 all:
   hosts: lone:2222
@@ -37,6 +39,7 @@ db:
 empty:
 ";
 
+/// Parses and resolves an inventory in either format. An error from parsing begins with its line number.
 fn read(text: &str) -> Result<Resolved, String> {
     let mut inventory = Inventory::default();
     inventory.read(text, false).map_err(|(line, detail)| format!("{line}: {detail}"))?;
@@ -46,6 +49,7 @@ fn read(text: &str) -> Result<Resolved, String> {
 #[test]
 fn both_formats_give_the_same_groups() {
     let resolved = read(INI).unwrap();
+
     let line = |(name, host): (&String, &Host)| format!("{name}={}", Vec::from_iter(host.groups.clone()).join("+"));
     assert_eq!(
         resolved.hosts.iter().map(line).collect::<Vec<_>>().join(" "),
@@ -53,7 +57,9 @@ fn both_formats_give_the_same_groups() {
     );
     assert_eq!(resolved.hosts["w08.eu"].address.as_deref(), Some("10.0.0.1"));
     assert_eq!(Vec::from_iter(&resolved.groups), ["db", "empty", "prod", "web"]);
+
     assert_eq!(read(YAML).unwrap(), resolved);
+
     let mistyped = read(&YAML.replace("{web:", "{Web:")).unwrap();
     assert_eq!(Vec::from_iter(mistyped.lookalikes()), [(&"Web".to_owned(), &"web".to_owned())]);
 }
@@ -92,8 +98,11 @@ fn mistakes_have_a_line_and_a_remedy_and_no_value() {
 
 #[test]
 fn aliases_cannot_multiply_without_limit() {
+    // Each group refers three times to the previous one, so the last group expands to 3^39 entries.
     let level = |n: usize| format!("g{n}: &g{n} {{children: {{a: *g{0}, b: *g{0}, c: *g{0}}}}}\n", n - 1);
     let text = format!("g0: &g0 {{}}\n{}", (1..40).map(level).collect::<String>());
+
+    // Starting close to the limit on work keeps the test fast.
     let mut inventory = Inventory { steps: STEPS_MAX - 10_000, ..Inventory::default() };
     assert!(inventory.read(&text, true).unwrap_err().1.contains("more than 2000000"));
 }
@@ -102,17 +111,21 @@ fn aliases_cannot_multiply_without_limit() {
 fn a_damaged_inventory_is_refused_or_consistent() {
     let (mut random, alphabet) = (SmallRng::seed_from_u64(1), Vec::from_iter("[]:#;'\"\\ \n-&*{}0aä".chars()));
     let mut accepted = 0;
+
     for round in 0..4000 {
         let mut text: Vec<char> = [INI, YAML][round % 2].chars().collect();
         for _ in 0..random.random_range(1..4) {
             let at = random.random_range(0..text.len());
             text[at] = alphabet[random.random_range(0..alphabet.len())];
         }
+
         let text = String::from_iter(text);
         if let Ok(Resolved { hosts, groups }) = read(&text) {
             assert!(hosts.values().all(|host| host.groups.is_subset(&groups)), "{text}");
             accepted += 1;
         }
     }
+
+    // Between 10% and 90% must be accepted, so that the test covers both outcomes.
     assert!((400..3600).contains(&accepted), "{accepted}");
 }

@@ -12,6 +12,7 @@ use batch::{Batch, LOG_APPEND_TIME, seal};
 
 type Compress = fn(&[u8]) -> Vec<u8>;
 
+/// Each compression codec with its number in a batch's attributes. Snappy has two framings.
 const CODECS: [(i16, Compress); 6] = [(0, <[u8]>::to_vec), (1, gzip), (2, snappy), (2, xerial), (3, lz4), (4, zstd)];
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -24,6 +25,8 @@ fn snappy(bytes: &[u8]) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(bytes).unwrap()
 }
 
+/// Compresses with snappy in the framing of the Java library xerial: a header, and then blocks that each begin with
+/// their length.
 fn xerial(bytes: &[u8]) -> Vec<u8> {
     let blocks = bytes.chunks(10).map(snappy).flat_map(|it| [(it.len() as u32).to_be_bytes().to_vec(), it].concat());
     b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01".iter().copied().chain(blocks).collect()
@@ -39,11 +42,13 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
     zstd::encode_all(bytes, 1).unwrap()
 }
 
+/// Decodes encoded batches from the offset `from` on, as a fetch response without aborted transactions.
 fn page(batches: &[Vec<u8>], from: i64) -> Page {
     read(batches.concat().into(), from, Vec::new())
 }
 
-/// Returns the offset and the text of each message.
+/// Returns one line for each message: its offset, followed by its text or, in brackets, the reason why it is
+/// unreadable.
 fn shown(page: &Page) -> Vec<String> {
     let texts = page.entries.iter().filter_map(|entry| match &entry.body {
         Body::Value(value) => Some(format!("{} {}", entry.offset, String::from_utf8_lossy(value))),
@@ -57,8 +62,11 @@ fn shown(page: &Page) -> Vec<String> {
 fn no_header_is_wrong() {
     let mut batch = Batch::new(1, ["a", "b", "c"]);
     batch.records[0].headers = vec![(b"trace", None), (b"trace", Some(b"again")), (b"", Some(b""))];
+
     let decoded = kafka_protocol::records::RecordBatchDecoder::decode(&mut &batch.encode(5)[..]).unwrap();
     assert_eq!((decoded.records.len(), decoded.records[2].offset), (3, 7), "another decoder agrees");
+
+    // This header's name is not UTF-8.
     batch.records[1].headers = vec![(b"\xff", Some(b"x"))];
     assert_eq!(shown(&page(&[batch.encode(5)], 5)), ["5 a", "6 b", "7 c"]);
 }
@@ -75,7 +83,9 @@ fn each_compression_is_read_from_within_a_batch() {
 fn the_time_is_the_brokers_if_the_batch_says_so() {
     let mut batch = Batch { max_time: 9000, ..Batch::new(1000, ["a", "b", "c"]) };
     (batch.records[1].time_delta, batch.records[2].time_delta) = (1 << 40, -1001);
+
     let times = |batch: &Batch| page(&[batch.encode(0)], 0).entries.iter().map(|it| it.time.0).collect::<Vec<_>>();
+    // The third record's time is negative, which is read as 0.
     assert_eq!(times(&batch), [1000, 1000 + (1 << 40), 0]);
     assert_eq!(times(&Batch { attributes: LOG_APPEND_TIME, ..batch }), [9000; 3]);
 }
@@ -85,8 +95,10 @@ fn reading_passes_what_compaction_has_removed() {
     let mut thinned = Batch::new(1, ["a", "b", "c", "d", "e"]);
     thinned.records.retain(|it| it.offset_delta % 2 == 1);
     thinned.records[1].value = None;
-    // An empty batch may keep the attribute of its compression.
+
+    // An empty batch may still name a compression codec in its attributes.
     let empty = Batch { records: Vec::new(), ..Batch::new(1, ["x", "y"]) }.encode_with(30, 1, |_| Vec::new());
+
     let all = page(&[thinned.encode(10), empty], 3);
     assert_eq!((shown(&all), all.next), (vec!["11 b".to_owned()], 32));
     assert_eq!(page(&[thinned.encode(10)], 14), Page { entries: Vec::new(), next: 15 });
@@ -105,10 +117,12 @@ fn a_batch_that_is_cut_off_is_left_for_the_next_fetch() {
 fn a_wrong_batch_costs_only_itself() {
     let (good, batch) = (|offset| Batch::new(1, ["good"]).encode(offset), Batch::new(1, ["a", "b"]));
     let around = |wrong| shown(&page(&[good(0), wrong, good(3)], 0)).join(", ");
+
     let shortened = batch.encode_with(1, 0, |records| records[..records.len() - 1].to_vec());
     assert_eq!(around(shortened), "0 good, 2 (a length in it is wrong), 3 good");
     assert!(around(batch.encode_with(1, 5, gzip)).ends_with("unknown number 5), 3 good"));
 
+    // Byte 30 is covered by the checksum, and byte 16 is the version of the message format.
     let (mut damaged, mut old) = (batch.encode(1), batch.encode(1));
     (damaged[30], old[16]) = (0xff, 1);
     assert_eq!(around(damaged), "0 good, 1 (its checksum is wrong)");
@@ -118,34 +132,42 @@ fn a_wrong_batch_costs_only_itself() {
 #[test]
 fn memory_is_bounded() {
     let batch = Batch::new(1, ["a"]);
-    // Frames of zstd may follow each other. A block of snappy begins with its length.
+
+    // Both inputs expand to 4 GiB. The first has 4096 concatenated zstd frames of 1 MiB each, and the second is a
+    // snappy block that claims this length in its first bytes.
     for (codec, bomb) in [(4, zstd(&vec![0; 1 << 20]).repeat(4096)), (2, vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0])] {
         let shown = shown(&page(&[batch.encode_with(0, codec, |_| bomb)], 0));
         assert!(shown[0].contains("more than 64 MiB"), "{shown:?}");
     }
+
     let many = [Batch::new(1, vec![""; ENTRIES_MAX + 2]).encode_with(0, 4, zstd), batch.encode(20_000)];
     let first = page(&many, 0);
     assert_eq!((first.entries.len(), first.next), (ENTRIES_MAX, ENTRIES_MAX as i64));
     assert_eq!(shown(&page(&many, first.next)), ["10000 ", "10001 ", "20000 a"]);
 }
 
-/// A partition, and the offsets that a consumer must see.
+/// The contents of a partition with transactions, and the offsets that a consumer must see.
 #[derive(Default)]
 struct History {
-    /// Each with its last offset.
+    /// The last offset and the encoded bytes of each batch.
     batches: Vec<(i64, Vec<u8>)>,
-    /// Each with the offset of its marker.
+    /// Each aborted transaction, with the offset of its abort marker.
     aborted: Vec<(Aborted, i64)>,
+    /// The offsets of the records that are committed or belong to no transaction, in ascending order.
     committed: Vec<i64>,
 }
 
 impl History {
-    /// Each step is a producer, of which 0 has no transactions, and its deed: abort, commit, or write some records.
+    /// Builds a partition from steps, each of which is a producer and an action. The action 0 aborts, 1 commits, and
+    /// any higher `n` writes `n - 1` records. Producer 0 uses no transactions, and always writes records.
     fn new(steps: Vec<(usize, usize)>) -> Self {
         let (mut history, mut open, mut next) = (Self::default(), [const { Vec::new() }; 4], 0);
+
+        // The three extra steps end all open transactions.
         for (index, deed) in steps.into_iter().chain([(1, 0), (2, 1), (3, 0)]) {
             let (producer, records) = (index as i64, Batch::new(1, vec!["job"; deed.max(2) - 1]));
             let offsets = next..=next + i64::from(records.last_delta);
+
             let batch = if index == 0 {
                 history.committed.extend(offsets);
                 records
@@ -159,13 +181,16 @@ impl History {
                 }
                 Batch::marker(1, producer, deed == 1)
             };
+
             history.batches.push((next + i64::from(batch.last_delta), batch.encode(next)));
             next += i64::from(batch.last_delta) + 1;
         }
+
         history.committed.sort_unstable();
         history
     }
 
+    /// Decodes the response to a fetch at the offset `from`, for which the broker returns at most `batches` batches.
     fn fetch(&self, from: i64, batches: usize) -> Page {
         let data = self.batches.iter().filter(|it| it.0 >= from).take(batches).flat_map(|it| it.1.clone());
         read(data.collect(), from, self.aborted.iter().filter(|it| it.1 >= from).map(|it| it.0).collect())
@@ -186,12 +211,14 @@ proptest! {
         batches in 1..20usize,
     ) {
         let (history, mut next, mut seen) = (History::new(steps), from, Vec::new());
+
         while next <= history.batches.last().unwrap().0 {
             let page = history.fetch(next, batches);
             prop_assert!(page.next > next);
             seen.extend(shown(&page));
             next = page.next;
         }
+
         let expected = history.committed.iter().filter(|&&it| it >= from).map(|it| format!("{it} job"));
         prop_assert_eq!(seen, expected.collect::<Vec<_>>());
     }
@@ -203,12 +230,16 @@ proptest! {
         changes in vec((any::<usize>(), prop_oneof![Just(0xff), Just(0x7f), any::<u8>()]), 1..6),
         noise in vec(any::<u8>(), 0..80),
     ) {
+        // The first 21 bytes end with the checksum. `seal` writes them anew, so that the damage passes that check.
         let mut rest = Batch::new(1, ["a", "bb", "ccc"]).encode_with(0, CODECS[codec].0, CODECS[codec].1).split_off(21);
+
         for (place, byte) in changes {
             let place = place % rest.len();
             rest[place] = byte;
         }
+
         let page = page(&[seal(offset, &rest), noise], 5);
+        // The offsets must rise strictly, from above 4 up to the next position, unless they saturate.
         let offsets = [vec![4], page.entries.iter().map(|it| it.offset).collect(), vec![page.next]].concat();
         prop_assert!(offsets.is_sorted_by(|a, b| a < b || *b == i64::MAX), "{:?}", page);
         prop_assert!(page.next > 5 || offset < 5);
