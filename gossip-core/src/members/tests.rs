@@ -1,5 +1,6 @@
-// Tests of `Members`, a node's member table, and of the order in which it chooses members to probe. A slot is the index
-// of a member's row in the table.
+//! Tests of `Members`, a node's member table, and of the order in which it chooses members to probe. A slot is the
+//! index of a member's row in the table.
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 

@@ -1,5 +1,6 @@
-// Tests of recording a node's inputs and replaying them. A recording begins with the node's `Birth`, which says how the
-// node was created.
+//! Tests of recording a node's inputs and replaying them. A recording begins with the node's `Birth`, which says how
+//! the node was created.
+
 use super::*;
 use crate::api::Command;
 

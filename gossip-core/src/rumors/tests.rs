@@ -1,5 +1,6 @@
-// Tests of `Rumors`, a node's store of the events that are spreading. With `Config::lan()`, an event is kept for 60 s,
-// and its identity is remembered for 90 s.
+//! Tests of `Rumors`, a node's store of the events that are spreading. With `Config::lan()`, an event is kept for 60 s,
+//! and its identity is remembered for 90 s.
+
 use proptest::prelude::{any, prop, proptest};
 
 use super::*;

@@ -1,4 +1,5 @@
-// Tests of the byte format of snapshots, from which a restarted node continues.
+//! Tests of the byte format of snapshots, from which a restarted node continues.
+
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 

@@ -1,4 +1,5 @@
-// The Unix versions of the file operations and of the lookup of the host name.
+//! The Unix versions of the file operations and of the lookup of the host name.
+
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};

@@ -1,4 +1,5 @@
-// `hearsay account`: lists, adds, changes and removes the accounts of the control server.
+//! `hearsay account`: lists, adds, changes and removes the accounts of the control server.
+
 use std::collections::BTreeMap;
 
 use clap::Subcommand;

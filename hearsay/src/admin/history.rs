@@ -1,4 +1,5 @@
-// `hearsay history`: prints the events that the control server has recorded, and can follow new ones.
+//! `hearsay history`: prints the events that the control server has recorded, and can follow new ones.
+
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use control::fleet::Event;

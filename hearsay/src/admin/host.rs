@@ -1,4 +1,5 @@
-// `hearsay host`: lists, adds, labels, moves and removes the hosts of the control server.
+//! `hearsay host`: lists, adds, labels, moves and removes the hosts of the control server.
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,6 @@
-// Implements `hearsay stats`, which prints the number, failures and median duration of the tasks that the server has
-// recorded. A task is one stage of a job on one host.
+//! Implements `hearsay stats`, which prints the number, failures and median duration of the tasks that the server has
+//! recorded. A task is one stage of a job on one host.
+
 use std::time::Duration;
 
 use serde::Deserialize;

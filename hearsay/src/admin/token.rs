@@ -1,4 +1,5 @@
-// Implements `hearsay token`, which creates API tokens for programs, and lists and removes the server's tokens.
+//! Implements `hearsay token`, which creates API tokens for programs, and lists and removes the server's tokens.
+
 use clap::Subcommand;
 use control::model::time::Time;
 use serde::Deserialize;

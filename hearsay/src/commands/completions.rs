@@ -1,4 +1,5 @@
-// Implements `hearsay completions`, which prints a completion script for a shell.
+//! Implements `hearsay completions`, which prints a completion script for a shell.
+
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 

@@ -1,4 +1,5 @@
-// Implements `hearsay counters`, which prints the local agent's counters. The text output omits counters that are 0.
+//! Implements `hearsay counters`, which prints the local agent's counters. The text output omits counters that are 0.
+
 use crate::client::Client;
 use crate::error::Error;
 

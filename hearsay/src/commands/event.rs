@@ -1,4 +1,5 @@
-// Implements `hearsay event`, which asks the local agent to spread an event to all members of the cluster.
+//! Implements `hearsay event`, which asks the local agent to spread an event to all members of the cluster.
+
 use serde_json::json;
 
 use crate::client::Client;

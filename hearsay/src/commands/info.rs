@@ -1,4 +1,5 @@
-// Implements `hearsay info`, which prints what the local agent reports about itself.
+//! Implements `hearsay info`, which prints what the local agent reports about itself.
+
 use serde_json::{Map, Value};
 
 use crate::client::{Client, parse};

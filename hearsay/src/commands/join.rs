@@ -1,4 +1,5 @@
-// Implements `hearsay join`, which asks the local agent to join a cluster through other members, the seeds.
+//! Implements `hearsay join`, which asks the local agent to join a cluster through other members, the seeds.
+
 use serde::Deserialize;
 use serde_json::json;
 

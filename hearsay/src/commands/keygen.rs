@@ -1,4 +1,5 @@
-// Implements `hearsay keygen`, which prints a random key for encrypting gossip, as a line for a keyring file.
+//! Implements `hearsay keygen`, which prints a random key for encrypting gossip, as a line for a keyring file.
+
 use rand::TryRng as _;
 use rand::rngs::SysRng;
 

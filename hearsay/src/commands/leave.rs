@@ -1,4 +1,5 @@
-// Implements `hearsay leave`, which asks the local agent to leave the cluster gracefully and to exit.
+//! Implements `hearsay leave`, which asks the local agent to leave the cluster gracefully and to exit.
+
 use crate::client::Client;
 use crate::error::Error;
 

@@ -1,4 +1,5 @@
-// Implements `hearsay members`, which lists the members of the gossip cluster that the local agent knows.
+//! Implements `hearsay members`, which lists the members of the gossip cluster that the local agent knows.
+
 use std::time::Duration;
 
 use clap::ValueEnum;

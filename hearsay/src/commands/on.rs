@@ -1,5 +1,6 @@
-// Implements `hearsay on`, which runs a command for each selected event, query or change of membership that the local
-// agent sees. The command gets the variables and input of a Serf event handler.
+//! Implements `hearsay on`, which runs a command for each selected event, query or change of membership that the local
+//! agent sees. The command gets the variables and input of a Serf event handler.
+
 use std::ffi::OsString;
 use std::num::NonZeroU8;
 use std::path::Path;

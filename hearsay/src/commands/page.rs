@@ -1,4 +1,5 @@
-// Implements `hearsay page`, which prints the URL of the local agent's web page.
+//! Implements `hearsay page`, which prints the URL of the local agent's web page.
+
 use serde::Deserialize;
 
 use crate::client::Client;

@@ -1,5 +1,6 @@
-// Implements `hearsay query`, which sends a query to members of the cluster through the local agent, and prints their
-// answers as they arrive.
+//! Implements `hearsay query`, which sends a query to members of the cluster through the local agent, and prints their
+//! answers as they arrive.
+
 use std::time::Duration;
 
 use gossip_node::Tags;

@@ -1,5 +1,6 @@
-// Implements `hearsay receive`, which waits for one long message (sent with `hearsay send --long`) and writes it to
-// standard output.
+//! Implements `hearsay receive`, which waits for one long message (sent with `hearsay send --long`) and writes it to
+//! standard output.
+
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-// Implements `hearsay reload`, which makes the local agent read its settings again, and prints what has changed.
+//! Implements `hearsay reload`, which makes the local agent read its settings again, and prints what has changed.
+
 use serde::Deserialize;
 
 use crate::client::{Client, parse};

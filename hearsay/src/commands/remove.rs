@@ -1,5 +1,6 @@
-// Implements `hearsay remove`, which tells the local agent that a dead member will not return. The member then counts
-// as left.
+//! Implements `hearsay remove`, which tells the local agent that a dead member will not return. The member then counts
+//! as left.
+
 use crate::client::{Client, encode};
 use crate::error::Error;
 

@@ -1,5 +1,6 @@
-// Implements `hearsay request`, which sends a query to one member through the local agent, and writes the response to
-// standard output.
+//! Implements `hearsay request`, which sends a query to one member through the local agent, and writes the response to
+//! standard output.
+
 use std::time::Duration;
 
 use serde_json::json;

@@ -1,5 +1,6 @@
-// Implements `hearsay send`, which sends a message to one member through the local agent: in a datagram, or with
-// `--long` over TCP.
+//! Implements `hearsay send`, which sends a message to one member through the local agent: in a datagram, or with
+//! `--long` over TCP.
+
 use serde_json::json;
 
 use crate::client::{Client, Failure, LONG_MESSAGES, encode};

@@ -1,5 +1,6 @@
-// Implements the flag `--sync` of `hearsay members`, `join` and `state`. It waits until the local agent has caught up
-// with what another member knows.
+//! Implements the flag `--sync` of `hearsay members`, `join` and `state`. It waits until the local agent has caught up
+//! with what another member knows.
+
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};

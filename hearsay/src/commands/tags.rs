@@ -1,4 +1,5 @@
-// Implements `hearsay tags`, which prints or changes the tags that the local agent publishes to the cluster.
+//! Implements `hearsay tags`, which prints or changes the tags that the local agent publishes to the cluster.
+
 use std::collections::BTreeMap;
 
 use gossip_node::Tags;

@@ -1,5 +1,6 @@
-// Implements `hearsay watch`, which prints the local agent's history as it grows: events, queries, messages and changes
-// of membership.
+//! Implements `hearsay watch`, which prints the local agent's history as it grows: events, queries, messages and
+//! changes of membership.
+
 use crate::client::{Client, Lines};
 use crate::error::Error;
 use crate::output;

@@ -1,5 +1,6 @@
-// Tests of `Backlog`, the queue of items that a node still has to gossip. An item is identified by its slot, an index
-// into the caller's table.
+//! Tests of `Backlog`, the queue of items that a node still has to gossip. An item is identified by its slot, an index
+//! into the caller's table.
+
 use alloc::vec::Vec;
 
 use proptest::prelude::{Strategy, any, prop, prop_oneof, proptest};

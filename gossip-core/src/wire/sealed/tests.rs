@@ -1,5 +1,6 @@
-// Tests of sealing (encrypting) and opening (decrypting) datagrams. A `Seal` holds the unencrypted header fields of a
-// datagram: its version, key id, session and counter.
+//! Tests of sealing (encrypting) and opening (decrypting) datagrams. A `Seal` holds the unencrypted header fields of a
+//! datagram: its version, key id, session and counter.
+
 use alloc::vec;
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -1,5 +1,6 @@
-// Tests the parser of env files, whose lines `NAME=value` give a command its secrets. `parse` is here the reading with
-// the quoting rules of sh. `super::parse` also falls back to the literal reading of release 0.1.1 (commit 5318529).
+//! Tests the parser of env files, whose lines `NAME=value` give a command its secrets. `parse` is here the reading with
+//! the quoting rules of sh. `super::parse` also falls back to the literal reading of release 0.1.1 (commit 5318529).
+
 use std::process::Command;
 
 use base::text::{BAD_UTF_16, NOT_UTF_8, NUL};

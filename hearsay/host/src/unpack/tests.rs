@@ -1,5 +1,6 @@
-// Tests the unpacking of untrusted archives: the supported formats, entries that try to leave the target folder,
-// damage, and the limits on size and number.
+//! Tests the unpacking of untrusted archives: the supported formats, entries that try to leave the target folder,
+//! damage, and the limits on size and number.
+
 use std::fs;
 use std::io::{Cursor, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
