@@ -47,7 +47,8 @@ pub(super) struct Task<'a> {
     bell: Option<File>,
 }
 
-/// The end of an order that failed or was cancelled, with a reason instead of an exit code.
+/// The end of an order that has a reason instead of an exit code. The order has failed or was cancelled, or it is a
+/// successful survey step, whose result is passed on as the reason.
 #[derive(Debug)]
 pub(super) struct Stop {
     pub(super) outcome: Outcome,

@@ -25,7 +25,7 @@ pub(super) struct Status {
     pub(super) cluster: String,
     stack: String,
     stack_version: String,
-    /// True if the stack's scripts have never run the real software.
+    /// True if this version of the stack has run only against stand-ins for the real software.
     untested: bool,
     /// Whether the service is meant to be running or stopped.
     wanted: Wanted,
