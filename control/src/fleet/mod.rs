@@ -3,8 +3,8 @@
 //!
 //! An update is one exclusive job: prepare on all hosts, install on the canaries, install on the rest, and verify on
 //! all hosts. The fleet follows the job by reading the rows that the engine saves. If the job fails, each host that was
-//! told to install *owes* a restore of its old version, and gets restore jobs until one succeeds. A task runs at most
-//! once, but an owed restore outlasts the task that attempted it.
+//! told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or too many have
+//! failed. A task runs at most once, but an owed restore outlasts the task that attempted it.
 //!
 //! `tests/updates.rs` has a test case for each rule.
 

@@ -1,7 +1,7 @@
 //! Follows an open update to its end.
 //!
 //! The fleet watches the update's job, and tracks the state of each host. After the first failure it halts the job, and
-//! each host that was told to install *owes* a restore of its old version.
+//! each host that was told to install *owes* a restore of its old version, unless the release has `no_rollback` set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

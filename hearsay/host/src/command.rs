@@ -50,8 +50,8 @@ pub(super) struct Launch<'a> {
     pub(super) user: Option<&'a Account>,
     pub(super) cwd: Option<&'a str>,
     pub(super) stdin: Option<&'a [u8]>,
-    /// Set if the command is a *step*: a part of an update or of a service's operation, which Hearsay's own program
-    /// performs.
+    /// Set if the command is a *step*: work that Hearsay's own program performs, such as a part of an update, of a
+    /// service's operation or of a file transfer.
     pub(super) step: Option<Step>,
 }
 

@@ -2,7 +2,7 @@
 //! components during a patch.
 //!
 //! The steps of an update run this check, and so does the agent at regular intervals between updates. It also covers
-//! the component's neighbours, the systemd units that a change may stop as a side effect.
+//! the component's neighbours, the systemd units and Docker containers that a change may stop as a side effect.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ pub(super) const CHECK_TIME: Duration = Duration::from_secs(10);
 /// The fields that an update's record has in its `details`, whatever the kind of the update.
 #[derive(Deserialize)]
 pub(super) struct Common {
-    /// The systemd units of the release that were running when the update was prepared.
+    /// The systemd units of the new and the old release that were running when the update was prepared.
     pub(super) running: Vec<String>,
     /// For a patch, the names of the components that were healthy when it was prepared.
     #[serde(default)]
