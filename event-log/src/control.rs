@@ -130,7 +130,8 @@ pub enum Report {
         addr: SocketAddr,
         /// The node's process id, as the node sees it.
         pid: u32,
-        /// The identity of the running kernel. If it equals the master's, both sides read the same clock.
+        /// The identity of the running kernel, or an empty string if it is unknown. If it is known and equals the
+        /// master's, both sides read the same clock.
         boot_id: String,
         /// A number that distinguishes the lives of a restarted node. A life lasts from one start to the exit or crash.
         life: u64,

@@ -94,8 +94,8 @@ pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Pe
 
     let (mut open, mut periods) = (BTreeMap::new(), Vec::new());
     for applied in run.applied.iter().filter(|applied| applied.fault == fault) {
-        // A fault that is applied in the network outlasts a restart of its node, so the node is identified by its name
-        // and not by its stay.
+        // A fault that is applied in the network outlasts a restart of its node. The node is therefore identified by
+        // its name, because its index in `stays` changes with each restart.
         let name = &experiment.stays[applied.node].name;
         if applied.active {
             periods.extend(open.insert(name, *applied).map(unended));

@@ -9,8 +9,8 @@ use crate::curves::{Band, Curve, axis_end};
 use crate::plot::style::{Area, Axis, Chart, Drawn, Mark, chart, legend, plain, qualitative, stroke, titled};
 use crate::plot::{Figure, PlotError};
 
-/// The maximum number of thin curves in one figure, since more are not readable. The median and the band between the 10
-/// % and 90 % quantiles still use all events.
+/// The maximum number of thin curves in one figure, since more are not readable. All events still count for the median,
+/// and for the band between the 10 % and 90 % quantiles.
 pub const CURVES_MAX: usize = 100;
 
 /// The number of steps into which the time axis is divided to evaluate a band.

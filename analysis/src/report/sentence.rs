@@ -13,8 +13,10 @@ use crate::result::Supplement;
 const NAMED_MAX: usize = 4;
 
 /// Returns the result in words. It gives the times of the first setting at its smallest and largest size, and the time
-/// of the slowest other setting. If the settings are alternatives to be compared, it gives the fastest one too. It ends
-/// with the settings that had unfinished events.
+/// of the slowest other setting. It ends with the settings that had unfinished events.
+///
+/// If the settings are alternatives to be compared, the fastest other setting is named if it is faster than the first
+/// setting, and the slowest one only if it is not.
 pub(super) fn sentence(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
     let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
