@@ -3,8 +3,10 @@
 //!
 //! The agent reads another member's *inventory*, a list of the members and of the versions of their data, and waits
 //! until the usual replication has brought all of it. That member, the source, is *settled* if it has caught up itself
-//! or has run for long enough. The inventory is read in pages, where `v` is a varint and a head identifies a version of
-//! a member's state:
+//! or has run for long enough.
+//!
+//! The inventory is read in pages. In their layout, `v` is a varint, and a head identifies a version of a member's
+//! state:
 //!
 //! ```text
 //!   request    nothing, or the address after which the page begins
@@ -372,8 +374,9 @@ impl Driver {
         Err(Error::NotSynced(cause.to_owned()))
     }
 
-    /// Marks the agent as not synced while it is alone and waiting for its seeds. Such an agent has to catch up with
-    /// the next members that it meets, unless they join through it.
+    /// Marks the agent as not synced while it is alone and waiting for its seeds, unless it may found the cluster as
+    /// the configured first member. An agent that is alone has to catch up with the next members that it meets, unless
+    /// they join through it.
     pub(crate) fn note_solitude(&mut self, now: gossip_core::Instant) {
         self.sync.started.get_or_insert(now);
         self.sync.began.get_or_insert(now);

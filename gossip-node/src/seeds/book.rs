@@ -1,8 +1,8 @@
-//! Keeps track of an agent's seeds, without any IO.
+//! Keeps track of an agent's seeds, the names or addresses through which it joins a cluster. It does no IO.
 //!
-//! The book decides when the names of seeds are resolved, which addresses the core calls (sends a `Join` to), and which
-//! addresses are greeted. To greet is to start the handshake of `paths`, which finds out which agent is behind a
-//! translated address.
+//! The book decides when the names of seeds are resolved, which addresses the core (the protocol's state machine) calls
+//! by sending a `Join`, and which addresses are greeted. To greet is to start the handshake of `paths`, which finds out
+//! which agent is behind a translated address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

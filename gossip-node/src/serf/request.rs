@@ -53,8 +53,8 @@ pub(super) struct Malformed {
     pub(super) reason: String,
 }
 
-/// Parses the request at the start of `bytes`, which may be at most `max` bytes long. Returns its sequence number, the
-/// request and its length, or `None` if the request is still incomplete.
+/// Parses the request at the start of `bytes`. The request may be at most `max` bytes long. Returns its sequence
+/// number, the request and its length, or `None` if the request is still incomplete.
 pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usize)>, Malformed> {
     let bytes = &bytes[..bytes.len().min(max)];
     let mut rest = bytes;

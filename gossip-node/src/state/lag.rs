@@ -1,5 +1,5 @@
-//! Measures an agent's lag in replicating state: how long it has known of a newer state of some owner without holding
-//! it.
+//! Measures an agent's lag in replicating state, which is the keys and values that each member owns. The lag is how
+//! long the agent has known of a newer state of some owner without holding it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

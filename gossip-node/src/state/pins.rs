@@ -1,4 +1,5 @@
-//! Keeps (pins) the copies of states that this agent is sending to other members, which are called readers here.
+//! Keeps (pins) the copies of states that this agent is sending to other members, which are called readers here. A
+//! state is the keys and values that one member owns.
 //!
 //! A reader gets the rest of the same copy that its transfer began with, so the transfer ends however often the owner
 //! writes.

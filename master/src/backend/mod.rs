@@ -1,8 +1,8 @@
 //! The backends on which the master of an experiment runs its nodes: local processes, network namespaces and
 //! containers.
 //!
-//! Each backend implements the trait `Backend` in a module of its own. This file also has the addresses and names that
-//! they share.
+//! Each backend implements the trait `Backend` in a module of its own. A further one, for nodes on other machines, is
+//! in `standby`. This file also has the addresses and names that the backends share.
 
 pub mod arp;
 pub mod docker;

@@ -254,7 +254,7 @@ impl<B: Backend> Conductor<B> {
         &self.extended().plan
     }
 
-    /// Returns the plan together with the newer settings that `Plan` has no fields for.
+    /// Returns the complete plan, including the keys that were added later and that `Plan` has no fields for.
     pub(super) fn extended(&self) -> &ExtendedPlan {
         &self.sweep.plan
     }
@@ -631,8 +631,8 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Does the same as [`Self::warn`], for problems that a peer can cause any number of times. Warnings beyond
-    /// `PEER_WARNINGS_MAX` are omitted.
+    /// Does the same as [`Self::warn`], for problems that a node's application, or any stranger who connects, can cause
+    /// any number of times. Warnings beyond `PEER_WARNINGS_MAX` are omitted.
     pub(super) fn warn_peer(&mut self, text: String) -> Result<(), ExperimentError> {
         self.peer_warnings = self.peer_warnings.saturating_add(1);
         match self.peer_warnings {

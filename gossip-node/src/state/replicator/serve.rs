@@ -92,7 +92,7 @@ impl Replicator {
         if segments.len() > 1
             && let Some(pin) = self.pins.begin(view.now, to, (head, log.clone()), from)
         {
-            // There was no room for another pin, so the requester shares an older copy.
+            // If there was no room for another pin, the requester shares an older copy.
             if pin.head != head {
                 segments = burst(view, (pin.head, &pin.log), from);
             }
