@@ -95,8 +95,8 @@ fn summarise(finished: &Finished) {
     let _ = writeln!(out, "result: {}", finished.folder.display());
 }
 
-/// Finds the commit from which this program was built. Uses the checkout that contains the executable, or else the
-/// checkout that contains the plan.
+/// Finds the commit from which this program was built. Unless an environment variable names it, uses the checkout that
+/// contains the executable, or else the checkout that contains the plan.
 pub(crate) fn built(plan: &Path) -> Build {
     Build::find(&[&std::env::current_exe().unwrap_or_default(), plan])
 }

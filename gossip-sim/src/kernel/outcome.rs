@@ -18,7 +18,7 @@ pub struct Reached {
     pub all: Option<f64>,
 }
 
-/// The number of rounds after which a run is abandoned. It is far more than any run needs that does end.
+/// The number of rounds after which a run is abandoned. A run that ends at all needs far fewer.
 pub const ROUNDS_MAX: u32 = 100_000;
 
 impl Reached {

@@ -266,8 +266,8 @@ mod tests {
         let all = draws(&Latency::Lognormal { floor: MS(5), median: MS(20), sigma: 0.5 });
         assert!(all[0] > MS(5));
         assert!(all[20_000].abs_diff(MS(25)) < Duration::from_micros(300), "{:?}", all[20_000]);
-        // The 99th percentile lies exp(0.5·2.3263) = 3.2 medians above the floor. The tolerance is four standard
-        // errors, about 1.9 ms.
+        // The 99th percentile lies exp(0.5·2.3263) = 3.2 medians above the floor. Its standard error is 0.6 ms, so the
+        // tolerance of 1.9 ms is about three standard errors.
         assert!(all[39_600].abs_diff(MS(5 + 64)) < Duration::from_micros(1_900), "{:?}", all[39_600]);
     }
 

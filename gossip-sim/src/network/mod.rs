@@ -8,7 +8,8 @@
 //! Each random draw is a hash of the simulation's master seed, the purpose of the draw (such as loss or latency), the
 //! directed link, the time, and the number of datagrams that the sender has already sent at that time. Each link and
 //! purpose thus has its own random stream without any stored state, which matters because 10^5 hosts have 10^10 links.
-//! An additional datagram on one link does not change the draws of other links.
+//! An additional datagram changes the draws of other links only for datagrams that the same host sends after it at the
+//! same instant.
 
 mod blocks;
 pub mod latency;
@@ -314,7 +315,7 @@ mod tests {
         let flipped = damaged(&Network { corrupt: 0.3, ..Network::default() });
         let count = flipped.iter().filter(|(_, bits)| *bits > 0).count();
         // Four standard deviations are 183. The tolerance is a little wider, because two flips of the same bit cancel
-        // out about once in 1,000 datagrams.
+        // out in about one of 2,000 corrupted datagrams.
         assert!(count.abs_diff(3_000) < 200 && flipped.iter().all(|&(len, bits)| len == 64 && bits <= 4), "{count}");
 
         let cut = damaged(&Network { truncate: 0.3, ..Network::default() });

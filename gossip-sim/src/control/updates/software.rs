@@ -60,7 +60,8 @@ pub(super) struct Software {
     pub(super) files: Files,
     /// The files as they were last synced.
     pub(super) synced: Files,
-    /// The mark of the step that started the service, or `None` if the service is not running.
+    /// The mark of the step that started the service, or "boot" if it started with the machine. `None` if the service
+    /// is not running.
     pub(super) service: Option<String>,
     pub(super) scripts: Vec<Script>,
     /// The version to which a patch would upgrade.

@@ -1,5 +1,5 @@
-//! Collects the times at which a real node sent and received datagrams from a recording of format version 1. Such a
-//! recording is not replayed, so it yields no lateness of timers.
+//! Reads a real node's recording in format version 1, and collects the times at which the node sent and received
+//! datagrams. Such a recording is not replayed, so it does not show how late the node's timers were.
 
 use super::{Collected, hash};
 use crate::compat::recording::{Entry, Input, Recording};

@@ -2,9 +2,10 @@
 //! heavy-tailed distribution. Nodes with the same fan-out form a class, and the state is the number of uninformed nodes
 //! in each class.
 //!
-//! The sizes of the classes are drawn once, from a multinomial distribution. Of the N_c nodes with fan-out c, U_c are
-//! uninformed, and U of all n nodes are. A datagram is lost with probability p, and a pull fails with probability f.
-//! Occ(M, U) is the number of bins that M random balls hit among U bins. One round is:
+//! The sizes of the classes are drawn once, from a multinomial distribution. There are n nodes, of which U are
+//! uninformed. The class with fan-out c has N_c nodes, of which U_c are uninformed. A datagram is lost with probability
+//! p, and a pull fails with probability f. Occ(M, U) is the number of bins that M random balls hit among U bins. One
+//! round is:
 //!
 //! ```text
 //! M ~ Bin(Σ c·(N_c − U_c), (1−p)·U/(n−1))        pushes that arrive at uninformed nodes

@@ -92,8 +92,8 @@ impl Conductor<'_> {
         self.order(fault, text, id);
         self.hosts[id as usize].state = State::Left;
 
-        // Leaving takes several gossip rounds. Exclusive application traffic has slowed the rounds to one a day, so the
-        // node needs its original configuration back.
+        // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
+        // and the rounds are slowed to one a day, so the node needs its original configuration back.
         if self.extended.traffic(&self.key.setting).is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }

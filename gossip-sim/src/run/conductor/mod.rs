@@ -127,7 +127,8 @@ pub(super) struct Conductor<'a> {
     agenda: BTreeMap<(Duration, u64), Task>,
     /// The number of tasks scheduled so far, which is the next sequence number.
     tasks: u64,
-    /// The time at which the first event is due. The times of faults count from here.
+    /// The time from which the times of faults count. The first event is due at this time or, if the plan starts one
+    /// event per interval, within the first interval.
     run_start: Duration,
     /// The nodes that crashed and will not restart, each with the time of its crash.
     crashed: Vec<(NodeId, Duration)>,
