@@ -202,8 +202,8 @@ impl Runtime<SocketAddrV4> for Sink {
 criterion_group!(benches, peers);
 
 fn main() {
-    // The table is skipped under `cargo test`, which only checks that the program runs, and with a filter, which
-    // selects one of the Criterion benchmarks.
+    // The table is skipped if there is any argument other than `--bench`, such as a filter that selects one of the
+    // Criterion benchmarks.
     if std::env::args().skip(1).all(|argument| argument == "--bench") {
         timers::table();
     }

@@ -124,7 +124,8 @@ fn events_under_loss(sizes: &[u32]) {
                 let mut cluster = converged(size, 4, config);
                 cluster.set_loss(f64::from(percent) / 100.0);
 
-                // The traffic without events is measured first, over the same 30 s that the events get.
+                // The traffic without events is measured first, for 30 s, which is as long as the measurement with
+                // events lasts.
                 cluster.run_for(Duration::from_secs(10));
                 cluster.clear_stats();
                 cluster.run_for(Duration::from_secs(30));

@@ -1,5 +1,8 @@
 //! The fleet's interface for updates: the requests that start, cancel and roll back an update, and the database changes
 //! that the fleet asks its driver to save.
+//!
+//! The *fleet* is the state machine that builds updates from the engine's jobs, and its *driver* is the server, which
+//! does its IO. An update installs a *component*, a named piece of software, on hosts.
 
 use serde::{Deserialize, Serialize};
 

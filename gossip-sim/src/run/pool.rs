@@ -1,5 +1,5 @@
-//! Distributes the runs of a simulated experiment among threads, and shows their progress. A *run* is one setting of
-//! the experiment's plan at one cluster size.
+//! Distributes the runs of a simulated experiment among threads, and shows their progress. A *run* is one repetition of
+//! one setting of the experiment's plan at one cluster size.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;

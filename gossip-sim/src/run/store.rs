@@ -1,5 +1,5 @@
 //! Stores the log of a simulated experiment while its runs execute, so that an interrupted experiment can be resumed.
-//! A *run* is one setting of the plan at one cluster size.
+//! A *run* is one repetition of one setting of the plan at one cluster size.
 //!
 //! The records of each finished run are appended to the log at once, so the log is readable at any time. A line in a
 //! second file, the *journal*, then says where in the log those records are. When the experiment is resumed, everything

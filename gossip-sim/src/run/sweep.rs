@@ -1,6 +1,6 @@
 //! Executes a *sweep* in the simulator: all runs of an experiment's plan, or a selected part of them. A *run* is one
-//! setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an interrupted sweep can be
-//! resumed.
+//! repetition of one setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an
+//! interrupted sweep can be resumed.
 
 use std::fs::File;
 use std::io::{self, Seek as _};

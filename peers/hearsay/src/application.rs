@@ -20,7 +20,7 @@ use tracing::info;
 use crate::laboratory::Laboratory;
 use crate::node::NodeError;
 
-/// The shell script of the *guard*, a helper process that cleans up however the agent's process ends.
+/// The shell script of the *guard*, a helper process that cleans up after the agent's process, no matter how that ends.
 ///
 /// The script waits until its standard input is closed, which happens when the agent ends. It then removes the folder
 /// of the API's socket, if there is one, and kills its own process group, which includes the application.

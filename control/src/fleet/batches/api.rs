@@ -1,5 +1,8 @@
 //! The fleet's interface for batches, in which one command runs once for each of many items: the requests, and the
 //! database changes that the fleet asks its driver to save.
+//!
+//! The *fleet* is the state machine that builds batches from the engine's jobs, and its *driver* is the server, which
+//! does its IO.
 
 use crate::model::batch::{Batch, BatchId, Item, NewBatch, Progress};
 
