@@ -35,7 +35,8 @@ pub const MAGIC: [u8; 8] = *b"hsinputs";
 /// version 2, which has none. Without the feature `keyring`, recordings have fewer fields and another version number.
 pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8004 };
 
-/// The first byte of a frame that holds a request. Its value follows the tags of the variants of [`Entry`].
+/// The first byte of the value in a frame that holds a request. The variants of [`Entry`] have the tags 0 to 2, and
+/// this is the next free number.
 const REQUEST_TAG: u8 = 3;
 
 /// The label that the reader adds to the birth of a recording of version 3, so that the replayed node behaves like the

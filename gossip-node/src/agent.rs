@@ -80,8 +80,10 @@ impl Agent {
         self.reader.start(None) - 1
     }
 
-    /// Returns the members, including this agent, sorted by name and then by address. If a member has just appeared,
-    /// waits up to a second for its name and for tags that are too long to be gossiped.
+    /// Returns the members, including this agent, sorted by name and then by address.
+    ///
+    /// Waits up to a second for data that are still on their way: a new member's tags, if they are too long to be
+    /// gossiped, and the name of a member that has just restarted.
     ///
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has ended.

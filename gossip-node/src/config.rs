@@ -16,7 +16,7 @@ use serde::de::value::Error as ValueError;
 
 use crate::{Error, Tags};
 
-/// The default port, which is used wherever an address has no port.
+/// The default port of an agent, and of a seed whose address has no port.
 pub const PORT: u16 = 7400;
 
 /// The name and the description of one setting of the configuration.

@@ -40,7 +40,8 @@ pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
 /// Durably replaces the contents of a small text file, and preserves its owner, its mode and symbolic links to it. A
 /// new file is accessible only to its owner.
 ///
-/// The replacement is atomic, unless the file is a mount point, or the file is writable but its folder is not.
+/// The replacement is atomic, unless the file has to be overwritten in place. That happens if it is a mount point, if
+/// its folder is not writable, or if this process may not give a new file the same owner and group.
 pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     check_writable(path)?;
 

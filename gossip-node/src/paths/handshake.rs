@@ -26,7 +26,8 @@ const fn epoch(now: Instant) -> u64 {
     now.as_nanos() >> 32
 }
 
-/// Chooses the source of a handshake message. A translated path uses the agent's second port.
+/// Chooses the source of a handshake message. A translated path uses a second port of the agent, to which nobody sends,
+/// so that a NAT never mistakes the message for a response.
 const fn route_for(flags: u8) -> Route {
     if flags & TRANSLATED == 0 { Route::Advertised } else { Route::SecondPort }
 }
