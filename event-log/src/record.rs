@@ -87,7 +87,7 @@ impl EventKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Via {
-    /// A gossip message that the sender sent in one of its rounds.
+    /// A gossip message from one of the sender's rounds, or from its immediate forwarding of the event.
     Push,
     /// The response to a gossip message of the receiver.
     Pull,

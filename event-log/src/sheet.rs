@@ -126,8 +126,8 @@ pub struct Notation {
 
 impl Notation {
     /// Infers the decimal mark of a file from those of its numbers that are unambiguous. A number such as `1,234` is
-    /// ambiguous. If all numbers are, a lone point is taken as the decimal mark, and so is a lone comma unless commas
-    /// also separate the columns (`has_comma_separator`).
+    /// ambiguous. If no number decides, the mark is the point if no number contains a comma. It is the comma if no
+    /// number contains a point, unless commas also separate the columns (`has_comma_separator`).
     pub fn of<'a>(numbers: impl IntoIterator<Item = &'a str>, has_comma_separator: bool) -> Self {
         let numbers: Vec<&str> = numbers.into_iter().collect();
         let shows = |mark| numbers.iter().any(|number| decimal_mark(number) == Some(mark));

@@ -1,8 +1,8 @@
 //! Carries out the acts of a chaos plan on the simulated cluster, and undoes them when they end.
 //!
-//! An *act* is a fault or a command of an application. Throughout this file, `number` is the index of an act in the
-//! plan. Each fault is also reported to the checkers (`suite`), which verify the protocol's properties and need to know
-//! which nodes are healthy.
+//! An *act* is a fault or a command of an application. In the methods of `Run`, the parameter `number` is the index of
+//! an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify the
+//! protocol's properties and need to know which nodes are healthy.
 
 use core::time::Duration;
 use std::net::SocketAddr;

@@ -43,8 +43,8 @@ pub struct Plan {
     /// more nodes than entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drift_ppm: Vec<i32>,
-    /// The length of each node's initial metadata. The list repeats like `drift_ppm`. If `name_index` is configured,
-    /// the metadata begin with the node's name.
+    /// The length of each node's initial metadata. The list repeats like `drift_ppm`. If `name_index` is configured and
+    /// the length is not 0, the node's name is put in front of these bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metadata: Vec<u8>,
     /// True if every node is told to join again after the faults. Otherwise the nodes have to find each other.
@@ -367,7 +367,7 @@ impl Plan {
     }
 }
 
-/// Converts a duration to a `Span`. Rounds down to whole milliseconds, which is the precision of a plan's text.
+/// Converts a duration to a `Span`. Rounds down to whole milliseconds, which keeps the text of a plan short.
 #[must_use]
 pub fn span(time: Duration) -> Span {
     Span::from_millis(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))

@@ -79,7 +79,7 @@ impl<'a> Run<'a> {
     fn new(plan: &'a Plan, trace: Option<Trace>) -> Self {
         let config = plan.protocol.config().expect("a plan that was checked");
         // Inspecting hundreds of nodes takes as long as simulating them for a protocol period, so large clusters are
-        // inspected less often. No health score is missed, because a score lasts for at least two periods.
+        // inspected less often.
         let tick = if plan.nodes < 300 { config.probe_interval / 2 } else { config.probe_interval * 2 };
         let round_trip = plan.latency[1].get() * 2;
         let suite = Suite::all(round_trip, f64::from(plan.loss_per_mille) / 1000.0, acts::damages(plan));

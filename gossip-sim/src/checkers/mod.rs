@@ -1,5 +1,5 @@
-//! Checkers for the properties that a whole simulated cluster must have, one property per file. The scenario tests
-//! (`tests/stories`) and the chaos tests use the same checkers.
+//! Checkers for the properties that a whole simulated cluster must have, one property per file. The chaos tests run all
+//! of them, and scenario tests can use them as well.
 //!
 //! A [`Suite`] is an [`Observer`] of the cluster. It records the history of each host ([`World`]) and calls each
 //! [`Checker`]. The test itself reports what the suite cannot observe: faults, and commands of applications. The test

@@ -59,7 +59,7 @@ impl<A: Addresses> Checker<A> for Refusals {
     }
 }
 
-/// How far a datagram's counter may be behind the highest counter, and still be accepted by the replay protection.
+/// The replay protection always accepts a new datagram whose counter is at most this far behind the highest counter.
 const WINDOW: u64 = 192;
 
 /// Wraps [`Refusals`], and additionally lets nodes refuse encrypted datagrams that are older than the replay window.

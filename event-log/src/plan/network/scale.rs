@@ -1,6 +1,6 @@
 //! Turns the cells of a file of measured latencies into one-way times. The unit, and whether the times are round trips,
-//! come from the plan or from the headings of the file. The module also has the tests by which the readers of such
-//! files classify cells.
+//! come from the plan or from the headings of the file. The module also has the functions with which the readers of
+//! such files classify cells.
 
 use std::time::Duration;
 

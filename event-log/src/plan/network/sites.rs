@@ -118,8 +118,8 @@ impl<'a> Sites<'a> {
     }
 
     /// Builds the latency matrix. A pair of sites with several times gets their median, and a pair with none gets the
-    /// time of the opposite direction. The default time within a site is 1 ms, or the shortest time of the file if that
-    /// is less.
+    /// time of the opposite direction. The default time within a site is 1 ms, or the shortest time measured at the
+    /// selected sites if that is less.
     pub(super) fn finish(mut self, scale: Scale) -> Result<Contents, Fault> {
         self.check_selection()?;
 
