@@ -21,7 +21,7 @@ use crate::twosample::{
     Area, Distance, Test, Unit, area_between, distance, energy, holm, kolmogorov_smirnov, lag_one, mean_of, median_of,
 };
 
-/// The number of permutations behind each p-value.
+/// The number of permutations behind the p-value of each test. The area between the mean curves uses a fifth of them.
 pub const PERMUTATIONS: usize = 9_999;
 
 /// The number of bootstrap replicates behind each interval.

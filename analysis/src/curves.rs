@@ -28,8 +28,8 @@ pub struct Audience {
     pub gone: Vec<StayId>,
 }
 
-/// Returns the time at which the master, which conducts the experiment, stopped waiting for `event`. Without such a
-/// record, returns the end of the run.
+/// Returns the time at which the master, which conducts the experiment, stopped waiting for `event`. If the log does
+/// not record that time, returns the end of the run.
 #[must_use]
 pub fn waited_until(run: &Run, event: &Event) -> Nanos {
     event.settled.as_ref().map_or(run.to, |settled| settled.at).max(event.t0)

@@ -15,7 +15,8 @@ pub enum State {
     Starting,
     /// The node has connected and was ordered to join, but the cluster has not converged yet.
     Joining,
-    /// The node is a member that all nodes see.
+    /// The node is a member that all nodes see. A node that was restarted during a run has this state as soon as it
+    /// sees another member.
     Alive,
     /// A fault stops the node from sending and receiving until the given time.
     Asleep(Instant),

@@ -2,9 +2,9 @@
 //! uses them in its experiments.
 //!
 //! [`Netem::judge`] decides whether a datagram is dropped or delivered, and after what delay. It returns that decision
-//! as a [`Fate`], and the caller carries it out. The socket shim of a real node and the simulated network use the same
-//! models, so a fault means the same in both. netem sees the length, the link and the time of a datagram, but never its
-//! contents.
+//! as a [`Fate`], and the caller carries it out. The fault shim of a real node (the layer around its socket) and the
+//! simulated network use the same models, so a fault means the same in both. netem sees the length, the link and the
+//! time of a datagram, but never its contents.
 //!
 //! # How to drive it
 //! ```
@@ -115,8 +115,8 @@ impl Netem {
         self.start(now, id, &Fault::new(Effect::Loss(loss, Some(burst))));
     }
 
-    /// Starts a fault, as [`Netem::impair`] does. Unlike an impairment, a `Fault` of any kind can have a duration, and
-    /// can be limited to the links to certain peers.
+    /// Starts a fault, as [`Netem::impair`] does. Unlike an impairment, a `Fault` of any kind can have a duration. It
+    /// can also be limited to the links to certain peers, except that a sleep always affects all links.
     pub fn start(&mut self, now: Duration, id: u32, fault: &Fault<Endpoint>) {
         let model = match fault.effect {
             Effect::Loss(loss, burst) => Model::Loss(loss, burst.map(|burst| self.chain(loss, burst))),

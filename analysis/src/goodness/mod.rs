@@ -5,9 +5,10 @@
 //! ([`crate::theory`]) simulates many clusters. Each of them gets the events of the run: the same number, at the same
 //! times, from the same nodes. A χ² statistic over the model's deciles measures the distance of the run from the model.
 //!
-//! The events of one cluster are not independent, because they meet the same gossip calls at the same moments. χ²
-//! therefore scatters more than its textbook distribution says, and the p-value is instead the share of the simulated
-//! clusters whose distance is at least as great.
+//! The events of one cluster are not independent, because they share its gossip calls and its nodes' phases (the
+//! moments within the gossip interval at which the nodes make their calls). χ² therefore scatters more than its
+//! textbook distribution says, and the p-value is instead the share of the simulated clusters whose distance is at
+//! least as great.
 
 pub mod figures;
 pub mod report;

@@ -67,7 +67,7 @@ pub(crate) struct Messages {
 }
 
 impl Messages {
-    /// Sums the counters of `run`. Returns `None` unless the run's setting names a program and the log has its
+    /// Sums the counters of `run`. Returns `None` unless the nodes ran a program of the plan and the log has its
     /// counters.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
         extras.plan.program(&run.key.setting)?;

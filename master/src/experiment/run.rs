@@ -1,5 +1,5 @@
-//! Conducts one *run*, the measurement of one set of faults at one cluster size. It starts the events and the faults at
-//! their times, and then waits until their effects are complete.
+//! Conducts one *run*, the measurement of one setting (a named variant of the plan, with its faults) at one cluster
+//! size. It starts the events and the faults at their times, and then waits until their effects are complete.
 //!
 //! An *event* is a message that one node, its *origin*, broadcasts to the cluster. A *strike* is one occurrence of a
 //! fault. A *program* is a Maelstrom node that runs instead of Hearsay. The nodes keep their records until the
@@ -277,8 +277,9 @@ impl<B: Backend> Conductor<B> {
 
     // ---- the end of a run ----
 
-    /// Waits until the remaining faults are over, restarted nodes have rejoined, nodes that slept have caught up, and
-    /// every survivor has declared every crashed node dead.
+    /// Waits until the remaining faults have begun, all sleeps and partitions have ended, restarted nodes have
+    /// rejoined, nodes that slept or were cut off have caught up, and every survivor has declared every crashed node
+    /// dead.
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
         let pending =
             |it: &Self| [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()].into_iter().flatten().max();
@@ -286,8 +287,8 @@ impl<B: Backend> Conductor<B> {
             self.display.phase("waiting for faults to begin and to end", 1);
         }
 
-        // The requests that are queued now are the last to be carried out. Otherwise an application that asks for one
-        // outage after another could keep the run from ending.
+        // The queued requests of nodes that are awake now are the last to be carried out. Otherwise an application that
+        // asks for one outage after another could keep the run from ending.
         self.wait_until(Instant::now()).await?;
         self.takes_requests = false;
         while let Some(until) = pending(self) {

@@ -51,7 +51,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Waits until no node has membership updates left to spread, and warns if that takes longer than the convergence
-    /// limit. Nodes that are too old to report their updates are not asked.
+    /// limit. Nodes of an older version, which cannot report their updates, are not asked.
     async fn await_join_news(&mut self) -> Result<(), ExperimentError> {
         let limit = self.plan().cluster.convergence_limit;
         let deadline = Instant::now() + limit.get();

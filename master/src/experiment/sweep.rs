@@ -1,5 +1,5 @@
-//! Conducts the runs of a plan one after the other. A *run* measures one *setting* (a named set of faults) at one
-//! cluster size, and a *sweep* is the list of runs that one master conducts.
+//! Conducts the runs of a plan one after the other. A *run* measures one *setting* (a named set of faults, optionally
+//! with its own protocol or program) at one cluster size, and a *sweep* is the list of runs that one master conducts.
 //!
 //! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed. Any other run gets a
 //! new cluster, so that it does not depend on what ran before.

@@ -97,7 +97,7 @@ impl Awaited {
                 return Err(fail(format!("only {} have connected within {limit:?}: {advice}", standbys.len())));
             };
 
-            // A refused standby may keep retrying, so each reason is shown only once.
+            // Each distinct reason for a refusal is shown only once, however often it occurs.
             if let Err(reason) = admit(&mut standbys, arrival).await
                 && warned.len() < GREETINGS_MAX
                 && warned.insert(reason.clone())
