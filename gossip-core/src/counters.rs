@@ -1,8 +1,7 @@
 //! The counters of a gossip node, which count everything that it drops, refuses, limits or repairs.
 //!
-//! In their descriptions, *sealed* means encrypted and authenticated, and *the bound* is the limit on the size of the
-//! table or queue in question. A *life* is one run of a node, and the *origin* of an event is the member that started
-//! it.
+//! In their descriptions, *sealed* means encrypted and authenticated, and *the bound* is the limit on the table, queue
+//! or rate in question. A *life* is one run of a node, and the *origin* of an event is the member that started it.
 
 // Defines the struct `Counters` and its `iter` method from one list of names.
 macro_rules! counters {

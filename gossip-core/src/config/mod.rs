@@ -232,8 +232,8 @@ impl Config {
     /// Returns the preset for comparisons with theoretical models of synchronous rounds.
     ///
     /// At each full second, every node calls one random member and receives an answer (push-pull, k = 1). An event is
-    /// sent in every round. Failure detection and anti-entropy run too rarely to interfere. A second is much longer
-    /// than the network latency, so a round is over before the next begins.
+    /// sent in every round. Failure detection and anti-entropy do not interfere; `probe_interval` and `sync_interval`
+    /// are an hour. A second is much longer than the network latency, so a round is over before the next begins.
     ///
     /// A called node may answer with an event that it received in the same round. So all nodes are informed up to a
     /// round earlier than in the synchronous model.

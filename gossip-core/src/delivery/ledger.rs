@@ -48,7 +48,7 @@ pub(crate) struct Ledger {
     /// The first event that started during this node's life, according to the origin. This node is owed all events from
     /// this one on.
     owed: Option<u64>,
-    /// An estimate of `owed` from the ages of received events, for as long as the origin has not stated it.
+    /// An estimate of `owed` from the ages of received events. It is updated only until the origin states `owed`.
     young: Option<u64>,
     /// The origin no longer holds the events below this number.
     floor: u64,
@@ -134,8 +134,8 @@ impl<A: Address> Ledgers<A> {
         }
 
         self.ledgers.retain(|(origin, _), ledger| {
-            // A ledger is outdated only if its origin has another that was used this much later. So a late copy from an
-            // earlier life cannot displace the ledger of the present life.
+            // The ledger of a known origin is dropped only if another of its ledgers was used more than two event
+            // lifetimes later. So a late copy from an earlier life cannot displace the ledger of the present life.
             let unused_from = ledger.used + 2 * config.event_lifetime;
             now <= unused_from || ledger.expiry.is_some() || (latest[origin] <= unused_from && known(origin))
         });

@@ -1,8 +1,8 @@
 //! Finds a node's *successor*: the next alive member in the order of addresses, wrapping around from the highest
 //! address to the lowest.
 //!
-//! The successors form a ring. A node that forwards an event includes its successor among the receivers, so that the
-//! random choice of the others leaves no member out.
+//! The successors form a ring. With `Fanout::Logarithmic`, a node that forwards an event includes its successor among
+//! the receivers, so that the random choice of the others leaves no member out.
 
 use super::{Slot, Table};
 use crate::model::address::Address;

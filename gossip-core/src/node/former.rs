@@ -187,8 +187,8 @@ impl<A: Copy + PartialEq> Former<A> {
     /// Returns the addresses to save in a snapshot: the former members with the most answers, and all whose state is
     /// not known.
     pub(super) fn addresses(&self) -> impl Iterator<Item = A> + '_ {
-        // Members that left or were removed are omitted: a snapshot stores no states, so the restored node would call
-        // them for ever.
+        // Members that left or were removed are omitted, except for `LEFT_TOGETHER`: a snapshot stores no states, so
+        // the restored node would call them for ever.
         let expected = self.entries.iter().filter(|entry| entry.minutes >= LEFT_TOGETHER);
         let kept = expected.enumerate().filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
         kept.map(|(_, entry)| entry.addr)

@@ -127,9 +127,9 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Puts this node's successor on the ring first among the drawn members. Random calls alone often miss some node,
-    /// which would then wait for a round. With the ring, its predecessor always calls it. Returns false if there is no
-    /// successor, or if it is `except`.
+    /// Puts this node's successor, the next alive member in the ring of addresses, first among the drawn members.
+    /// Random calls alone often miss some node, which would then wait for a round. With the ring, its predecessor
+    /// always calls it. Returns false if there is no successor, or if it is `except`.
     fn draw_successor(&mut self, except: Option<Slot>) -> bool {
         let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return false };
         match self.drawn.iter().position(|&slot| slot == successor) {

@@ -18,8 +18,8 @@ use crate::members::{Row, Slot};
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata, life_of};
 
-/// The number of decimal digits in the size of the largest expected cluster, which has up to ten million members. It
-/// bounds the factor ⌈log10(N + 1)⌉ of the retransmit limit.
+/// The factor ⌈log10(N + 1)⌉ of the retransmit limit in the largest expected cluster, which has just under ten million
+/// members.
 const DIGITS_MAX: u8 = 7;
 
 /// Where a claim came from.
@@ -27,7 +27,7 @@ const DIGITS_MAX: u8 = 7;
 pub(super) struct Source<A> {
     /// Member that reported the claim. `None` if this node detected it.
     pub(super) reported_by: Option<A>,
-    /// The member that raised the suspicion, if the claim is one.
+    /// The member that has raised or confirmed the suspicion, if the claim is a suspicion.
     pub(super) accuser: A,
     /// True for a claim from the member list that a joining node receives.
     pub(super) is_listed: bool,

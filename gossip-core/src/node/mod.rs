@@ -118,8 +118,8 @@ pub struct Node<A: Address> {
     phase: Phase,
     /// True until this life meets a member for the first time.
     is_newborn: bool,
-    /// True once this life has answered a non-member's handshake, so that others may know this node from its present
-    /// life.
+    /// True once this life has answered a non-member with a `Prove` or an `Ack`, so that others may know this node from
+    /// its present life.
     has_greeted: bool,
     rng: Rng,
     /// All deadlines except those of events, queries and the rate limit.
@@ -155,7 +155,7 @@ pub struct Node<A: Address> {
     /// The routes through a third member to members that do not respond directly.
     routes: BTreeMap<Slot, relay::Route>,
     round: GossipRound<A>,
-    /// The forwarded events that this node's successor on the ring has not acknowledged.
+    /// The forwarded events that this node's successor (the next alive member by address) has not acknowledged.
     unconfirmed: successor::Unconfirmed<A>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,

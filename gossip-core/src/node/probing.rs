@@ -94,9 +94,9 @@ impl<A: Address> Node<A> {
     /// Draws the helpers of an indirect probe into `self.drawn`.
     ///
     /// If the last probe reached the target only through a helper, that helper is asked again, together with one random
-    /// member. If no live helper is known to reach such a target, as many helpers as possible are asked. Without a
-    /// known helper, the node includes one that has reached another unreachable member, because it is likely to reach
-    /// this target too.
+    /// member. If that helper is no longer live, or if the last probe failed although helpers answered with a `Nack`,
+    /// as many helpers as possible are asked. Without a known helper, the node includes one that has reached another
+    /// unreachable member, because it is likely to reach this target too.
     fn draw_helpers(&mut self, target: Slot) {
         let detour = self.detector.detours.get(&target).copied().filter(|_| self.config.indirect_probes > 0);
         let is_live = |helper: &Slot| self.members.get(*helper).is_some_and(|row| row.state.is_live());

@@ -124,8 +124,8 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Sends a service message that expects a response to the driver of a member. `again` marks a repetition, of which
-    /// a copy also goes through a third member.
+    /// Sends the driver of a member a service message that expects a response. `again` marks a repetition, of which a
+    /// copy also goes through a third member.
     pub(super) fn send_call(&mut self, now: Instant, to: A, payload: &Bytes, again: bool) -> Result<(), CommandError> {
         let to = self.check_receiver(to, payload)?;
         self.enqueue_request(now, to, again, || Content::Service(payload.clone()));

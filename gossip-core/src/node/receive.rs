@@ -2,8 +2,9 @@
 //! message itself.
 //!
 //! A *claim* is an incarnation and a state of a member, and an *update* is a claim on the wire. A *life* is one run of
-//! a node, and a *slot* is an index into the member table. A sender that is not a live member is ignored until it sends
-//! a *proof*: a number that shows that it receives datagrams at its address.
+//! a node, and a *slot* is an index into the member table. A sender that is not a live member is asked for a *proof*: a
+//! number that shows that it receives datagrams at its address. Until it sends one, nothing that it reports is
+//! believed.
 
 use alloc::vec::Vec;
 

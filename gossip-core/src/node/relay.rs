@@ -1,5 +1,5 @@
-//! Routes messages around a broken link. Delivery polls, repairs, direct queries, responses and calls between agents
-//! can pass through a third member, the *helper*.
+//! Routes messages around a broken link. Delivery polls, repairs, direct queries, responses and service messages
+//! (`Request::SendService`) can pass through a third member, the *helper*.
 //!
 //! ```text
 //!   sender                         helper                          receiver
