@@ -47,7 +47,8 @@ pub(crate) struct Event {
     pub(crate) ends_at: Option<u64>,
     /// The address of the sender.
     pub(crate) from: Option<String>,
-    /// The generation of the sender, or of the member that has changed.
+    /// The generation of the sender, or of the member that has changed. A member's generation rises with each of its
+    /// restarts that the cluster notices.
     pub(crate) generation: Option<u32>,
 }
 

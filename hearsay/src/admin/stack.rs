@@ -50,7 +50,7 @@ struct Stack {
     needs: Vec<String>,
     /// True if a service needs a package, which is an archive with the software.
     package: bool,
-    /// True if the stack's scripts have never run the real software.
+    /// True if this version of the stack has run only against stand-ins for the real software.
     untested: bool,
     builtin: bool,
     latest: bool,

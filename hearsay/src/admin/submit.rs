@@ -43,8 +43,8 @@ pub(crate) struct Submit {
 impl Submit {
     /// Submits a job and, unless `--detach` is given, follows it to its end.
     ///
-    /// `private` lists the local files that the job copies and that not all users may read. The user is warned if their
-    /// copies may be readable by all.
+    /// `private` lists the local files that the job copies and that not all users may read. The user is warned if a
+    /// copy may be readable by more users than its original.
     pub(super) async fn run(
         self,
         client: &Client,

@@ -274,9 +274,9 @@ impl Program {
     }
 
     /// Waits until the machine's addresses have changed so that the agent can join only after a restart. It never
-    /// returns on a host of a control server.
+    /// returns if the agent runs the tasks of a control server.
     async fn address_outdated(&self) {
-        // A host never restarts its agent, because its session with the server lasts as long as the process.
+        // Such an agent never restarts itself, because its connection to the server lasts as long as the process.
         #[cfg(feature = "tasks")]
         if self.settings.borrow().own.server.is_some() {
             return std::future::pending().await;

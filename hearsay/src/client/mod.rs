@@ -41,8 +41,8 @@ pub(crate) use url::Url;
 /// joining or leaving takes an agent at most 5 s.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// The timeout for a sync, and for requests whose data has to be transferred first: a part of a file, a long message or
-/// a long response.
+/// The timeout for `--sync`, which waits for the agent to catch up with another member, and for requests whose data has
+/// to be transferred first: a part of a file, a long message or a long response.
 const PATIENCE_PUT: Duration = Duration::from_secs(60);
 
 /// The timeout for `hearsay ask`. The server gives its language model two minutes.

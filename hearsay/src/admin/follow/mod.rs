@@ -74,7 +74,7 @@ impl Interrupts {
 }
 
 /// Follows a job until it ends, prints its output, and fails unless it succeeds. `interrupts` is given if this process
-/// has started the job, which a signal then cancels.
+/// has started the job, which a signal then cancels. Without `interrupts`, this process never cancels the job.
 pub(super) async fn run(
     client: &Client,
     job: &Job,
@@ -225,8 +225,8 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
     end.await
 }
 
-/// Returns whether an action runs a user's command, rather than writing a file, rebooting or performing a step of the
-/// agent.
+/// Returns whether an action runs a user's command, rather than writing a file, rebooting or running the agent's own
+/// program, as for an update.
 fn is_plain_command(action: &Action) -> bool {
     matches!(action.view(), ActionView::Command(_))
 }

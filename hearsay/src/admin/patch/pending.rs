@@ -44,7 +44,7 @@ struct Host {
     checked_at: Option<Time>,
     /// True if packages have changed since the search.
     outdated: bool,
-    /// The reason why the search failed.
+    /// The reason why the host's list may be incomplete, such as a failed search or too many updates to list.
     problem: Option<String>,
     /// The processes that still use replaced files, and the host's need for a reboot.
     #[serde(flatten)]

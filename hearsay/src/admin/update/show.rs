@@ -112,7 +112,7 @@ const NOT_FULLY_RESTORED: &str = "not fully restored";
 /// Returns the word for a host's state.
 ///
 /// Two cases get words of their own, because the API has no state for them: a host that already had the release, and a
-/// host whose restore has left some packages unchanged.
+/// host whose restore did not bring back all of its old packages.
 fn state(row: &UpdateHost) -> &'static str {
     if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
