@@ -11,8 +11,8 @@ use crate::model::time::Now;
 use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 
 impl Fleet {
-    /// Reopens an ended update, so that its hosts restore their old version. `later` has the later updates and patches
-    /// that share a host with it.
+    /// Reopens an ended update, so that its hosts restore their old version. `later` has the later updates of the same
+    /// component and the later patches, if they share a host with it.
     pub(super) fn roll_back(
         &mut self,
         now: Now,

@@ -1,5 +1,6 @@
-//! Reads and writes durations as text, such as `30s`, `5m`, `1h30m` or `2d`. The module can be named in `#[serde(with =
-//! "…")]`.
+//! Reads and writes durations as text, such as `30s`, `5m`, `1h30m` or `2d`.
+//!
+//! The module can be named in `#[serde(with = "…")]`.
 
 use std::time::Duration;
 

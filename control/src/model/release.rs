@@ -76,7 +76,8 @@ impl Kind {
 
 /// A version of a component.
 ///
-/// A field whose description begins with a kind, such as "Archives:", applies only to that kind.
+/// A field whose description begins with kinds, such as "Archives:", applies only to those kinds. "Packages" stands for
+/// apt and dnf.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Release {
@@ -89,11 +90,11 @@ pub struct Release {
     /// The archive, module, package file or saved image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact: Option<Digest>,
-    /// Packages: the package file of the version that is installed now. Hosts use it for a rollback if they find that
-    /// version nowhere else.
+    /// Packages and patches: the package file of the version that is installed now. Hosts use it for a rollback if they
+    /// find that version nowhere else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Digest>,
-    /// Packages: like `previous`, for further installed packages that the update changes.
+    /// Packages and patches: like `previous`, for further installed packages that the update changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more_previous: Vec<Digest>,
     /// Archives: the folder in which versions are unpacked below `releases`, and the link `current` points to one of

@@ -58,7 +58,7 @@ pub struct Manifest {
     /// True if a service needs a package: an archive with the software.
     #[serde(default)]
     pub package: bool,
-    /// True if the stack's scripts have never run the real software.
+    /// True if this version of the stack has run only against stand-ins for the real software.
     #[serde(default)]
     pub untested: bool,
     /// The defaults, which fix the names and types of settings.

@@ -1,5 +1,6 @@
-//! Handles the end of an item's attempt and the end of a whole batch. It decides whether an item is tried again, pauses
-//! hosts that keep failing, and gives up on absent hosts.
+//! Handles the end of an item's attempt and the end of a whole batch. A batch runs one command once for each of many
+//! items, on whichever host is free. This module decides whether an item is tried again, pauses hosts that keep
+//! failing, and gives up on absent hosts.
 
 use std::time::Duration;
 

@@ -107,8 +107,8 @@ impl Fleet {
         Ok(id)
     }
 
-    /// Cancels all open batches after the database has turned out to be an old backup. `host` has had orders that the
-    /// database does not know, so items that seem to be waiting may already have run.
+    /// Cancels all open batches after the database has turned out to be an old backup. `host` has had orders (messages
+    /// to run a task) that the database does not know, so items that seem to be waiting may already have run.
     pub(in crate::fleet) fn cancel_batches_for_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}: more items may have run");
         for id in self.batches.open.keys().copied().collect::<Vec<_>>() {

@@ -209,7 +209,8 @@ impl Fleet {
             None => Ok(()),
         };
 
-        // The hosts that the request names must be connected, even with `--skip-absent`.
+        // The hosts of members that the request adds, promotes or restarts by name must be connected, even with
+        // `--skip-absent`.
         let named = draft.members.iter().filter(|it| draft.kind == Kind::Add || draft.named.contains(&it.id));
         let named: BTreeSet<&String> = named.map(|member| &member.host).collect();
         let absent = || skipped.iter().copied().filter(|host| needed.contains(host));

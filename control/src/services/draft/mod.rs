@@ -36,7 +36,7 @@ pub struct Request {
     pub at: Time,
     /// The time limits and flags of the operation.
     pub manner: Manner,
-    /// The stack, which describes the software, of a new service, or another version of an existing service's stack.
+    /// The stack, which describes the software. For an existing service, this is another version of its stack.
     pub stack: Option<Stack>,
     /// The archive with the software, which is stored at the server.
     pub package: Option<Digest>,
@@ -169,8 +169,8 @@ impl Draft {
             _ if is_resumed => Report::of(Some(host), true, &service.name, member.folder()).state != State::Healthy,
             _ => true,
         });
-        // A `start` of a running service keeps the rendered files, so that starting one member again does not leave the
-        // running members with outdated files.
+        // A `start` of a running service keeps the rendered files unless an address has changed, so that starting one
+        // member again does not leave the running members with outdated files.
         let is_kept = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
 
         let mut change = Edit { service, request, hosts: &hosts, roster, named: Vec::new(), leaving: Vec::new() };

@@ -1,6 +1,6 @@
 //! Checks that a Redis primary has all the data of a replica, because a full resynchronisation would erase whatever the
-//! primary lacks. The agent on each member's host reads the files and queries the server, and this module only judges
-//! the results.
+//! primary lacks. The agent on each member's host reads the files and queries Redis, and this module only judges the
+//! results. In this file, "the server" is the member's Redis process.
 //!
 //! Redis names each replication stream by an id, and a place in a stream by an offset. Its append-only file, called
 //! the *log* here, records neither. So the agent keeps both in a [`Note`] inside the member's *storage* (its data

@@ -46,7 +46,7 @@ pub struct Release {
     pub package: Option<Digest>,
     /// The path of the file with secrets on the host.
     pub env_file: Option<String>,
-    /// The user that runs the role's scripts.
+    /// The user that runs the role's scripts, except `install.sh`.
     pub user: Option<String>,
     /// The member's role, if its folder is named after another role, as after a promotion.
     #[serde(default, skip_serializing_if = "Option::is_none")]

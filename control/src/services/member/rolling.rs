@@ -1,8 +1,9 @@
 //! The steps that change one member while the rest of its service keeps running, and that roll such a change back. They
 //! run on the member's host.
 //!
-//! A change restarts the member with another *release*, which is a set of files, software and secrets. Before a member
-//! that may still be serving stops, the stack's `safe.sh` must confirm that the service can spare it.
+//! A change restarts the member with another *release*, which is a set of files, software and secrets. Before a healthy
+//! member stops, the stack's `safe.sh` must confirm that the service can spare it. The same applies to a member whose
+//! checks time out, except when a change that has never passed its checks is rolled back.
 
 use std::time::Duration;
 
@@ -206,8 +207,8 @@ impl<S: Site> Member<'_, S> {
     /// Rolls back this operation's change of the member. Returns `Failure::Later` if the service cannot spare the
     /// member yet.
     ///
-    /// Only `Verb::Undo`, the last pass, stops a member that may still be serving, and waits for the restored member to
-    /// become healthy.
+    /// Only `Verb::Undo`, the last pass, stops a member that is healthy, or that is slow after its change had passed
+    /// its checks. That pass also waits for the restored member to become healthy, if it was healthy before the change.
     pub(super) fn undo(&mut self) -> Result<(), Failure> {
         let ticket = self.step.ticket.clone();
         self.save(|record| record.undone = Some(ticket))?;
