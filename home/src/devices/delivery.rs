@@ -269,7 +269,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
             return;
         };
 
-        // A JSON null is also extracted as `None`. It means unknown, even if the point has an option of that name.
+        // A JSON null is extracted as the text `None` too. It means unknown, even if the point has an option of that
+        // name.
         let is_option_none =
             matches!((&spec.decode, &value), (Decode::Words(_), Some(Value::Text(_)))) && part == "None";
         let value = value.filter(|_| !(is_option_none && extract.finds_null(self.message, meter)));

@@ -1,7 +1,7 @@
 //! Resolves conflicts between the ids of points (the individual values of a device).
 //!
-//! Two entities of Home Assistant's discovery, that is two functions of one device, may want the same point id. One of
-//! them owns the id, and the other gets an alternative of the form `KIND.OBJECT@NODE`.
+//! In Home Assistant's discovery, an *entity* is one function of a device. Two entities may want the same point id. One
+//! of them owns the id, and the other gets an alternative of the form `KIND.OBJECT@NODE`.
 //!
 //! The owner of a contested id is saved, so each entity keeps its ids in whatever order descriptions are withdrawn and
 //! published.

@@ -382,7 +382,7 @@ fn follow<'j>(json: &'j Json, path: &[Step]) -> Option<&'j Json> {
     })
 }
 
-/// Returns a scalar as a text, and a null as `None`. An array or object has no such text.
+/// Returns a scalar as a text, and a null as the text `"None"`. Returns `None` for an array or an object.
 fn leaf(json: &Json) -> Option<Cow<'_, str>> {
     if json.is_null() { Some(Cow::Borrowed("None")) } else { scalar(json) }
 }

@@ -22,8 +22,8 @@ use super::output::{Output, one_line};
 use crate::processes::{self, Process, STEP_MARK};
 use crate::tool_settings;
 
-/// The interval at which exited child processes are reaped. It is short, because a hook may be waiting for one of them
-/// to disappear.
+/// The interval at which exited child processes are reaped. It is short, because a hook (a script of an update) may be
+/// waiting for one of them to disappear.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The time that killed processes have to disappear, after which killing counts as failed.

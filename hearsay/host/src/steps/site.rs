@@ -60,7 +60,7 @@ impl Site {
     }
 
     /// Takes the lock that allows one installation or restore at a time on this host. Returns `None` if another process
-    /// holds it. A step that the server ordered first waits for a running recovery.
+    /// holds it. If the server ordered this step, it first waits a limited time for a running recovery to end.
     fn take_agent_lock(&self) -> Result<Option<File>, String> {
         let (component, end) = (&self.at.component, Instant::now() + RECOVERY_PATIENCE);
         while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < end {
@@ -70,8 +70,8 @@ impl Site {
         lock::take(&component.agent_lock())
     }
 
-    /// Stops the release's services, installs the new version, and starts the services and the stopped neighbours
-    /// again.
+    /// Stops the release's services, installs the new version, and starts the services again. It also restarts the
+    /// neighbours, the units and containers that the change has stopped as a side effect.
     fn change(&mut self, record: &Record) -> Result<(), String> {
         services::stop(&mut self.at.shell, &record.release.services)?;
         let installed = kind::of(&record.release)?.install(&mut self.at, record);

@@ -199,7 +199,8 @@ pub(super) fn recover(component: &Component) -> Result<(), Failure> {
     })
 }
 
-/// Runs `work` detached from the agent's session, so that it can outlive the agent. Errors go to the component's log.
+/// Runs `work` after moving this process into a Unix session of its own, so that it can outlive the agent. Errors go to
+/// the component's log.
 fn alone(
     component: &Component,
     work: impl FnOnce(&mut Site, &Component) -> Result<(), Failure>,

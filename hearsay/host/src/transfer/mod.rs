@@ -113,7 +113,7 @@ fn supervise<T>(
                 Err(_) => task.check_stop()?,
             }
 
-            // Waiting for no time only wakes the agent for new lines in the log.
+            // With a duration of zero this does not block. It only wakes the agent if the log has new lines.
             task.wait(Duration::ZERO, []);
         }
     })

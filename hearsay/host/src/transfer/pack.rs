@@ -144,7 +144,7 @@ impl Packer<'_> {
         Ok(entries)
     }
 
-    /// Writes the entries into an archive in the order's folder, and returns its open, unlinked file.
+    /// Writes the entries into an archive in the task's folder, and returns its open, unlinked file.
     fn write(&mut self, entries: &[Entry], task: &Task<'_>) -> Result<File, Stop> {
         let files = entries.iter().filter(|entry| entry.metadata.is_file());
         let bytes = files.fold(0_u64, |sum, entry| sum.saturating_add(entry.metadata.len()));

@@ -21,8 +21,8 @@ const SHARED: [&str; 9] = [
     "state_topic",
 ];
 
-/// The full and the abbreviated form of each key that the parsers use. The table is sorted by full key, for binary
-/// search.
+/// The keys that the parsers use and that have an abbreviation, each with that abbreviation. The table is sorted by
+/// full key, for binary search.
 const SHORT: &[(&str, &str)] = &[
     ("action_template", "act_tpl"),
     ("action_topic", "act_t"),
@@ -262,8 +262,8 @@ impl<'a> Config<'a> {
         self.text(key).is_some_and(yes)
     }
 
-    /// Returns an option as a finite number, which may be given as a text. Fails if the option is present but no such
-    /// number.
+    /// Returns an option as a finite number, which may be given as a text. Returns `None` if the option is absent or
+    /// null, and fails if it has any other value that is not a finite number.
     pub(super) fn number(self, key: &str) -> Result<Option<f64>, String> {
         let Some(json) = self.get(key).filter(|json| !json.is_null()) else { return Ok(None) };
         let number = scalar(json).and_then(|text| reading::setting(&text)).filter(|number| number.is_finite());

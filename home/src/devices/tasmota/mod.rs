@@ -165,8 +165,8 @@ impl<'a> Tasmota<'a> {
         point.with_inputs(inputs, Decode::on_off(on, off)).with_command(Some(command))
     }
 
-    /// Returns the points for the brightness and any colours of relay `n`. That relay is light number `rank`, counted
-    /// from 1, of the device's `lights` lights.
+    /// Returns the points for the brightness and any colours of relay `n`. `lights` is the number of the device's
+    /// lights, and `rank` is this relay's position among them, counted from 1.
     fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
         // `lt_st` is the number of the light's channels. With `SetOption68`, each channel is a separate light.
         let (channels, separate) = (self.number("lt_st"), self.has_option("68"));
@@ -214,7 +214,8 @@ impl<'a> Tasmota<'a> {
         point.with_command(Some(Command { turns_on: Some(format!("light.{n}")), ..command }))
     }
 
-    /// Returns the action and the position of shutter `n`, counted from 1, of the device's `shutters` shutters.
+    /// Returns the action and the position of shutter `n`, counted from 1. `shutters` is the number of the device's
+    /// shutters.
     fn shutter(&self, n: usize, shutters: usize) -> [Spec; 2] {
         let name = if shutters == 1 { "Shutter".to_owned() } else { format!("Shutter {n}") };
         let topic = |verb: &str| format!("{}Shutter{}{n}", self.command, readable(verb));
