@@ -136,8 +136,8 @@ impl Follower {
         task.offset
     }
 
-    /// Applies changes that the driver has saved. They may be older than what `open` has read, so an ended job or task
-    /// never reopens, a stage never returns to pending, and a log never shrinks.
+    /// Applies changes that have been saved in the database or the logs. They may be older than what `open` has read,
+    /// so an ended job or task never reopens, a stage never returns to pending, and a log never shrinks.
     pub(crate) fn apply(&mut self, changes: Changes, now: Instant) {
         if let Some(job) = changes.job.filter(|job| self.job.state.is_open() && *job != self.job) {
             (self.job, self.is_job_told) = (job, false);

@@ -130,7 +130,7 @@ impl Debug for Certificate {
     }
 }
 
-/// Returns the provider of cryptography for all TLS connections.
+/// Returns the provider of cryptography for TLS.
 #[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -80,7 +80,8 @@ pub(super) async fn login(
 
     app.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(&counted);
     let (token, new) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
-    // The driver refuses the login if the password has changed since its hash was read.
+    // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
+    // was read.
     app.ask(|reply| Message::Access(name, Change::LogIn { token, password: hash }, reply)).await?;
     Ok(Json(new))
 }

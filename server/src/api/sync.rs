@@ -180,8 +180,8 @@ impl App {
         Ok(())
     }
 
-    /// Returns the services, health check and arguments that a new update inherits from the previous release on its
-    /// hosts.
+    /// Returns the systemd units, the health check and the container's options that a new update inherits from the
+    /// previous release on its hosts.
     pub(super) async fn inheritance(
         self: &Arc<Self>,
         account: &Account,

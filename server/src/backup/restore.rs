@@ -43,8 +43,8 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
 
     let _lock = lock(data)?;
     let unusable = |error| Error(format!("cannot restore into {}: {error}", data.display()));
-    // Otherwise a restore that root starts and that is refused would leave a lock file that the folder's owner cannot
-    // open.
+    // Hand over the lock file at once. If root runs the restore and it is refused below, the folder's owner could
+    // otherwise not open that file.
     give_to_owner(data, &data.join("lock")).map_err(unusable)?;
 
     if !data.join(UNFINISHED).exists() && !contents(data).map_err(unusable)?.is_empty() {

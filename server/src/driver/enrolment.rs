@@ -8,7 +8,8 @@ use crate::secret;
 use crate::store::{self, Purpose, Token};
 
 impl Driver {
-    /// Checks the machine's key and join token, and then asks the engine to add the host.
+    /// Checks the machine's key and join token, and then asks the engine, the state machine for hosts and jobs, to add
+    /// the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
         let (hash, key_hash) = (secret::hash(&secret), secret::hash(&key));

@@ -17,7 +17,8 @@ pub(crate) const REFUSED: &str = "inbox.refused";
 pub(crate) const REPEATED: &str = "inbox.repeated";
 
 pub(crate) enum Message {
-    /// Submits a job that has an idempotency key. If the engine refuses the job, the position is not saved.
+    /// Submits a job that has an idempotency key. If the engine (the state machine for hosts and jobs) refuses the job,
+    /// the position is not saved.
     Submit(Box<(Submission, JobOptions)>, Option<Position>, Reply<engine::Answer>),
     /// Records the answer to a message that started no job. The string is the name of the source's account.
     Answer(String, Answer, Option<Position>, Reply<engine::Answer>),

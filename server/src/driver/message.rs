@@ -26,9 +26,10 @@ pub(crate) type Outgoing = Result<proto::ToHost, Status>;
 
 /// A request or notification for the driver. A `String` in first place is the name of the account that asks.
 pub(crate) enum Message {
-    /// A request that the engine answers.
+    /// A request that the engine, the state machine for hosts and jobs, answers.
     Request(Request, Reply<Answer>),
-    /// A request with job options that the engine answers.
+    /// Another kind of request that the engine answers, such as a submission with job options or a host's move to
+    /// another cluster.
     Call(Call, Reply<Answer>),
     /// Retries a job.
     Retry(String, JobId, Reply<Answer>),

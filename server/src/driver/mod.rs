@@ -247,7 +247,7 @@ impl Driver {
         self.pass_request(waiting, |id| Input::Request { id, request }.into());
     }
 
-    /// Passes a request with job options to the fleet. `reply` gets the answer.
+    /// Passes a `Call`, such as a submission with job options or a host's move, to the fleet. `reply` gets the answer.
     fn call(&mut self, call: Call, reply: Reply<Answer>) {
         self.pass_request(Waiting::Reply(reply), |id| fleet::Input::Call(id, call));
     }

@@ -30,7 +30,7 @@ pub(super) async fn post(
         .body(Full::new(Bytes::from(json)))?;
 
     let (mut sender, connection) = http1::handshake(TokioIo::new(tls::connect(server, tls).await?)).await?;
-    // This task ends when the response is dropped, or the future that waits for it.
+    // This task ends when the caller drops either the response or the future that waits for the response.
     tokio::spawn(connection);
     Ok(sender.send_request(request).await?)
 }

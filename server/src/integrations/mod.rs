@@ -83,8 +83,8 @@ impl Sources {
         })
     }
 
-    /// Starts a task for each source, which never ends. No message that is sent after this call is skipped as predating
-    /// its source.
+    /// Starts a task for each source. These tasks never end. A source skips the messages from before it was first
+    /// configured, but none that is sent after this call.
     pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
         #[cfg(feature = "ftp")]
         if let Some((folder, account)) = self.ftp {

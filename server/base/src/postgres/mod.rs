@@ -43,8 +43,8 @@ impl From<tokio_postgres::Error> for Failure {
     }
 }
 
-/// The time limit for TCP, TLS, the login and the first response together. It applies to each address, unless the URL
-/// sets `connect_timeout`.
+/// The time limit for TCP, TLS, the login and the first response together, for each address. The URL's
+/// `connect_timeout` overrides it.
 pub const HANDSHAKE: Duration = Duration::from_secs(10);
 
 /// The time after which the next server is tried in parallel with a server that has not responded yet.

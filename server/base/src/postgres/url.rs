@@ -93,7 +93,8 @@ impl Url {
 }
 
 impl Parameters {
-    /// Splits a URL into its parameters. A parameter in the query takes precedence over the same part before the query.
+    /// Splits a URL into its parameters. A parameter in the query takes precedence over the same part before the query,
+    /// except that the hosts in the query are added to the hosts before it.
     fn split(url: &str) -> Result<Self> {
         let rest = ["postgres://", "postgresql://"].into_iter().find_map(|scheme| url.strip_prefix(scheme));
         let rest = rest.ok_or_else(|| Failure("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;

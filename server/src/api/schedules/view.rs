@@ -1,7 +1,7 @@
 //! The JSON views of a schedule in the API. A schedule is a saved job, patch or sync that runs on request or at set
 //! times.
 //!
-//! The saved job is redacted for viewers in the same way as a submitted job.
+//! The saved job is redacted in the same way as a submitted job.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -155,8 +155,8 @@ pub(super) async fn add(
     };
     let Manifest { name, version, .. } = &manifest;
     let known = find().await?;
-    // A built-in stack may be hidden, except for version 1. Users may have given their adaptations a higher version
-    // before the built-in stack reached that version.
+    // An added stack may hide the built-in stack of the same version, because users may have given that version to
+    // their adapted copy before the built-in stack reached it. This cannot have happened with version 1.
     let hides = known.as_ref().is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
     if hides {
         warnings.push(format!("this hides the built-in {name} {version}, but its services keep their files"));

@@ -30,7 +30,7 @@ pub(super) struct Status {
     cluster: String,
     stack: String,
     stack_version: String,
-    /// True if the stack's scripts have never run the real software.
+    /// True if this version of the stack has run only against stand-ins for the real software.
     untested: bool,
     wanted: Wanted,
     settings_version: u32,

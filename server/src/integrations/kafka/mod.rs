@@ -107,7 +107,8 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
     part.retry(work).await;
 }
 
-/// Writes a status message for each event to the topic `status`, and saves its position after each write.
+/// Writes a status message to the topic `status` for each event that the source's account may see, and for each of the
+/// source's own answers. Saves its position after each write.
 async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
