@@ -1,5 +1,7 @@
-//! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times.
-//! [`control::schedules`] decides when they run, and `api::schedules` has their HTTP routes.
+//! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times. A sync installs
+//! the latest release of a component on the hosts that lack it.
+//!
+//! [`control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes.
 
 mod calendar;
 mod runs;

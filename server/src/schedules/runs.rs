@@ -35,7 +35,7 @@ const REASON_MAX: usize = 1000;
 #[derive(Serialize)]
 pub(crate) struct Started {
     kind: Kind,
-    /// The job of the run. It is `None` for a sync that found no lagging host.
+    /// The job of the run. It is `None` if the schedule runs `hearsay update sync`, and no host needs the update.
     job: Option<JobId>,
     /// True if an earlier request with the same idempotency key had already started the job.
     replayed: bool,
@@ -218,7 +218,8 @@ impl App {
         let lock = self.scheduler.lock.lock().await;
         let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else { return Ok(lock) };
 
-        // If the open run is this job itself or its retry, let the engine refuse it with a more precise message.
+        // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
+        // decides about jobs), which has a more precise message.
         let latest = self.read(move |store| store.latest_attempt(job)).await?;
         match self.open_run(&schedule).await? {
             Some(open) if open != latest => {

@@ -246,7 +246,8 @@ impl Store {
 
     /// Erases the rows that [`unreadable`](Self::unreadable) returns, and records an event about it.
     ///
-    /// The engine must not be running, because this function takes the next event number itself.
+    /// The engine, the state machine that numbers the events, must not be running, because this function takes the next
+    /// event number itself.
     pub(crate) fn erase_unreadable(&mut self, now: Time, detail: &str) -> Result<()> {
         let (rows, event) = (self.0.unreadable_rows()?, self.last_event()? + 1);
         self.0.transaction(|| {

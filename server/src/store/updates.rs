@@ -2,7 +2,8 @@
 //!
 //! An update installs one version of a component (a named piece of software) on many hosts, and is a row of the table
 //! `rollout`. A patch, which upgrades the hosts' packages, is stored as an update with the name `patch::NAME`. A
-//! successful update is *standing* while no later update has replaced it on at least one of its hosts.
+//! successful update is *standing* as long as at least one of its hosts still has the component, and no later update of
+//! that component has replaced it on that host.
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;
@@ -163,9 +164,9 @@ impl Store {
         self.visible_updates(&format!("name = ?1 AND {IS_STANDING}"), name, account)
     }
 
-    /// Returns the updates and patches of a component that were rolled back on request, followed by the successful
-    /// updates and patches since the oldest of these rollbacks. Only updates of which the account sees all hosts are
-    /// included.
+    /// Returns the updates of the component `name`, and the patches of a package of that name, that were rolled back on
+    /// request. They are followed by the successful updates of the component and all successful patches that are newer
+    /// than the oldest of them. Only updates of which the account sees all hosts are included.
     pub(crate) fn rollback_history(&self, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
         let related = format!("name IN (?1, '{}')", patch::NAME);
         let undone = format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'INCONSISTENT')");

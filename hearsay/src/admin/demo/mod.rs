@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_millis(50);
 /// The timeout for the server to become ready. It may have to migrate its database first.
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often a new demo may choose other random ports because another program has taken its ports.
+/// The maximum number of times that a new demo chooses other random ports because another program has taken its ports.
 const REDRAWS_MAX: u32 = 5;
 
 #[derive(Debug, Subcommand)]

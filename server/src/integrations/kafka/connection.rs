@@ -27,7 +27,7 @@ pub(super) const BROKER_MAX: i32 = 10_000;
 /// The maximum number of sockets to one broker. A waiting fetch occupies a socket.
 const WIRES_MAX: usize = 32;
 
-/// The maximum number of brokers that one request for metadata tries.
+/// The maximum number of brokers that one request for metadata tries, once a first response has named the brokers.
 const ASKED_MAX: usize = 8;
 /// The delay before a request for metadata also tries the next broker.
 const LEAD: Duration = Duration::from_millis(300);

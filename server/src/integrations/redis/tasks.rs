@@ -47,8 +47,8 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
 
     let (positions, at_start) = (inbox.positions().await?, facts(&mut connection, &stream).await?);
     let position = positions.get(&name).map(|saved| Id::parse(saved)).transpose()?;
-    // Entries up to `waiting` were already there when reading began from the oldest entry, so the inbox may skip them
-    // as older than the source's configuration.
+    // `waiting` is the last entry that already existed when reading began from the oldest entry. The inbox skips an
+    // entry up to that ID if it was sent before Redis was first configured as a source of jobs.
     let (mut after, mut waiting) =
         (position.unwrap_or_default(), at_start.filter(|_| position.is_none()).map(|it| it.last));
 

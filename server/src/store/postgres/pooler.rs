@@ -9,7 +9,7 @@ use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 use super::{Failure, Result};
 
-/// The number of times that the check is repeated, because other clients of a pooler can make a single round miss it.
+/// The number of rounds of the check. A single round can fail to detect a pooler that has other clients.
 const ROUNDS: usize = 3;
 
 /// Fails if `client` shares or changes its session. The check changes nothing in the database.
