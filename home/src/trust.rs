@@ -20,8 +20,9 @@ use crate::Error;
 
 /// A certificate verifier that trusts pinned certificates and certificate authorities.
 ///
-/// The self-signed certificate of a module or a provider has a fixed name, because their addresses change. Such a
-/// certificate is pinned: it is accepted at any address, but is not an authority for other certificates.
+/// The self-signed certificate of a module (the process that runs one household) or a provider has a fixed name,
+/// because their addresses change. Such a certificate is pinned: it is accepted at any address, but is not an authority
+/// for other certificates.
 #[derive(Debug)]
 pub(crate) struct Trust {
     pinned: Vec<CertificateDer<'static>>,

@@ -63,8 +63,8 @@ fn unavailable(detail: impl std::fmt::Display) -> Problem {
     Problem::new(503, "part unavailable", detail)
 }
 
-/// Fails while the collector of this process has no connection to the external MQTT broker, and so cannot reach
-/// modules.
+/// Fails while the collector of this process has no connection to the external MQTT broker, and so cannot reach the
+/// modules (the processes in households).
 pub(super) fn check_broker(context: &Context) -> Result<(), Problem> {
     if context.totals.lacks_broker.load(Ordering::Relaxed) {
         return Err(unavailable("the broker is not available: the collector's log has the reason"));

@@ -1,5 +1,5 @@
-//! The messages of the *uplink*, the connection from a smart home's module to its provider. They are MessagePack maps
-//! over MQTT, and `api/asyncapi.json` describes them.
+//! The messages of the *uplink*, the connection from a smart home's module (the process that runs one household) to its
+//! provider. They are MessagePack maps over MQTT, and `api/asyncapi.json` describes them.
 //!
 //! A module publishes `Readings` with its history, and `Live` messages with the current state of its points (the values
 //! of its devices). The provider sends `Down` messages. *Ticks* are the milliseconds since the module's machine booted,

@@ -1,8 +1,8 @@
 //! Implements the provider's cache of the latest values of homes in Valkey.
 //!
-//! Each home has one hash, so that an eviction removes all of its values together. The time since a module's last
-//! message is measured by Valkey's clock, so the deadlines of commands do not depend on the clocks of the provider's
-//! processes.
+//! Each home has one hash, so that an eviction removes all of its values together. The time since the last message of a
+//! home's module (the process in the household) is measured by Valkey's clock, so the deadlines of commands do not
+//! depend on the clocks of the provider's processes.
 
 use std::sync::OnceLock;
 
@@ -81,7 +81,7 @@ impl Valkey {
             self.query(&primary, commands.cmd("TIME")).await?;
 
         // Ignore an entry from before a failover, because the promoted replica may have lagged, and has another clock.
-        // The caller then asks the module for all its values.
+        // A commander that finds no entry asks the module for all its values.
         if epoch.zip(primary.epoch).is_some_and(|(written, now)| written < now) {
             return Ok(None);
         }

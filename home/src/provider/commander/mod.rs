@@ -190,8 +190,8 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
     let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
     let applied = cache_values(&context, &home, &live).await;
 
-    // Only a full message creates an entry in the cache. If its home was deleted while the message was on its way, that
-    // entry must be removed again.
+    // Only a full message, which replaces all values, creates an entry in the cache. If its home was deleted while the
+    // message was on its way, that entry must be removed again.
     if live.full && database.active(&[&home]).await?.is_empty() {
         cache.erase(&home).await?;
         return Err(Problem::new(404, "no such home", "it has no such home"));

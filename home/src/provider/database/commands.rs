@@ -1,4 +1,5 @@
-//! The provider's queries of the table `home_commands`, which holds the commands of all homes.
+//! The provider's queries of the table `home_commands`, which holds the commands of all homes. A home's *module*, the
+//! process in the household, carries them out and reports their states.
 //!
 //! Each row has a time `due` on the provider's clock. From then on, a command that still has no result is shown in the
 //! state `Unknown`.

@@ -1,4 +1,5 @@
-//! Queries of the database that all processes of a provider share, which holds secrets, homes and commands.
+//! Queries of the database that all processes of a provider share, which holds secrets, homes and commands. A
+//! home's *module* is the process that runs in the household.
 //!
 //! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `level/ID`, where ID is a
 //! home's id.

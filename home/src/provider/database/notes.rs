@@ -69,7 +69,8 @@ pub(in crate::provider) struct Size {
     pub(in crate::provider) cursor: Option<Cursor>,
 }
 
-/// A resynchronisation: the module has been asked to send its readings up to this cursor again.
+/// A resynchronisation: the home's module (the process in the household) has been asked to send its readings up to this
+/// cursor again.
 #[derive(Serialize, Deserialize)]
 pub(in crate::provider) struct Resync(pub(in crate::provider) Cursor);
 

@@ -44,8 +44,8 @@ impl Keeper {
             let cursor = self.store.cursor(&home.id).await?;
             let ends = self.store.ends(&home.id).await?;
 
-            // The last hour is not summarised yet, so that a small backward step of a module's clock does no harm even
-            // if no collector notices it.
+            // The last hour is not summarised yet, so that a small backward step of the clock of a home's module (the
+            // process in the household) does no harm even if no collector notices it.
             let summarised = self.summarise(home, &ends, pass.readings.max(pass.now - HOUR)).await;
             // The second attempt needs only the readings that are due. A full disk must not stop the deletion of
             // readings that earlier passes have already summarised.

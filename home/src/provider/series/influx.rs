@@ -383,7 +383,7 @@ impl Store for Influx {
     }
 
     /// The one day that a call may delete starts at the oldest reading after the previous deletion, whose end the
-    /// measurement `pruned` records. A module whose clock is far behind therefore does not delay the deletion for its
+    /// measurement `pruned` records. A home whose clock is far behind therefore does not delay the deletion for its
     /// whole region.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let ours = spared.iter().map(|home| format!(" AND home != '{}'", encode(home))).collect::<Vec<_>>().concat();

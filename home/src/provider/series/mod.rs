@@ -273,7 +273,7 @@ async fn write_group(
         }
 
         let response = batch.response(cursor.as_ref());
-        // Otherwise the batch is empty or follows a gap, and the response tells the module where to continue.
+        // A batch that is empty or follows a gap is not saved. Its response tells the module where to continue.
         if response.last > batch.after {
             batches.push((home.as_str(), cursor, batch));
         }

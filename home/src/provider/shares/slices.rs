@@ -18,7 +18,8 @@ use crate::uplink::{Readings, Stored};
 /// The number of readings in one slice.
 const SLICE: usize = 250;
 
-/// The time after which the rest of a batch is saved in one piece, well before the module would repeat the batch.
+/// The time after which the rest of a batch is saved in one piece, well before the home's module (the process in the
+/// household) would repeat the batch.
 const SLICING_MAX: Duration = Duration::from_secs(1);
 
 /// Saves a batch like [`Shard::save`]. `size` is the number of bytes that the batch has reserved in the shard.
@@ -38,7 +39,7 @@ pub(in crate::provider) async fn save(
     {
         let start = Instant::now();
         let stored = shard.save(home.clone(), slice).await?;
-        // The store has not accepted the slice, so the module must continue from the store's cursor.
+        // If the store has not accepted the slice, the module must continue from the store's cursor.
         if stored.last != rest.after {
             return Ok(Stored { after, ..stored });
         }

@@ -152,7 +152,7 @@ impl Statement {
 /// The reason why a transaction failed. The transaction has changed nothing, unless the reason is [`Self::Unknown`].
 #[derive(Debug, Clone)]
 pub(super) enum Failure {
-    /// A `Required` statement returned no row.
+    /// An expected row is missing, as when a `Required` statement returns none.
     Conflict,
     /// A unique constraint was violated.
     Taken,
