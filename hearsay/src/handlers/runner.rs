@@ -156,7 +156,7 @@ impl Runner {
         self.run_ready().await;
     }
 
-    /// Kills the parallel handlers, and reads the rest of the history of an agent that has ended without running any
+    /// Kills the parallel handlers after the agent has ended, and reads the rest of its history without running any
     /// handler. Returns the number of skipped entries that match a handler.
     pub(crate) async fn skip_rest(&mut self) -> usize {
         self.kill().await;

@@ -1,8 +1,8 @@
 //! Implements updates of the kind `driver`, which replace one kernel module.
 //!
-//! The new module is first loaded from the component's own folder. It is copied to `/lib/modules` only after
-//! the *soak*, the time for which it must stay healthy. A machine that crashes before then boots with the old module.
-//! The parameter `at` is the context of the running step.
+//! The new module is first loaded from the agent's data folder. It is copied to `/lib/modules` only after the *soak*,
+//! the time for which it must stay healthy. A machine that crashes before then boots with the old module. The parameter
+//! `at` is the context of the running step.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};

@@ -1,8 +1,9 @@
 //! Implements updates of the kind `archive`. Three scripts in the archive, its *hooks*, install it, check its health
 //! and roll it back. The module `plain` handles archives without hooks.
 //!
-//! Each version is unpacked in the component's folder `releases`, and the link `root/current` points to the installed
-//! one. The parameter `at` is the context of the running step: the component's folder, and a shell for commands.
+//! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
+//! the link `root/current` points to the installed one. The parameter `at` is the context of the running step: the
+//! component's folder, and a shell for commands.
 
 pub(super) mod hooks;
 mod plain;

@@ -65,8 +65,8 @@ impl Old {
         if found.name() != name {
             ask(&mut at.shell, &mut docker(&["rename", id, name]))?;
         } else if found.policy() != *policy {
-            // `set_aside` was killed before the rename, and the engine may still be carrying out its stop. Let that
-            // finish first.
+            // `set_aside` was interrupted before the rename, and the engine may still be carrying out its stop. Let
+            // that finish first.
             ask(&mut at.shell, &mut docker(&["stop", id]))?;
         }
 

@@ -39,8 +39,8 @@ pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
 
     let mut command = Command::new("/proc/self/exe");
     command.arg0("hearsay").args(["step", SUPERVISE]).arg(folder.path()).current_dir(folder.scripts(release));
-    // The supervisor must not inherit the variable that marks the current order's processes, or it would count as a
-    // process that the order has left behind.
+    // The supervisor must not inherit the variable that marks the processes of the current task, or it would count as a
+    // process that the task has left behind.
     command.env_clear().envs(environment()).envs(scripts::variables(folder, release)?).env(STEP_MARK, mark(folder));
 
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");

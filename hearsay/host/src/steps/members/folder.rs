@@ -211,7 +211,7 @@ impl Folder {
 
     /// Deletes all of the member's files but its storage, and returns the path at which the storage then is.
     ///
-    /// If `init.sh` began and did not succeed, the record stays too, because it says that the storage is only half
+    /// If the record says that `init.sh` did not finish, it stays too, because the storage may be only half
     /// initialised.
     pub(super) fn remove(&self) -> Result<PathBuf, String> {
         let renamed = Self::at(self.path.with_file_name(self.present_role()));

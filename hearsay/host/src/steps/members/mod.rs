@@ -77,7 +77,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     Ok(())
 }
 
-/// Returns the name of this host, which the agent passes to each step in the environment.
+/// Returns the name of this host, which the server puts into the environment of each step that it orders.
 fn host() -> String {
     std::env::var("HEARSAY_HOST").unwrap_or_default()
 }

@@ -113,7 +113,8 @@ impl Site {
         let _ = Redis::read(&self.folder, true).and_then(|redis| redis.save(has_stopped));
     }
 
-    /// Adds the check before each start to a systemd unit that an earlier version of the agent has written without it.
+    /// Adds the guard, a check that runs before each start, to a systemd unit that an earlier version of the agent has
+    /// written without one.
     pub(super) fn add_guard(&mut self) {
         self.shell.allow(COMMAND_TIMEOUT);
         if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {

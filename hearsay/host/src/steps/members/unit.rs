@@ -79,9 +79,10 @@ fn drop_ins(folder: &Folder) -> PathBuf {
 
 /// Returns whether a member's unit needs the guard.
 ///
-/// Redis and ZooKeeper need it, because they start with empty storage and then erase the data of other members. Other
-/// software may have storage that is meant to be lost. A stack with promotions needs it, because a primary must not
-/// restart while another member takes over. A stack can also ask for it with a `guard.sh`.
+/// Redis and ZooKeeper need it, because they start even if their storage is empty, and may then erase the data of other
+/// members. Other software does not get it by default, because its storage may be meant to be lost. A stack with
+/// promotions needs it, because a primary must not restart while another member takes over. A stack can also ask for it
+/// with a `guard.sh`.
 fn needs_guard(folder: &Folder, release: &Release) -> bool {
     let stack = folder.archive(&release.stack);
     let promotes = list(&stack).unwrap_or_default().iter().any(|role| stack.join(role).join("promote.sh").exists());

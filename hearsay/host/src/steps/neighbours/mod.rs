@@ -1,6 +1,6 @@
-//! Tracks the neighbours of a component: the systemd units and Docker containers that an update or patch may stop as a
-//! side effect. Neighbours that ran before a change are started again after it, and the health check requires them to
-//! run.
+//! Tracks the neighbours of a component, a piece of software that updates manage. Neighbours are the systemd units and
+//! Docker containers that an update or patch may stop as a side effect. Those that ran before a change are started
+//! again after it, and the health check requires them to run.
 //!
 //! This is needed because systemd passes a stop on to dependent units, but not the start that follows. Being active is
 //! also not always proof of health. A unit that only groups other units (its *parts*) stays active when they fail, and

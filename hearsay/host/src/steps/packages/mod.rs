@@ -223,8 +223,8 @@ impl Kind for Packages {
         self.expect(at, &changes, Side::New)?;
 
         self.mark(at, &record.release, false)?;
-        // The error is ignored. Without this file, a restore removes the added packages even if somebody has requested
-        // them since.
+        // The error is ignored. Without this file, a restore with dnf removes the added packages even if somebody has
+        // requested them since.
         let _ = std::fs::write(Store::new(self.0, at, &record.ticket).marked(), "");
 
         tracked::follow(self.0, at, &changes, Side::New)?;
