@@ -1,4 +1,5 @@
-//! Defines the flags that set how long a module or a provider keeps the history of a home.
+//! Defines the flags that set how long the history of a home is kept, both by a module (the process in the household)
+//! and by a provider (the service for many homes).
 
 use tracing::warn;
 

@@ -1,4 +1,5 @@
-//! Implements `hearsay-home homes`, the commands with which the operator of a provider manages its homes.
+//! Implements `hearsay-home homes`, the commands with which the operator of a provider (the service that gives many
+//! homes access from outside) manages its homes.
 //!
 //! The commands call the provider's REST API. `docs/home/homes.md` is their guide.
 

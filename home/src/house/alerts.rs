@@ -1,6 +1,7 @@
 //! Sends notifications about the alarms, low batteries and dead devices of a home.
 //!
-//! Each notification channel gets an alert once, and not again until its cause has ended.
+//! Each notification channel gets an alert once, and not again until its cause has ended. A point is one value of a
+//! device.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
 //! Queues the notifications for each channel (a webhook or a topic of ntfy), and applies rate limits and retries.
 //!
-//! This file does no IO: the module's driver polls for deliveries, sends them and reports their results.
+//! This file does no IO. The driver thread of the module (the process in the household) polls for deliveries, sends
+//! them and reports their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;

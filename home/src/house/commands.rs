@@ -1,7 +1,8 @@
 //! Issues the commands of a home, and follows each one until its device confirms it or it fails.
 //!
 //! A command sets one point (one value of a device). It is first committed to the database, and then published at most
-//! once, before its deadline.
+//! once, before its deadline. It is requested either in the module (the process in the household) or through the
+//! provider, the service that gives access from outside.
 
 use std::mem;
 

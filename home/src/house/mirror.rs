@@ -1,4 +1,5 @@
-//! Finds the changes of a home's points that the module has not yet sent to its provider.
+//! Finds the changes of a home's points (the values of its devices) that the module, the process in the household, has
+//! not yet sent to its provider, the service that gives access from outside.
 
 use std::collections::BTreeMap;
 

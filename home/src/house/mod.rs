@@ -2,8 +2,9 @@
 //! notifications. It does no IO and reads no clock. Callers pass the time as a `Now`, whose `ticks` are monotonic
 //! milliseconds.
 //!
-//! The module's driver feeds the house with MQTT messages and requests, commits what [`House::unsaved`] returns,
-//! reports the result with [`House::saved`] or [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
+//! The house lives in the module, the process that runs one household. The module's driver thread feeds the house with
+//! MQTT messages and requests, commits what [`House::unsaved`] returns, reports the result with [`House::saved`] or
+//! [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
 
 mod alerts;
 mod causes;

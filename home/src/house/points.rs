@@ -21,7 +21,7 @@ pub(super) struct Point {
     pub(super) series: Series,
     /// True if the series already had a row in the database when the point was described.
     restored: bool,
-    /// True if the point has had a fresh report since the module started.
+    /// True if the point has had a fresh report since this process started.
     pub(super) heard: bool,
     /// True if the device's availability messages say that the point is online.
     online: bool,

@@ -1,5 +1,5 @@
 //! Builds the views of a home that the API returns, limited to the devices that the caller's key may see. It also names
-//! devices and points in messages for people.
+//! devices and their points (their individual values) in messages for people.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Simulates one home for the load test, with one switch and with sensors that report in turn.
 //!
-//! The home connects to the provider over a real uplink, the MQTT connection that a module uses.
+//! The home connects to the provider over a real uplink, the MQTT connection that a module (the process in a household)
+//! uses.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Implements `hearsay-home load`, a load test that measures a provider with simulated homes.
+//! Implements `hearsay-home load`, a load test that measures a provider (the service for many homes) with simulated
+//! homes.
 //!
 //! The test creates the homes, lets them send readings and receive commands, checks the stored history, and deletes
 //! them.

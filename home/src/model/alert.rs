@@ -1,4 +1,5 @@
-//! Recognises alarms, low batteries and dead devices from the descriptions and values of their points.
+//! Recognises alarms, low batteries and dead devices from the descriptions and values of their points. A point is one
+//! value of a device.
 
 use super::channel::Alert;
 use super::point::{Description, Kind, Value};

@@ -1,5 +1,8 @@
 //! Defines commands and their states. A command is a request to set one point (one value of a device) before a
 //! deadline.
+//!
+//! The module, which is the process in the household, carries commands out. A provider, the service that gives access
+//! from outside, forwards them to it.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,8 @@
 //! Defines the extended settings of a home: scenes, channels, the place, overrides for devices, and advanced rules.
 //!
-//! Module and provider each announce a level, which says which settings they understand. The extended settings need
-//! level 2. They are a single field of the settings, which a module or provider of level 1 drops.
+//! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
+//! says which settings they understand. The extended settings need level 2. They are a single field of the settings,
+//! which a module or provider of level 1 drops.
 
 use std::collections::BTreeMap;
 

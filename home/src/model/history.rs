@@ -1,4 +1,5 @@
-//! Defines the API's queries for the history of a point, and their results. Times are Unix milliseconds.
+//! Defines the API's queries for the history of a point (one value of a device), and their results. Times are Unix
+//! milliseconds.
 
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,5 @@
-//! Defines the data model of the smart home, which the module and the provider share: points, commands, rules, settings
-//! and the rights of keys.
+//! Defines the data model of the smart home: points (the values of devices), commands, rules, settings and the rights
+//! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
 //!
 //! This file has the type for the current time, and the errors and checks that the submodules have in common.
 

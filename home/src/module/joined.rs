@@ -1,5 +1,5 @@
-//! The part of the module's driver thread that exchanges messages with a provider, over the connection called
-//! the *uplink*.
+//! The part of the driver thread that exchanges messages with a provider (the service that gives access from outside),
+//! over the connection called the *uplink*. The driver owns the state of the module, the process in the household.
 //!
 //! It reports the home's state and readings, carries out the provider's commands, answers its questions and reconciles
 //! the two copies of the settings. Each side announces a *level*, which says which kinds of settings its release
@@ -108,8 +108,7 @@ impl Joined {
 }
 
 impl Driver {
-    /// Sends the messages that are due to the provider. Returns the time of the next poll, on the clock of
-    /// `Now::ticks`.
+    /// Sends the provider all messages that are due. Returns the time of the next poll, on the clock of `Now::ticks`.
     pub(super) fn poll_uplink(&mut self, now: Now) -> i64 {
         let writable = self.writable().is_ok();
         let Some(Joined { sender, link: Some((_, link)), agreement, mirror, reports, answers, level, .. }) =

@@ -1,4 +1,5 @@
-//! Sends a module's notifications over HTTP, to webhooks and to the push service ntfy.
+//! Sends the notifications of a module (the process in a household) over HTTP, to webhooks and to the push service
+//! ntfy.
 //!
 //! Error messages never include a channel's address, because the address is a secret.
 

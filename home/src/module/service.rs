@@ -1,5 +1,5 @@
-//! The operations of a module's API, with their checks of the caller's rights. The REST and gRPC servers only translate
-//! to and from these.
+//! The operations of the API of a module (the process in a household), with their checks of the caller's rights. The
+//! REST and gRPC servers only translate to and from these.
 //!
 //! Most operations run as a closure on the *driver*, the thread that owns the home's state and database.
 

@@ -1,4 +1,5 @@
-//! The streams of a module's API: the changes of devices and commands, and the progress of a single command.
+//! The streams of the API of a module (the process in a household): the changes of devices and commands, and the
+//! progress of a single command.
 //!
 //! Each stream checks its caller's key again every second, so that it ends when the key is revoked or expires.
 

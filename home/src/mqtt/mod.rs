@@ -1,4 +1,5 @@
-//! The module's MQTT link to its devices: either the embedded broker, or a connection to an existing broker.
+//! The MQTT link between a module (the process in a household) and its devices: either the embedded broker, or a
+//! connection to an existing broker.
 //!
 //! Both kinds of link send the same `Event`s to the *driver*, the thread that owns the home's state and database.
 

@@ -1,4 +1,4 @@
-//! The MQTT 5 properties that the module's embedded broker keeps with a retained message.
+//! The MQTT 5 properties that the smart home's embedded broker for devices keeps with a retained message.
 
 use std::num::NonZeroU32;
 

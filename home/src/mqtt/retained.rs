@@ -1,4 +1,5 @@
-//! Keeps the retained MQTT messages of the module's embedded broker in memory, within limits on their number and size.
+//! Keeps the retained MQTT messages of the smart home's embedded broker for devices in memory, within limits on their
+//! number and size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

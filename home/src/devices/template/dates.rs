@@ -193,7 +193,8 @@ fn timedelta(Rest(arguments): Arguments) -> Outcome {
     Ok(Value::from_object(Delta(microseconds(seconds)?)))
 }
 
-/// Adds (`sign` is 1) or subtracts (`sign` is -1) two dates, time spans, numbers or texts.
+/// Adds (`sign` is 1) or subtracts (`sign` is -1) two values, each of which may be a date, a time span, a number or a
+/// text.
 ///
 /// This replaces the operators `+` and `-` in every template that uses dates.
 fn add(left: &Value, sign: i8, right: &Value) -> Outcome {

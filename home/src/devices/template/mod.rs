@@ -97,7 +97,7 @@ impl Template {
         if let Compiled::Path(path) = &*self.compiled { Some(path) } else { None }
     }
 
-    /// Returns whether the template uses dates or collections, which the first release of the module did not support.
+    /// Returns whether the template uses dates or collections, which the smart home's first release did not support.
     pub(super) fn is_recent(&self) -> bool {
         matches!(&*self.compiled, Compiled::Program(_, uses) if uses.dates || uses.collections)
     }

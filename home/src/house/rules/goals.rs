@@ -1,8 +1,8 @@
 //! Pursues the goals of a rule with `keep`.
 //!
-//! A goal is a value that the rule sets. It is tried until the device confirms it, or until a later change takes its
-//! place. Goals belong to an episode, a period throughout which the rule's conditions hold. Ticks are milliseconds on
-//! the monotonic clock.
+//! A goal is a value that the rule sets on a point (one value of a device). It is tried until the device confirms it,
+//! or until a later change takes its place. Goals belong to an episode, a period throughout which the rule's conditions
+//! hold. Ticks are milliseconds on the monotonic clock.
 
 use std::mem;
 

@@ -1,8 +1,10 @@
 //! Runs the automation rules of a home.
 //!
 //! Reports from devices and timers only wake the rules that they concern. [`House::run_rules`] then evaluates those
-//! rules, once all values of a message are known. A goal is a value that a rule with `keep` tries to set until the
-//! device confirms it, and ticks are milliseconds on the monotonic clock.
+//! rules, once all values of a message are known.
+//!
+//! A point is one value of a device. A goal is a value that a rule with `keep` tries to set until the device confirms
+//! it, and ticks are milliseconds on the monotonic clock.
 
 mod actions;
 mod entry;

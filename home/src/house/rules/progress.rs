@@ -47,7 +47,7 @@ pub(super) struct Episode {
     /// The serial number of the episode's run, or 0 if the run was stopped as part of a loop.
     pub(super) serial: u64,
     /// The latest start among the rule's open time windows. A different start shows that a window has ended in between,
-    /// for example while the module was down.
+    /// for example while the process was down.
     pub(super) period: Option<i64>,
     /// The values that are not confirmed yet.
     pub(super) goals: Vec<Goal>,

@@ -1,6 +1,6 @@
 //! Watches the goals that a rule with `keep` has reached, to notice changes that no person has made.
 //!
-//! A goal is a value that the rule tries to set until the device confirms it.
+//! A goal is a value that the rule tries to set on a point (one value of a device) until the device confirms it.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,7 @@
 //! Decides when an automation rule runs: on a report, after a duration, at a time of day, or while its conditions hold.
 //!
 //! The last case is that of a rule with `keep`. A period throughout which its conditions hold is an episode, and the
-//! values that it sets are its goals.
+//! values that it sets are its goals. Rules run in the module, the process in the household.
 
 use std::mem;
 

@@ -1,5 +1,5 @@
-//! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point in another
-//! unit.
+//! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point (one of its
+//! values) in another unit.
 
 use std::mem;
 

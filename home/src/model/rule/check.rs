@@ -1,5 +1,5 @@
 //! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
-//! points.
+//! points (the values of devices that they test or set).
 
 use gossip_node::http::Problem;
 

@@ -1,4 +1,5 @@
-//! Defines the automation rules and the scenes of a home, as the settings store them. `house::rules` runs the rules.
+//! Defines the automation rules and the scenes of a home, as the settings store them. They test and set points, which
+//! are the values of devices. `house::rules` runs the rules.
 
 mod check;
 mod json;
@@ -145,7 +146,7 @@ impl Rule {
         if let Condition::Point(test) = &self.when { test.duration } else { None }
     }
 
-    /// Returns whether a module or provider of level 1 (release 0.1.2) supports the rule. Such a basic rule has one
+    /// Returns whether release 0.1.2, whose settings have level 1, supports the rule. Such a basic rule has one
     /// comparison, one command and no options.
     pub(crate) fn is_basic(&self) -> bool {
         matches!((&self.when, &*self.then), (Condition::Point(Test { duration: None, .. }), [Action::Set(_)]))

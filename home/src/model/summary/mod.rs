@@ -1,7 +1,8 @@
 //! Hourly summaries of the numeric readings of a point (one value of a device, such as a temperature).
 //!
-//! Summaries are kept longer than readings, and supply long charts and consumption. The module and the provider both
-//! use this code, and their stores keep one row for each point and UTC day. All times are Unix milliseconds.
+//! Summaries are kept longer than readings, and supply long charts and consumption. The module (the process in a
+//! household) and the provider (the service for many homes) both use this code, and their stores keep one row for each
+//! point and UTC day. All times are Unix milliseconds.
 
 pub(crate) mod ahead;
 mod chart;
