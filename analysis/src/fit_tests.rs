@@ -1,3 +1,5 @@
+//! Tests the fit of the log and log-log laws of growth to times that were generated for several cluster sizes.
+
 use super::*;
 use crate::stats::unit;
 

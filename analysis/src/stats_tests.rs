@@ -1,3 +1,5 @@
+//! Tests the basic statistics, such as quantiles, the bootstrap and least squares, against known results.
+
 use super::*;
 
 /// The time of an event that never arrived, which is a censored value.

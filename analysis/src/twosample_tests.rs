@@ -1,3 +1,5 @@
+//! Tests the comparison of two samples against small worked examples, and checks its error rates on random data.
+
 use super::*;
 use crate::stats::{rng, unit};
 

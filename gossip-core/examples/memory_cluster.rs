@@ -1,4 +1,5 @@
-//! A cluster in memory and in virtual time, with a very small driver. It prints how an event spreads over 100 nodes.
+//! Runs a cluster of 100 nodes in memory and in virtual time, and prints how an event spreads through it. A small loop
+//! takes the place of the network and the clock.
 //!
 //! ```sh
 //! cargo run -p gossip-core --example memory_cluster
@@ -24,16 +25,20 @@ fn main() {
         node.handle(now, Input::Command(Command::Join { seeds: vec![0] })).expect("one seed is allowed");
     }
 
-    // All datagrams have the same latency, so they arrive in the order in which they were sent.
+    // The datagrams in flight, as (arrival time, sender, receiver, bytes). All have the same latency, so they arrive in
+    // the order in which they were sent.
     let mut flying: VecDeque<(Instant, u16, u16, Vec<u8>)> = VecDeque::new();
     let mut started = None;
+    // The node that starts the event counts as informed.
     let mut informed = 1;
+
     while informed < NODES {
         for (addr, node) in (0..).zip(&mut nodes) {
             let mut buffer = [0; 1400];
             while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
                 flying.push_back((now + LATENCY, addr, transmit.to, buffer[..transmit.len].to_vec()));
             }
+
             while let Some(event) = node.poll_event() {
                 if let Event::UserEvent { hops, via, .. } = event {
                     informed += 1;
@@ -45,12 +50,15 @@ fn main() {
                 }
             }
         }
+
         if started.is_none() && nodes.iter().all(|node| node.live_members() == u32::from(NODES)) {
             println!("all {NODES} nodes know each other after {} ms", now.since(Instant::ZERO).as_millis());
             nodes[7].handle(now, Input::Command(Command::event(b"gossip"))).expect("short enough");
             started = Some(now);
             continue;
         }
+
+        // Virtual time jumps to the next arrival or the next timer, whichever comes first.
         let timer = nodes.iter().filter_map(Node::poll_timeout).min().expect("nodes have timers");
         match flying.front() {
             Some(&(arrival, ..)) if arrival <= timer => {

@@ -1,4 +1,5 @@
-//! Records a node, writes the recording to a file, and replays it into another node, which must return the same.
+//! Records the inputs of a node, writes the recording to a file, and replays it into a second node. The second node
+//! must produce the same outputs as the first.
 //!
 //! ```sh
 //! cargo run -p gossip-core --features typed --example record_replay
@@ -9,9 +10,10 @@ use std::error::Error;
 use gossip_core::recording::{Birth, Entry, Outputs, Reader, Recording};
 use gossip_core::{Command, Config, Input, Instant, Node, Setup};
 
-/// Gives a node an input and adds everything that it returns to a checksum.
+/// Passes an input to a node, and adds the result and all datagrams and events that follow to the checksum `outputs`.
 fn give(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut Outputs) {
     outputs.result(&node.handle(now, input));
+
     let mut buffer = [0; 1400];
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
         outputs.transmit(&transmit.to, &buffer[..transmit.len]);
@@ -26,23 +28,29 @@ fn main() -> Result<(), Box<dyn Error>> {
     let setup = Setup { seed: 7, ..Setup::new(1) };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup)?;
     let mut recording = Recording::new(1 << 20, &Birth::new(Instant::ZERO, &Config::lan(), &setup))?;
+
     let commands = [Command::Join { seeds: vec![2, 3] }, Command::event(b"for the record")].map(Input::Command);
     let timeouts = (1..1_000).map(|_| Input::Timeout);
     for (input, tick) in commands.into_iter().chain(timeouts).zip(1..) {
         let now = Instant::from_millis(10 * tick);
         recording.input(now, &input)?;
         give(&mut node, now, input, recording.outputs());
+        // This records the checksum of the outputs, which the replay compares with its own.
         recording.pulled(now)?;
     }
     recording.end();
+
     let path = std::env::temp_dir().join(format!("recording-{}.bin", std::process::id()));
     std::fs::write(&path, recording.take())?;
 
     let bytes = std::fs::read(&path)?;
     std::fs::remove_file(&path)?;
+
+    // The birth holds the time, configuration and setup with which the recorded node was created.
     let (birth, mut reader) = Reader::new::<u16>(&bytes)?;
     let mut again = birth.node()?;
     let (mut outputs, mut equal) = (Outputs::default(), 0);
+
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {
             Entry::Input(now, input) => give(&mut again, now, input, &mut outputs),
@@ -53,6 +61,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             Entry::End { .. } => break,
         }
     }
+
     println!("{} bytes were recorded, and {equal} outputs are the same after the replay", bytes.len());
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Ten stations on one radio channel: two-byte addresses of their own, frames of 512 bytes, and one frame in five is lost.
+//! Simulates ten stations on one radio channel, to show how a node works with a custom address type. Addresses have two
+//! bytes, frames have at most 512 bytes, and one frame in five is lost.
 //!
 //! ```sh
 //! cargo run -p gossip-core --example toy_radio
@@ -8,7 +9,7 @@ use std::collections::BTreeSet;
 
 use gossip_core::{Address, Command, Config, Event, Input, Instant, Node, Setup};
 
-/// Address of a station: a network and a number.
+/// The address of a station: its network, and its number in that network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Station {
     network: u8,
@@ -44,11 +45,14 @@ fn main() {
 
     let mut frames = 0_u64;
     let mut started = false;
+    // The stations that have received the event.
     let mut knows = BTreeSet::new();
-    // The channel carries one frame per tick of ten milliseconds at most; the stations take turns.
+
+    // The channel carries at most one frame in each tick of ten milliseconds, and the stations take turns to send.
     for tick in 0..12_000_u64 {
         let now = Instant::from_millis(tick * 10);
         let turn = (tick % 10) as usize;
+
         let mut frame = [0; 512];
         let _ = stations[turn].handle(now, Input::Timeout);
         if let Some(transmit) = stations[turn].poll_transmit(now, &mut frame) {
@@ -59,6 +63,7 @@ fn main() {
                 receiver.handle(now, Input::Datagram { from, bytes }).expect("our own frame");
             }
         }
+
         for node in &mut stations {
             while let Some(event) = node.poll_event() {
                 if let Event::UserEvent { payload, .. } = event {
@@ -67,15 +72,19 @@ fn main() {
                 }
             }
         }
+
         if !started && stations.iter().all(|node| node.live_members() == 10) {
             println!("{:>6} ms: all stations know each other after {frames} frames", tick * 10);
             stations[3].handle(now, Input::Command(Command::event(b"QSL?"))).expect("short enough");
             started = true;
         }
+
+        // The tenth station is the one that started the event.
         if knows.len() == 9 {
             println!("{:>6} ms: everybody knows, after {frames} frames", tick * 10);
             return;
         }
     }
+
     panic!("two minutes were not enough for {} of 9 stations", 9 - knows.len());
 }

@@ -1,10 +1,11 @@
-//! A member over a plain `UdpSocket`: no runtime, one thread, one loop.
+//! Runs a cluster member over a plain `UdpSocket`, in one loop on one thread, without an async runtime.
 //!
 //! ```sh
 //! cargo run -p gossip-core --example udp_loop -- 127.0.0.1:7501
 //! cargo run -p gossip-core --example udp_loop -- 127.0.0.1:7502 127.0.0.1:7501
 //! ```
-//! Each node starts an event every two seconds and prints what it hears, for ten seconds or as many as the third argument says.
+//! Each node starts an event every two seconds, and prints the events and membership changes that it learns of. It
+//! leaves after ten seconds, or after the number of seconds in the third argument.
 
 use std::error::Error;
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -28,7 +29,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let socket = UdpSocket::bind(local)?;
     let origin = std::time::Instant::now();
     let now = || Instant::from_nanos(origin.elapsed().as_nanos() as u64);
-    // Random numbers of the operating system.
+
+    // `RandomState` gets its keys from the operating system, so this needs no crate for random numbers.
     let random = || std::hash::RandomState::new().build_hasher().finish();
     let setup = Setup { seed: random(), life: random(), ..Setup::new(local) };
     let mut node = Node::new(now(), Config::local(), &setup)?;
@@ -38,9 +40,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut next_event = Duration::from_secs(2);
     loop {
         while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
-            // A datagram that the system refuses is a lost datagram: the protocol lives with that.
+            // A datagram that the system refuses to send is like a lost one, which the protocol tolerates.
             let _ = socket.send_to(&buffer[..transmit.len], transmit.to);
         }
+
         while let Some(event) = node.poll_event() {
             match event {
                 Event::UserEvent { id, payload, hops, .. } => {
@@ -56,22 +59,24 @@ fn main() -> Result<(), Box<dyn Error>> {
                 _ => {}
             }
         }
+
         let Some(due) = node.poll_timeout() else { return Ok(()) };
         let wait = due.since(now()).clamp(Duration::from_millis(1), Duration::from_millis(100));
         socket.set_read_timeout(Some(wait))?;
         match socket.recv_from(&mut buffer) {
-            // A datagram that cannot be decoded was dropped and counted.
+            // An error can be ignored, because the node has dropped the datagram and counted it.
             Ok((len, from)) => drop(node.handle(now(), Input::Datagram { from, bytes: &buffer[..len] })),
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 node.handle(now(), Input::Timeout)?;
             }
             Err(error) => return Err(error.into()),
         }
+
         if origin.elapsed() > next_event && origin.elapsed() < Duration::from_secs(seconds) {
             next_event += Duration::from_secs(2);
             node.handle(now(), Input::Command(Command::event(format!("hello from {local}").as_bytes())))?;
         } else if origin.elapsed() > Duration::from_secs(seconds) {
-            // An error here says that the goodbye is being said already.
+            // An error here means that the node is already leaving.
             let _ = node.handle(now(), Input::Command(Command::Leave));
         }
     }

@@ -10,9 +10,10 @@
 //!  node:     its address, incarnation v, version v and length v and bytes of its metadata
 //!  seeds:    count u32, then as many addresses
 //!  members:  count u32, then as many addresses: alive, suspect and dead
-//!  events:   1 + age v (ms) from which on the identity of an event may be forgotten, or 0; count u32, then for each identity:
-//!            its origin's address, its sequence z, the time z (ms) for which it is still remembered, its age z (ms).
-//!            A time of 0: the event is forgotten, and so are those with lower numbers of the same life
+//!  events:   1 + the age v (ms) beyond which an event's identity may have been forgotten, or 0 if there is none;
+//!            count u32, then for each identity: its origin's address, its sequence z, the time z (ms) for which it
+//!            is still remembered, its age z (ms). A time of 0 means that the event is forgotten, and so are the
+//!            events with lower numbers from the same run of its origin
 //! ```
 //! Integers are in network order. `v` is an unsigned LEB128 varint. `z` is a varint that holds the zigzag-encoded
 //! difference from the previous entry.

@@ -1,6 +1,7 @@
-//! Shards work over the live members by rendezvous hashing. When one fails, only its shards move.
+//! Distributes shards of work over the live members by rendezvous hashing: each shard belongs to the worker whose name
+//! gives the highest hash with it. When a worker fails, only its own shards move.
 //!
-//! The three workers share a process and a memory network. A real one calls `bind` in place of `transport`.
+//! The three workers share one process and a network in memory. A real worker calls `bind` instead of `transport`.
 
 use std::error::Error;
 use std::hash::Hasher as _;
@@ -11,7 +12,8 @@ use siphasher::sip::SipHasher13;
 
 const SHARDS: u8 = 12;
 
-/// All workers must compute the same weights, so the hash has to be one that no release changes.
+/// Returns the weight of a worker for a shard. All workers must compute the same weights, so the hash function must not
+/// change between releases.
 fn weight(worker: &str, shard: u8) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(worker.as_bytes());
@@ -19,35 +21,43 @@ fn weight(worker: &str, shard: u8) -> u64 {
     hasher.finish()
 }
 
-/// Takes the shards for which this worker has the highest weight, and publishes them as its state.
+/// Takes the shards for which this worker has the highest weight, and publishes them as keys of its state. Does so
+/// again whenever the members change.
 ///
-/// Members learn of a change at different times, so two may briefly work on one shard, and both sides of a partition
-/// work on all. Work that must not run twice needs a lock as well.
+/// Members learn of a change at different times, so two workers may briefly hold the same shard. During a partition,
+/// each side works on all shards. Work that must not run twice therefore needs a lock as well.
 async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_members();
     while changes.next().await.is_some() {
         let members = agent.members_now();
         let workers = || members.iter().filter(|member| member.state == State::Alive).map(|member| &*member.name);
         let is_mine = |shard| workers().max_by_key(|worker| weight(worker, shard)) == Some(name);
+
+        // A value of `None` removes the key of a shard that belongs to another worker.
         agent
             .update_state((0..SHARDS).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
             .await?;
     }
+
     Ok(())
 }
 
-/// Waits until each shard has one worker and so many workers have shards. Prints the worker of each.
+/// Waits until each shard has exactly one worker, and the number of workers with shards is `workers`. Then prints the
+/// worker of each shard.
 async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_state("shard/");
     while changes.next().await.is_some() {
         let mut entries = agent.state("shard/").await?.entries;
         let busy = entries.chunk_by(|a, b| a.who == b.who).count();
+
         entries.sort_by(|a, b| a.key.cmp(&b.key));
+        // Strictly ascending keys mean that no shard has two workers.
         if busy == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key) {
             println!("{workers} workers: {}", entries.iter().map(|entry| &*entry.who).collect::<Vec<_>>().join(" "));
             break;
         }
     }
+
     Ok(())
 }
 
@@ -60,7 +70,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         tokio::spawn(work(name, agent.clone()));
         agents.push(agent);
     }
+
     show(&agents[0], 3).await?;
+
     agents.remove(2).stop().await?;
     show(&agents[0], 2).await?;
     Ok(())

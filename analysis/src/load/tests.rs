@@ -1,3 +1,5 @@
+//! Tests how the lines of an experiment's log are turned into a model of its nodes and events.
+
 use std::io::Cursor;
 
 use event_log::SCHEMA;

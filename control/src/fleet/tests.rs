@@ -1,3 +1,5 @@
+//! Tests what `Fleet::drain` hands to the server: the changes to save, in their order, and the effects to carry out.
+
 use serde_json::json;
 
 use super::*;

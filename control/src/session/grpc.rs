@@ -6,8 +6,8 @@
 //! | status | meaning | the agent |
 //! |---|---|---|
 //! | `PERMISSION_DENIED` | its host was removed, or its state is a copy or an old backup | cancels its orders |
-//! | `UNAUTHENTICATED` | the server does not know its key or its join token | works on, and says what the message says |
-//! | any other | the message explains it | works on, and tries again |
+//! | `UNAUTHENTICATED` | the server does not know its key or its join token | keeps working, and logs the message |
+//! | any other | the status's message explains it | keeps working, and tries again |
 
 use super::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, Welcome};
 

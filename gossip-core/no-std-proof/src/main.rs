@@ -1,6 +1,8 @@
-//! Proof that `gossip-core` needs no std: a program with its own entry point, allocator and panic handler, in which two nodes join and one
-//! receives an event of the other. A crate that needs std would bring a second panic handler, and the program would not link.
-//! `.ci/run` runs it. The exit code is 0 if the event arrived.
+//! Proves that `gossip-core` does not need `std`. This program has its own entry point, allocator and panic handler. If
+//! any of its crates needed `std`, there would be a second panic handler, and the program would not link.
+//!
+//! Two nodes form a cluster, and one receives an event from the other. The exit code is 0 if the event arrived.
+//! `.ci/run` runs the program.
 
 #![no_std]
 #![no_main]
@@ -14,11 +16,13 @@ use core::sync::atomic::{AtomicUsize, Ordering};
 
 use gossip_core::{Command, Config, Event, Input, Instant, Node, Setup};
 
+/// Runs two nodes for up to three seconds of virtual time. Returns true if they joined and the event arrived.
 fn run() -> bool {
     let config = Config::lan();
     let at = Instant::from_millis;
     #[cfg(feature = "keyring")]
     let keyring = gossip_core::Keyring::new(&[gossip_core::Key::new(1, [7; 32])]).ok();
+
     let new = |addr: u16| {
         let setup = Setup {
             seed: addr.into(),
@@ -31,8 +35,10 @@ fn run() -> bool {
         Node::new(at(0), config.clone(), &setup)
     };
     let (Ok(mut one), Ok(mut two)) = (new(1), new(2)) else { return false };
+
     let joined = two.handle(at(1), Input::Command(Command::Join { seeds: vec![1] })).is_ok();
     let started = one.handle(at(1), Input::Command(Command::event(b"proof"))).is_ok();
+
     let mut buffer = [0; 1400];
     for now in 2..3_000 {
         for turn in 0..2 {
@@ -43,15 +49,18 @@ fn run() -> bool {
                 let _ = to.handle(at(now), Input::Datagram { from: from.local(), bytes });
             }
         }
+
         while let Some(event) = two.poll_event() {
             if let Event::UserEvent { payload, .. } = event {
                 return joined && started && *payload == *b"proof" && one.live_members() == 2;
             }
         }
     }
+
     false
 }
 
+// The entry point aligns the stack to 16 bytes, as the x86-64 ABI requires, and calls `entry`.
 core::arch::global_asm!(".globl _start", "_start:", "and rsp, -16", "call {entry}", entry = sym entry);
 
 extern "C" fn entry() -> ! {
@@ -68,19 +77,20 @@ fn panic(_: &core::panic::PanicInfo<'_>) -> ! {
     exit(101)
 }
 
-/// Named by unwinding tables of the prebuilt `core`; never called, since a panic aborts.
+/// The unwinding tables of the prebuilt `core` refer to this symbol. It is never called, because a panic aborts.
 #[unsafe(no_mangle)]
 extern "C" fn rust_eh_personality() {}
 
-/// See [`rust_eh_personality`].
+/// Exists only for the linker, like [`rust_eh_personality`].
 #[unsafe(no_mangle)]
 extern "C" fn _Unwind_Resume() -> ! {
     exit(102)
 }
 
+/// The size of the allocator's block, in bytes.
 const HEAP: usize = 8 << 20;
 
-/// Hands out memory from one block and takes none back: enough for a program that ends.
+/// An allocator that hands out memory from one block and never frees it, which is enough for a short program.
 struct Bump {
     block: UnsafeCell<[u8; HEAP]>,
     used: AtomicUsize,
@@ -99,6 +109,7 @@ unsafe impl GlobalAlloc for Bump {
         if end > HEAP {
             return core::ptr::null_mut();
         }
+
         self.used.store(end, Ordering::Relaxed);
         (base + start) as *mut u8
     }
@@ -109,27 +120,30 @@ unsafe impl GlobalAlloc for Bump {
 #[global_allocator]
 static ALLOCATOR: Bump = Bump { block: UnsafeCell::new([0; HEAP]), used: AtomicUsize::new(0) };
 
-/// The C library's memory functions, which `core` calls and nothing else provides here.
+/// Copies `len` bytes. `core` calls this and the following memory functions of the C library, which is not linked here.
 ///
 /// # Safety
-/// As in C.
+/// The caller must meet the requirements of C's `memcpy`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn memcpy(to: *mut u8, from: *const u8, len: usize) -> *mut u8 {
-    // SAFETY: the caller's.
+    // SAFETY: the caller guarantees that both ranges are valid.
     unsafe { core::arch::asm!("rep movsb", inout("rcx") len => _, inout("rdi") to => _, inout("rsi") from => _) };
     to
 }
 
 /// # Safety
-/// As in C.
+/// The caller must meet the requirements of C's `memmove`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u8 {
     if (to as usize).wrapping_sub(from as usize) >= len {
-        // SAFETY: the caller's; going up does not overtake the source.
+        // SAFETY: the caller guarantees that both ranges are valid. `to` is not inside the source, so copying forwards
+        // overwrites no byte before it is read.
         return unsafe { memcpy(to, from, len) };
     }
+
+    // The destination begins inside the source, so the bytes are copied backwards.
     let (end_to, end_from) = (to.wrapping_add(len).wrapping_sub(1), from.wrapping_add(len).wrapping_sub(1));
-    // SAFETY: the caller's; the direction flag is put back.
+    // SAFETY: the caller guarantees that both ranges are valid. `cld` restores the direction flag.
     unsafe {
         core::arch::asm!("std", "rep movsb", "cld", inout("rcx") len => _, inout("rdi") end_to => _, inout("rsi") end_from => _);
     }
@@ -137,20 +151,21 @@ unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u
 }
 
 /// # Safety
-/// As in C.
+/// The caller must meet the requirements of C's `memset`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn memset(to: *mut u8, byte: i32, len: usize) -> *mut u8 {
-    // SAFETY: the caller's.
+    // SAFETY: the caller guarantees that the range is valid.
     unsafe { core::arch::asm!("rep stosb", inout("rcx") len => _, inout("rdi") to => _, in("al") byte as u8) };
     to
 }
 
 /// # Safety
-/// As in C.
+/// The caller must meet the requirements of C's `memcmp`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn memcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
     for i in 0..len {
-        // SAFETY: the caller's. Volatile, so that the loop is not turned into a call of this very function.
+        // SAFETY: the caller guarantees that both ranges are valid. The reads are volatile, so that the compiler does
+        // not turn the loop into a call of `memcmp` itself.
         let (x, y) = unsafe { (a.add(i).read_volatile(), b.add(i).read_volatile()) };
         if x != y {
             return i32::from(x) - i32::from(y);
@@ -160,9 +175,9 @@ unsafe extern "C" fn memcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
 }
 
 /// # Safety
-/// As in C.
+/// The caller must meet the requirements of C's `bcmp`.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn bcmp(a: *const u8, b: *const u8, len: usize) -> i32 {
-    // SAFETY: the caller's.
+    // SAFETY: `memcmp` has the same requirements, which the caller meets.
     unsafe { memcmp(a, b, len) }
 }

@@ -7,8 +7,9 @@
 //! ```text
 //!  bytes ─▶ wire::decode ─▶ receive ─┬─▶ membership ─▶ members · detector · updates
 //!                                    ├─▶ rumors ─▶ events ─▶ poll_event
-//!  time ──▶ one match over Timer ────┼─▶ probing · gossip · anti_entropy ─▶ outbox ─▶ transmit ─▶ wire::Encoder ─▶ bytes
-//!  application ─▶ command ───────────┘
+//!  time ──▶ one match over Timer ────┼─▶ probing · gossip · anti_entropy ─▶ outbox
+//!  application ─▶ command ───────────┘                                        │
+//!                                                                             └─▶ transmit ─▶ wire::Encoder ─▶ bytes
 //! ```
 
 mod anti_entropy;

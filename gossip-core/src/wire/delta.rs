@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   plain    the address as its type encodes it
-//!   delta    p s (a byte: two numbers of four bits), then the bytes between the first p and the last s. Those are the same as in the previous
-//!            address, which has the same length
+//!   delta    one byte with two numbers of four bits, p and s, then the address without its first p and last s bytes.
+//!            The omitted bytes are the same as in the previous address, which must have the same length
 //! ```
 //! Only the shorter of the two forms is valid. In the delta form, p has to be as large as possible, and then s.
 

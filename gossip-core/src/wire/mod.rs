@@ -12,7 +12,7 @@
 //!    2 Ack       seq v                        8 Members   nothing
 //!    3 PingReq   seq v, target address        9 Leave     nothing
 //!    4 Nack      seq v                       10 SyncOpen  bits u8, 2^bits digests u32
-//!    5 Gossip    flags u8 (1 = answer)    11 SyncList  bits u8, buckets u64, flags u8 (1 = list yours)
+//!    5 Gossip    flags u8 (1 = answer)       11 SyncList  bits u8, buckets u64, flags u8 (1 = send your list)
 //!    6 Answer    nothing                     12 App       length v, bytes
 //!   13 SyncSketch  bits u8, buckets u64, number of the first symbol v, length v, symbols of 13 bytes
 //!                  (sum u64, check u32, count u8)
@@ -20,17 +20,19 @@
 //!   15 Response    part u8 (0 received, 1 answer, 2 and 3: acknowledged), query's sequence v, [1: length v, bytes]
 //!   16 SyncWant    length v, identities u32
 //!   17 Prove       seq v, echo v, receiver's address
-//!  + 64 beside the kind: the sender asks for short answers
-//!  then items until the datagram ends, each with a tag:
-//!    update  01 d m  i ss   address (d: as the difference from the last update's), [i: incarnation v], [ss = Suspect: accuser's
-//!                           address], [m: version v, length v, metadata]
-//!            ss: 0 Alive, 1 Suspect, 2 Dead, 3 Left; m only with Alive and Suspect, its version not 0; without i the
-//!            incarnation is 0
+//!  64 is added to the kind if the sender asks for short answers
+//!  then items until the datagram ends. Each begins with a tag byte, shown here as bits; [x: ...] is present only if x:
+//!    update  01 d m  i ss   address (d: as the difference from the previous update's address), [i: incarnation v],
+//!                           [ss = Suspect: accuser's address], [m: version v, length v, metadata]
+//!                           ss: 0 Alive, 1 Suspect, 2 Dead, 3 Left. Without i, the incarnation is 0.
+//!                           m is allowed only with Alive and Suspect, and its version must not be 0
 //!    removal 01 01 00 00    address, incarnation v: an application removed this dead member
-//!    rumor   10 q0 lr pp    origin's address, sequence v, age v (ms), hops v, [l: lifetime v (ms), not 0], length v, payload
-//!            pp: priority, 0 Normal, 1 High, 2 Urgent, 3 Low; q: a query; r: a query that wants receipts
-//!    place   11 00 00 00    error u8 (in 1/64, 1 to 96), height v, adjustment and four dimensions as zigzag v (in 2^14 ns,
-//!                           at most 2^19): the sender's network coordinate
+//!    rumor   10 q0 lr pp    origin's address, sequence v, age v (ms), hops v, [l: lifetime v (ms), not 0], length v,
+//!                           payload
+//!                           pp is the priority: 0 Normal, 1 High, 2 Urgent, 3 Low.
+//!                           q marks a query, and r a query that wants receipts
+//!    place   11 00 00 00    the sender's network coordinate: error u8 (in 1/64, 1 to 96), height v, adjustment and
+//!                           four dimensions as zigzag v (in 2^14 ns, at most 2^19)
 //! ```
 //! Kinds from 128 and tags `00 xx xx xx` are extensions, which version 1 skips; see `extension.rs`.
 //!

@@ -5,7 +5,8 @@
 //! datagrams for each datagram or command that it received. T′ is `probe_interval`, and T_g is `gossip_interval`:
 //! ```text
 //!   I = (T′/T_g + 2)·(max(fanout, 3) + forwards_max + members) + 2·(64 + 8) + 3·(T′/T_g + 2) + 128
-//!   F = max(T′·probe_pings/probe_timeout + 4, (members·(metadata_max + 40) + event_bytes_max) / (datagram_max − 100) + 12)
+//!   F = max(T′·probe_pings/probe_timeout + 4,
+//!           (members·(metadata_max + 40) + event_bytes_max) / (datagram_max − 100) + 12)
 //! ```
 //! I covers the gossip calls of each round, forwarded events (only under `Eager`), polls, the pings of a probe and its
 //! requests to helpers, attempts to contact former members, and the effects of a new configuration. F covers the two

@@ -1,3 +1,5 @@
+//! Tests how the reflector, which injects network faults into an experiment, drops, delays or passes on frames.
+
 use netem::spec::{Delay, Distribution, Loss, Probability, Span};
 
 use super::*;

@@ -1,3 +1,5 @@
+//! Tests the validation and rendering of stacks, the folders of scripts and templates that describe a service.
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;

@@ -1,3 +1,5 @@
+//! Tests the rules that decide whether a Redis primary has all the data of a replica.
+
 use super::*;
 
 /// Returns an observation of a Redis member whose append-only file has `length` bytes. The member's server runs if it

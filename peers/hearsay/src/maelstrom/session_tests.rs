@@ -1,3 +1,5 @@
+//! Tests the adapter's conversation with a Maelstrom program: polling it with reads, relaying messages, and failures.
+
 use super::*;
 
 /// Takes the lines that the session has queued for the program's standard input, and parses them.

@@ -1,3 +1,5 @@
+//! Tests the reading of Ansible inventories in INI and YAML format, including invalid and damaged files.
+
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 

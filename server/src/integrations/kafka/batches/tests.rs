@@ -1,3 +1,5 @@
+//! Tests the decoding of Kafka record batches, including compressed, compacted, truncated and invalid ones.
+
 #[path = "../../../../tests/inbox/kafka/batch.rs"]
 mod batch;
 
