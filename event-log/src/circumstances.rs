@@ -9,8 +9,8 @@ use crate::clock;
 use crate::manifest::{Machine, Manifest};
 use crate::plan::{Backend, Plan};
 
-/// The environment variable with the commit that the programs were built from. It is set either during the build, or by
-/// whoever starts the master in a place without a checkout, such as a container.
+/// The environment variable with the commit that the programs were built from. It is set during the build, or when the
+/// master is started in a place without a checkout, such as a container.
 pub const COMMIT_VARIABLE: &str = "HEARSAY_COMMIT";
 /// Environment variable that says whether the checkout differed from the commit: `true` or `false`.
 pub const DIRTY_VARIABLE: &str = "HEARSAY_DIRTY";

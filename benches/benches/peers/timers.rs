@@ -72,7 +72,7 @@ fn median(mut times: Vec<Duration>) -> u128 {
 struct Ours {
     node: Node<SocketAddr>,
     now: Instant,
-    /// The latest incarnation that the node has been told of each member.
+    /// For each member, the latest incarnation that the benchmark has sent to the node.
     incarnations: Vec<u32>,
     buffer: [u8; 1400],
 }

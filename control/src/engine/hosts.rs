@@ -15,7 +15,8 @@ use crate::model::job::{JobId, Task};
 use crate::model::time::Now;
 use crate::model::{host, text};
 
-/// How long a host that membership considers dead must have had no session before its running tasks count as lost.
+/// A host's running tasks count as lost if gossip membership considers the host dead, and it has had no session for
+/// this long.
 const SILENCE: Duration = Duration::from_secs(15);
 
 /// The highest order number that an agent may report. The database stores order numbers as signed integers.

@@ -14,7 +14,8 @@ use crate::model::time::{Now, Time};
 use crate::services::lineage;
 use crate::session::{Order, ToHost};
 
-/// How long an action may exceed its timeout, or keep running after its cancellation, before the server gives up on it.
+/// The time that the server waits for an action after its timeout or its cancellation, before it gives up on the
+/// action.
 pub(super) const GRACE: Duration = Duration::from_secs(60);
 
 impl Engine {

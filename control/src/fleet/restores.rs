@@ -22,7 +22,7 @@ const RETRY_MAX: Duration = Duration::from_secs(300);
 /// Number of failed restores after which a host is inconsistent.
 const FAILURES_MAX: u32 = 3;
 
-/// How long a host may be without a session before it is marked as deferred, which means that its restore cannot be
+/// After a host has had no session for this long, it is marked as deferred, which means that its restore cannot be
 /// expected soon.
 const ABSENCE: Duration = Duration::from_secs(15);
 /// The number of consecutive restores without a verdict after which a host is marked as deferred.

@@ -26,7 +26,7 @@ pub struct Refusals {
     pub damaged: bool,
 }
 
-/// How long after the end of the faults a datagram that was sent during them may still arrive.
+/// A datagram that was sent during the faults may still arrive up to this long after they have ended.
 const UNDER_WAY: Duration = Duration::from_secs(30);
 
 impl<A: Addresses> Checker<A> for Refusals {

@@ -14,7 +14,7 @@ use super::{Change, Handle};
 /// bus may miss a single reading.
 pub(super) const MISSED_REPORTS_MAX: u8 = 3;
 
-/// What one report contains of one described point.
+/// Describes which values a device's report contains for one of the points that the device has declared.
 struct Mention {
     point: Handle,
     /// True if the report has any value of the point's sensor.

@@ -11,11 +11,11 @@ use crate::model::time::Now;
 
 /// The number of consecutive failed items after which a host is paused, if another host succeeds with the same batch.
 const FAILURES_MAX: u32 = 5;
-/// How long a paused host gets no items of that batch.
+/// The length of that pause, during which the host gets no items of the batch.
 const REST: Duration = Duration::from_secs(60);
 
-/// How long a host may be without a session before its items run elsewhere, if they have attempts left. Gossip
-/// membership does not know every host, so it may never declare this host dead.
+/// After a host has had no session for this long, its items run elsewhere if they have attempts left. This timeout is
+/// needed because gossip membership does not know every host, and so may never declare this one dead.
 const ABSENCE: Duration = Duration::from_secs(60);
 
 impl Run {

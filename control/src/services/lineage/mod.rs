@@ -115,7 +115,8 @@ pub struct Note {
     pub since: Since,
 }
 
-/// How far a member's data goes: its replication offsets and its last writes. Members are compared by their extents.
+/// The replication offsets and the last writes of a member's data. Comparing the extents of two members shows which of
+/// them has newer data.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extent {
     pub has_data: bool,

@@ -28,7 +28,7 @@ use live::Live;
 use progress::Progress;
 use stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT, Stream};
 
-/// How long a job may take to end by itself after standard output was closed, before it may be cancelled.
+/// After standard output was closed, a job gets this long to end by itself before it may be cancelled.
 const CLOSED_GRACE: Duration = Duration::from_secs(1);
 
 /// Flags for the form of a job's output.

@@ -22,7 +22,8 @@ use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
 use crate::uplink::Readings;
 
-/// How long the cached `Ends` of a home stay in use although other collectors have saved some of its batches.
+/// The time for which the cached `Ends` of a home stay in use, even if other collectors have saved some of that home's
+/// batches.
 const SHARED_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The cached time just after the newest reading of each point of a home.
