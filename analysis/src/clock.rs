@@ -103,7 +103,8 @@ mod tests {
     #[test]
     fn nonsense_stamps_cannot_make_differences_overflow() {
         let offsets = Offsets::of(&[offset("a", i64::MIN, 0), offset("b", i64::MAX, 0)]);
-        let (early, late) = (offsets.correct(5, "a", 0), offsets.correct(5, "b", u64::MAX));
+        let early = offsets.correct(5, "a", 0);
+        let late = offsets.correct(5, "b", u64::MAX);
         assert!(late.checked_sub(early).is_some_and(|difference| difference > 0));
     }
 

@@ -150,7 +150,8 @@ fn mean_interval(values: &[f64]) -> Option<Interval> {
 /// logarithms. Returns `None` if a side has too few values, or a value that is not positive and finite.
 pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
     let logarithms = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
-    let ((mean_a, variance_a), (mean_b, variance_b)) = (logarithms(a)?, logarithms(b)?);
+    let (mean_a, variance_a) = logarithms(a)?;
+    let (mean_b, variance_b) = logarithms(b)?;
 
     let variance = variance_a + variance_b;
     let part = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
@@ -158,7 +159,8 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
     // keeps a floating-point error from rounding a whole number down to the next.
     let freedom = (variance * variance / (part(variance_a, a) + part(variance_b, b)) + 1e-9) as usize;
 
-    let (difference, half) = (mean_b - mean_a, student(freedom.max(1), 0.95) * variance.sqrt());
+    let difference = mean_b - mean_a;
+    let half = student(freedom.max(1), 0.95) * variance.sqrt();
     Some((difference.exp(), Interval { low: (difference - half).exp(), high: (difference + half).exp() }))
 }
 
@@ -186,7 +188,9 @@ fn student(freedom: usize, level: f64) -> f64 {
     };
 
     // Bisection finds the angle at which the integral reaches the wanted share.
-    let (wanted, mut low, mut high) = (level * integral(FRAC_PI_2), 0.0, FRAC_PI_2);
+    let wanted = level * integral(FRAC_PI_2);
+    let mut low = 0.0;
+    let mut high = FRAC_PI_2;
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
         *(if integral(middle) < wanted { &mut low } else { &mut high }) = middle;

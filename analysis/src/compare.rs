@@ -334,7 +334,8 @@ fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> V
         .filter_map(|(name, rate)| {
             let of = |nodes: &Vec<NodeTraffic>| nodes.iter().filter_map(rate).collect::<Vec<f64>>();
             let [a, b] = spent.each_ref().map(|side| side.iter().map(of).collect::<Vec<Vec<f64>>>());
-            let (mut all_a, mut all_b) = (a.concat(), b.concat());
+            let mut all_a = a.concat();
+            let mut all_b = b.concat();
             if all_a.is_empty() || all_b.is_empty() {
                 return None;
             }

@@ -212,7 +212,9 @@ impl Band {
             let at = until_ms * f64::from(point) / f64::from(points);
             column.iter_mut().zip(curves).for_each(|(cell, curve)| *cell = value(curve, at));
             let mut take = |q| quantile(&mut column, q).expect("there is a curve");
-            let (low, median, high) = (take(0.1), take(0.5), take(0.9));
+            let low = take(0.1);
+            let median = take(0.5);
+            let high = take(0.9);
             band.at_ms.push(at);
             band.low.push(low);
             band.median.push(median);

@@ -129,7 +129,8 @@ const ERROR_FLOOR_MS: f64 = 0.1;
 pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison, String> {
     let mut rng = rng(seed, &format!("analysis/fit/{label}"));
 
-    let (mut used, mut left_out): (Vec<&SizeTimes>, Vec<u32>) = (Vec::new(), Vec::new());
+    let mut used: Vec<&SizeTimes> = Vec::new();
+    let mut left_out: Vec<u32> = Vec::new();
     for size in sizes {
         let usable =
             size.size >= 2 && size.times_ms.len() >= EVENTS_MIN && median(&size.times_ms).is_some_and(f64::is_finite);
@@ -340,7 +341,8 @@ fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f6
 /// Returns the greatest distance between the two fitted curves in milliseconds, sampled over the measured range of N.
 fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
     let (Some(first), Some(last)) = (points.first(), points.last()) else { return 0.0 };
-    let (low, high) = (f64::from(first.0).log2(), f64::from(last.0).log2());
+    let low = f64::from(first.0).log2();
+    let high = f64::from(last.0).log2();
     (0..=100)
         .map(|step| 2f64.powf(low + (high - low) * f64::from(step) / 100.0))
         .map(|nodes| (log.at(nodes) - loglog.at(nodes)).abs())

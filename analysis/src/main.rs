@@ -197,7 +197,8 @@ fn fail(message: &str, code: u8) -> ExitCode {
 
 /// Prints the summary of a report, a note on each retired option that its plan used, and the path of its HTML page.
 fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
-    let (mut out, study) = (std::io::stdout().lock(), analysis.study());
+    let mut out = std::io::stdout().lock();
+    let study = analysis.study();
     write!(out, "{}", analysis.terminal())?;
     for setting in event_log::compat::manifest::split_question(&study.experiment.manifest.plan).1 {
         writeln!(out, "This result was made with {setting}, which is retired: see docs/compatibility.md.")?;
@@ -289,7 +290,8 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
 /// Writes the comparison, and prints its summary. Returns a phrase for each requested check that the second side fails.
 fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
-    let (first, second) = (read(&[std::slice::from_ref(&task.a), &task.beside].concat())?, read(&task.b)?);
+    let first = read(&[std::slice::from_ref(&task.a), &task.beside].concat())?;
+    let second = read(&task.b)?;
 
     let verdicts = task.fail_if_slower.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);

@@ -70,7 +70,8 @@ impl Peers {
                     let same =
                         |row: &Row| row.plan == *plan && row.size == run.key.size && row.setting == run.key.setting;
                     let row = rows.iter().position(same).unwrap_or_else(|| {
-                        let (size, setting) = (run.key.size, run.key.setting.clone());
+                        let size = run.key.size;
+                        let setting = run.key.setting.clone();
                         rows.push(Row { plan: plan.clone(), size, setting, sides: [None, None] });
                         rows.len() - 1
                     });
@@ -179,7 +180,8 @@ impl Peers {
 
                 let same = |line: &Line| line.side == side && line.setting == row.setting && line.plan == row.plan;
                 let place = lines.iter().position(same).unwrap_or_else(|| {
-                    let (plan, setting) = (row.plan.clone(), row.setting.clone());
+                    let plan = row.plan.clone();
+                    let setting = row.setting.clone();
                     lines.push(Line { side, plan, setting, points: Vec::new() });
                     lines.len() - 1
                 });

@@ -99,7 +99,8 @@ pub(crate) struct Supplement {
 impl Supplement {
     fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
         let timely: Vec<Timely> = study.experiment.runs.iter().map(|run| Timely::of(&study.experiment, run)).collect();
-        let (experiment, runs) = (&study.experiment, &study.experiment.runs);
+        let experiment = &study.experiment;
+        let runs = &study.experiment.runs;
         let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
         let mut exposure: Vec<Vec<Exposure>> =
             (0..runs.len()).map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it])).collect();

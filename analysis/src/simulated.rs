@@ -159,7 +159,8 @@ mod tests {
 
     #[test]
     fn chance_marks_few_reports_of_many_rows_and_a_slower_cluster_is_marked() {
-        let (mut rng, times) = (rng(1, "marks"), Gamma::new(400.0, 1.0).expect("a deviation of 5 %"));
+        let mut rng = rng(1, "marks");
+        let times = Gamma::new(400.0, 1.0).expect("a deviation of 5 %");
         let mut is_marked = |factor: f64| {
             let clusters: Vec<_> = (0..40).map(|_| BTreeMap::from([(8, times.sample(&mut rng))])).collect();
             let limits = Band::of(&clusters).and_then(|band| band.limits(1, 5)).expect("40 clusters");

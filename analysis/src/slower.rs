@@ -104,7 +104,8 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (limit, [baseline, candidate]) = (self.limit, self.clusters);
+        let limit = self.limit;
+        let [baseline, candidate] = self.clusters;
         write!(f, "{}: ", self.unfinished.title)?;
 
         let unfinished =
@@ -135,7 +136,8 @@ impl fmt::Display for Verdict {
 /// # Errors
 /// Returns a message with the reason and the remedy if a size and setting cannot be judged.
 pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
-    let (candidates, unfinished) = (candidate.clusters(), Unfinished::all(baseline, candidate));
+    let candidates = candidate.clusters();
+    let unfinished = Unfinished::all(baseline, candidate);
 
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
         let unfinished =

@@ -52,7 +52,8 @@ pub fn quantile(sample: &mut [f64], q: f64) -> Option<f64> {
 pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     let last = sorted.len().checked_sub(1)?;
     let place = q.clamp(0.0, 1.0) * last as f64;
-    let (low, share) = (place.floor() as usize, place.fract());
+    let low = place.floor() as usize;
+    let share = place.fract();
     if share == 0.0 {
         return Some(sorted[low]);
     }
@@ -133,7 +134,8 @@ pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
 
     let weight: f64 = points.iter().map(|(_, _, v)| 1.0 / v).sum();
     let mean = |of: fn(&(f64, f64, f64)) -> f64| points.iter().map(|p| of(p) / p.2).sum::<f64>() / weight;
-    let (mean_x, mean_y) = (mean(|p| p.0), mean(|p| p.1));
+    let mean_x = mean(|p| p.0);
+    let mean_y = mean(|p| p.1);
     let sxx: f64 = points.iter().map(|(x, _, v)| (x - mean_x).powi(2) / v).sum();
     let sxy: f64 = points.iter().map(|(x, y, v)| (x - mean_x) * (y - mean_y) / v).sum();
     if sxx <= weight * 1e-18 || points.len() < 2 {
@@ -172,7 +174,8 @@ pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
         return None;
     }
 
-    let (n, p) = (trials as f64, count as f64 / trials as f64);
+    let n = trials as f64;
+    let p = count as f64 / trials as f64;
     let centre = p + Z * Z / (2.0 * n);
     let half = Z * (p * (1.0 - p) / n + Z * Z / (4.0 * n * n)).sqrt();
     let scale = 1.0 + Z * Z / n;

@@ -145,9 +145,12 @@ pub fn kolmogorov_smirnov(a: &[Vec<f64>], b: &[Vec<f64>], permutations: usize, r
 /// unit, sorted by value, and `of_a` says which units are in the first sample.
 fn ks_distance(events: &[(f64, usize)], of_a: &[bool]) -> f64 {
     let a = events.iter().filter(|(_, unit)| of_a[*unit]).count();
-    let (step_a, step_b) = (1.0 / a as f64, 1.0 / (events.len() - a) as f64);
+    let step_a = 1.0 / a as f64;
+    let step_b = 1.0 / (events.len() - a) as f64;
 
-    let (mut below_a, mut below_b, mut distance) = (0_usize, 0_usize, 0.0_f64);
+    let mut below_a = 0_usize;
+    let mut below_b = 0_usize;
+    let mut distance = 0.0_f64;
     for (place, (value, unit)) in events.iter().enumerate() {
         if of_a[*unit] {
             below_a += 1;
@@ -191,8 +194,11 @@ pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut
 /// stored row by row, of which only the lower triangle and the diagonal are used. `sizes` has the number of events in
 /// each unit.
 fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
-    let (mut within_a, mut within_b, mut between) = (0.0, 0.0, 0.0);
-    let (mut a, mut b) = (0, 0);
+    let mut within_a = 0.0;
+    let mut within_b = 0.0;
+    let mut between = 0.0;
+    let mut a = 0;
+    let mut b = 0;
     for (x, (size, x_of_a)) in sizes.iter().zip(of_a).enumerate() {
         *if *x_of_a { &mut a } else { &mut b } += size;
         let row = &sums[x * sizes.len()..=x * sizes.len() + x];
@@ -255,7 +261,9 @@ fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
         |wanted: bool| sizes.iter().zip(of_a).filter(|(_, of_a)| **of_a == wanted).map(|(size, _)| *size).sum();
     let (a, b): (usize, usize) = (events(true), events(false));
 
-    let (mut area, mut level, mut from) = (0.0, 0.0_f64, 0.0);
+    let mut area = 0.0;
+    let mut level = 0.0_f64;
+    let mut from = 0.0;
     for &(time, unit, height) in steps {
         area += level.abs() * (time - from);
         level += if of_a[unit] { height / a as f64 } else { -height / b as f64 };
@@ -267,12 +275,17 @@ fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
 
 /// Returns the integral of (f − g)² from 0 to `until`.
 fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
-    let (f_step, g_step) = (1.0 / f.expected.max(1) as f64, 1.0 / g.expected.max(1) as f64);
-    let (mut f_times, mut g_times) = (f.reached_ms.iter().peekable(), g.reached_ms.iter().peekable());
-    let (mut square, mut level, mut from) = (0.0, 0.0_f64, 0.0);
+    let f_step = 1.0 / f.expected.max(1) as f64;
+    let g_step = 1.0 / g.expected.max(1) as f64;
+    let mut f_times = f.reached_ms.iter().peekable();
+    let mut g_times = g.reached_ms.iter().peekable();
+    let mut square = 0.0;
+    let mut level = 0.0_f64;
+    let mut from = 0.0;
 
     loop {
-        let (next_f, next_g) = (f_times.peek().copied(), g_times.peek().copied());
+        let next_f = f_times.peek().copied();
+        let next_g = g_times.peek().copied();
         let f_is_next = match (next_f, next_g) {
             (Some(f), Some(g)) => f <= g,
             (Some(_), None) => true,
@@ -310,15 +323,19 @@ pub fn distance<T: Copy>(
     replicates: usize,
     rng: &mut impl Rng,
 ) -> Option<Distance> {
-    let (mut all_a, mut all_b) = (a.concat(), b.concat());
+    let mut all_a = a.concat();
+    let mut all_b = b.concat();
     if all_a.is_empty() || all_b.is_empty() {
         return None;
     }
 
-    let (value_a, value_b) = (of(&mut all_a), of(&mut all_b));
-    let (mut differences, mut relatives) = (Vec::new(), Vec::new());
+    let value_a = of(&mut all_a);
+    let value_b = of(&mut all_b);
+    let mut differences = Vec::new();
+    let mut relatives = Vec::new();
     for _ in 0..replicates {
-        let (a, b) = (of(&mut drawn_again(a, rng)), of(&mut drawn_again(b, rng)));
+        let a = of(&mut drawn_again(a, rng));
+        let b = of(&mut drawn_again(b, rng));
         differences.push(b - a);
         relatives.push(b / a - 1.0);
     }

@@ -126,7 +126,8 @@ fn equal_values_count_together_and_events_that_never_arrived_are_equal_and_last(
 /// 1/2 for 2 ms, so the area between them is 1, and the integral of their squared difference is 1/2.
 #[test]
 fn distances_of_curves_by_hand() {
-    let (early, late) = (curve(2, &[0.0, 4.0]), curve(2, &[0.0, 6.0]));
+    let early = curve(2, &[0.0, 4.0]);
+    let late = curve(2, &[0.0, 6.0]);
     let area = |a: &[&Curve], b: &[&Curve]| {
         let owned = |curves: &[&Curve]| one(&curves.iter().map(|curve| (*curve).clone()).collect::<Vec<Curve>>());
         area_between(&owned(a), &owned(b), 0, &mut rng(1, "test")).map(|area| area.ms)
@@ -147,7 +148,8 @@ fn distances_of_curves_by_hand() {
 /// late curves, with an area of 1. The other four give 0.
 #[test]
 fn the_area_that_chance_makes_by_hand() {
-    let (early, late) = (curve(2, &[0.0, 4.0]), curve(2, &[0.0, 6.0]));
+    let early = curve(2, &[0.0, 4.0]);
+    let late = curve(2, &[0.0, 6.0]);
     let both = |curve: Curve| one(&[curve.clone(), curve]);
     let found = area_between(&both(early), &both(late), 6, &mut rng(1, "test")).expect("curves");
     assert!((found.ms - 1.0).abs() < 1e-12 && (found.by_chance_ms - 1.0).abs() < 1e-12, "{found:?}");
@@ -159,7 +161,8 @@ fn the_area_that_chance_makes_by_hand() {
 /// ordered pairs) and 0 within the second. So the statistic is d − d/2.
 #[test]
 fn the_energy_of_two_samples_by_hand() {
-    let (early, late) = (curve(2, &[0.0, 4.0]), curve(2, &[0.0, 6.0]));
+    let early = curve(2, &[0.0, 4.0]);
+    let late = curve(2, &[0.0, 6.0]);
     let test =
         energy(&one(&[early.clone(), late.clone()]), &one(&[late.clone(), late.clone()]), 0, &mut rng(1, "test"))
             .expect("curves");
@@ -167,7 +170,8 @@ fn the_energy_of_two_samples_by_hand() {
 
     // With two early and two late curves, two of the six ways to divide them separate the early from the late ones, as
     // this division does. The other four give 0.
-    let (early, late) = ([early.clone(), early], [late.clone(), late]);
+    let early = [early.clone(), early];
+    let late = [late.clone(), late];
     let apart = energy(&one(&early), &one(&late), 6, &mut rng(2, "test")).expect("curves");
     assert!((apart.statistic - 2.0 * 0.5_f64.sqrt()).abs() < 1e-12, "{apart:?}");
     assert_eq!(apart.p, 2.0 / 6.0);
@@ -183,11 +187,12 @@ fn the_energy_of_two_samples_by_hand() {
 fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
     let mut rng = rng(3, "null");
     let trials = 400;
-    let (mut ks, mut energies) = (Vec::new(), Vec::new());
+    let mut ks = Vec::new();
+    let mut energies = Vec::new();
 
     for _ in 0..trials {
-        let (a, b): (Vec<Curve>, Vec<Curve>) =
-            ((0..12).map(|_| drawn(&mut rng, 6, 0.0)).collect(), (0..15).map(|_| drawn(&mut rng, 6, 0.0)).collect());
+        let a: Vec<Curve> = (0..12).map(|_| drawn(&mut rng, 6, 0.0)).collect();
+        let b: Vec<Curve> = (0..15).map(|_| drawn(&mut rng, 6, 0.0)).collect();
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
         ks.push(kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng).expect("samples").p);
         energies.push(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p);
@@ -212,7 +217,8 @@ fn a_shift_of_one_and_a_half_standard_deviations_is_found() {
     let mut found = [0; 2];
 
     for _ in 0..20 {
-        let (a, b) = (sample(&mut rng, 0.0), sample(&mut rng, 14.0));
+        let a = sample(&mut rng, 0.0);
+        let b = sample(&mut rng, 14.0);
         found[0] += u32::from(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p <= 0.05);
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
         found[1] +=
@@ -260,7 +266,8 @@ fn intervals_are_those_of_clusters_where_there_are_several() {
     let wide: Vec<Vec<f64>> = (0..8).map(|cluster| vec![f64::from(cluster); 100]).collect();
     let ones = [vec![1.0; 10], vec![1.0; 10]];
     let found = |b: &[Vec<f64>]| distance(&ones, b, mean_of, 4_000, &mut rng(9, "test")).expect("samples").interval;
-    let (clusters, events) = (found(&wide), found(&[wide.concat()]));
+    let clusters = found(&wide);
+    let events = found(&[wide.concat()]);
 
     // The values 0 to 7 have a standard deviation of 2.29. The interval is therefore ±1.96·2.29/√8 = ±1.59 for eight
     // clusters, and ±0.16 for 800 independent events.

@@ -43,8 +43,8 @@ impl Unfinished {
                     all.entry(&run.key).or_default()[place].planned += experiment.manifest.plan.events.count as usize;
                 }
                 for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
-                    let (count, times) =
-                        (&mut all.entry(&run.key).or_default()[place], Timely::of(experiment, run).all_know_ms());
+                    let count = &mut all.entry(&run.key).or_default()[place];
+                    let times = Timely::of(experiment, run).all_know_ms();
                     count.unfinished += times.iter().filter(|ms| ms.is_infinite()).count();
                     count.events += times.len();
                 }

@@ -181,7 +181,8 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
         0,
         |_, node| if node == 1 { 10 } else { 900 },
         |script| {
-            let (at, fault) = (t0(0) + 50 * MS, APPLICATION_FAULTS);
+            let at = t0(0) + 50 * MS;
+            let fault = APPLICATION_FAULTS;
             script.node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
             script.node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });
             script.node(0, 3, at, RecordBody::NodeStopped);

@@ -47,7 +47,8 @@ fn text(output: &Output) -> String {
 #[test]
 fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
     let folder = folder("comparison");
-    let (a, b) = (result(&folder, 1, ""), result(&folder, 2, ""));
+    let a = result(&folder, 1, "");
+    let b = result(&folder, 2, "");
 
     let output = compare(&a, &b, &folder.join("out"));
     assert!(output.status.success(), "{}", text(&output));
@@ -135,7 +136,8 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
 fn what_only_one_result_has_is_named_and_nothing_in_common_is_an_error() {
     let folder = folder("comparison-nothing");
     let other = "[[setting]]\nname = \"other\"\n";
-    let (a, b) = (result(&folder, 1, ""), result(&folder, 2, other));
+    let a = result(&folder, 1, "");
+    let b = result(&folder, 2, other);
 
     let output = compare(&a, &b, &folder.join("out"));
     assert!(!output.status.success());

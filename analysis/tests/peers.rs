@@ -34,7 +34,8 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers");
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
-    let (ours, theirs) = (result(&folder, 1), result(&folder, 2));
+    let ours = result(&folder, 1);
+    let theirs = result(&folder, 2);
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command.arg("peers").arg(&ours).arg("--theirs").arg(&theirs).args(["--name", "the other", "--out"]).arg(&folder);
@@ -57,7 +58,8 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     assert_eq!(crashes[5..7], ["2", "2"], "{crashes:?}");
 
     let median = |cell: &str| cell.split(' ').next().and_then(|number| number.parse::<f64>().ok());
-    let (first, last) = (median(crashes[7]).expect("a time"), median(crashes[9]).expect("a time"));
+    let first = median(crashes[7]).expect("a time");
+    let last = median(crashes[9]).expect("a time");
     assert!(first > 0.0 && first <= last && !crashes[9].contains("never"), "{crashes:?}");
     assert_eq!(crashes[12..14], ["0", "0"], "{crashes:?}");
 }

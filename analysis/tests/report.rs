@@ -88,7 +88,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
 
     assert!(said.contains("\nCan gossip inform all N nodes"), "{said}");
 
-    let (html, md) = (text(&folder.join("report.html")), text(&folder.join("report.md")));
+    let html = text(&folder.join("report.html"));
+    let md = text(&folder.join("report.md"));
     for report in [&html, &md] {
         for needed in [
             "Headline numbers",
@@ -139,7 +140,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
 
 #[test]
 fn the_same_log_gives_the_same_report() {
-    let (one, two) = (folder("same-1"), folder("same-2"));
+    let one = folder("same-1");
+    let two = folder("same-2");
     let mut plan = plan();
     plan.cluster.sizes = vec![16];
     let script = synthetic::simulate(&plan);

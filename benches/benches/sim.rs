@@ -20,7 +20,8 @@ fn datagrams(criterion: &mut Criterion) {
             // Each node sends one message per 100 ms, so the cluster sends `BATCH` messages in this span.
             let span = Duration::from_millis(100) * BATCH / size;
             bencher.iter_custom(|rounds| {
-                let (start, before) = (cpu_time(), cluster.stats().delivered);
+                let start = cpu_time();
+                let before = cluster.stats().delivered;
                 cluster.run_for(span * rounds as u32);
                 let datagrams = cluster.stats().delivered - before;
 

@@ -19,7 +19,8 @@ pub fn cpu_time() -> Duration {
 pub fn loaded(size: u32) -> Cluster<SocketAddr> {
     let config = Config { members_max: size as usize, ..Config::lan() };
     let mut cluster = Cluster::with_members(1, &config, size, ());
-    let (min, max) = (Duration::from_micros(500), Duration::from_micros(1_500));
+    let min = Duration::from_micros(500);
+    let max = Duration::from_micros(1_500);
     cluster.set_network(Network::with_latency(Latency::Uniform { min, max }));
     cluster.set_traffic(Some(Traffic { every: Duration::from_millis(100), len: 64 }));
 

@@ -52,7 +52,8 @@ fn allocations_of(work: impl FnOnce()) -> u64 {
 /// Takes all output of a node, and answers its probes. Without answers the node would suspect members, and so leave its
 /// steady state.
 fn answer_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender) {
-    let (mut buffer, mut answer) = ([0; 1400], [0; 64]);
+    let mut buffer = [0; 1400];
+    let mut answer = [0; 64];
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
         let sent = decode::<SocketAddr>(&buffer[..transmit.len], ClusterTag::default()).unwrap();
         if let Message::Ping { seq } = sent.message {
@@ -189,7 +190,8 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
 
 #[test]
 fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
-    let (nodes, members) = (1_000, 10_000);
+    let nodes = 1_000;
+    let members = 10_000;
     let start = Instant::from_millis(1);
     let table = MemberTable::new((0..members).map(|index| (address(index), 0, &[][..])));
 
@@ -211,7 +213,9 @@ const KEY: Key = Key::new(1, [7; 32]);
 /// Takes all output of a node with a keyring, and answers its probes with encrypted datagrams. `counter` is the counter
 /// of the last answer's nonce.
 fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender, counter: &mut u64) {
-    let (mut buffer, mut opened, mut answer) = ([0; 1400], [0; 1400], [0; 128]);
+    let mut buffer = [0; 1400];
+    let mut opened = [0; 1400];
+    let mut answer = [0; 128];
     let key = SenderKey::new(&KEY, &address(0), 1);
 
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {

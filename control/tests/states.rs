@@ -280,7 +280,8 @@ fn a_due_task_fails_if_its_host_does_not_come_in_time() {
 fn a_due_task_does_not_wait_for_a_dead_host_unless_the_stage_says_so() {
     let mut world = World::new(1);
     world.membership("h1", false);
-    let (hasty, patient) = (world.exec("all", ""), world.exec("all", ", wait = '1h'"));
+    let hasty = world.exec("all", "");
+    let patient = world.exec("all", ", wait = '1h'");
 
     world.sleep(0);
     assert_eq!((world.state(hasty, "h1"), world.state(patient, "h1")), (Failed, Pending));
@@ -429,7 +430,9 @@ fn an_order_that_a_host_still_has_goes_on_or_is_cancelled_again() {
 #[test]
 fn an_order_that_never_arrived_is_sent_again_with_its_number_unless_it_was_cancelled() {
     let mut world = World::connected(1);
-    let (kept, cancelled, last) = (world.exec("all", ""), world.exec("all", ""), world.exec("all", ""));
+    let kept = world.exec("all", "");
+    let cancelled = world.exec("all", "");
+    let last = world.exec("all", "");
     world.close("h1");
     world.cancel(cancelled).unwrap();
     world.sent.clear();
@@ -639,7 +642,8 @@ fn a_stage_with_too_many_failures_ends_when_no_task_is_open() {
 #[test]
 fn a_stage_is_cancelled_if_an_earlier_one_fails_or_the_job_is_cancelled() {
     let mut world = World::connected(2);
-    let (failed, cancelled) = (world.submit(TWO_STAGES).unwrap(), world.submit(TWO_STAGES).unwrap());
+    let failed = world.submit(TWO_STAGES).unwrap();
+    let cancelled = world.submit(TWO_STAGES).unwrap();
 
     world.result("h1", 1, Outcome::Failed);
     world.cancel(cancelled).unwrap();
@@ -718,7 +722,8 @@ fn a_cancelled_job_ends_when_no_task_is_open() {
 #[test]
 fn a_job_ends_with_its_last_stage() {
     let mut world = World::connected(2);
-    let (good, bad) = (world.submit(TWO_STAGES).unwrap(), world.exec("h1", ""));
+    let good = world.submit(TWO_STAGES).unwrap();
+    let bad = world.exec("h1", "");
 
     // On h1, order 1 belongs to `good`, order 2 to `bad`, and order 3 to the second stage of `good`.
     world.result("h1", 2, Outcome::Failed);
@@ -833,7 +838,8 @@ fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
 #[test]
 fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
     let mut world = World::connected(2);
-    let (running, waiting) = (world.exec("h2", ""), world.submit(TWO_STAGES).unwrap());
+    let running = world.exec("h2", "");
+    let waiting = world.submit(TWO_STAGES).unwrap();
     world.close("h2");
     world.sent.clear();
 

@@ -128,7 +128,8 @@ impl Server {
         let last_order = row.next_order - 1 + ahead;
         let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
 
-        let (host, key_hash) = (host.to_owned(), row.key_hash.clone());
+        let host = host.to_owned();
+        let key_hash = row.key_hash.clone();
         self.ask(engine::Request::Open { host, key_hash, hello, former: Vec::<Former>::new() }).unwrap();
     }
 
@@ -165,7 +166,8 @@ impl Server {
     /// Loads a new fleet from the tables, as after a crash of the server. No host is connected afterwards.
     fn restart(&mut self) {
         let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(|job| self.job(job.id)).collect();
-        let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
+        let hosts = self.hosts.values().cloned().collect();
+        let last_job = self.jobs.len() as u64;
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 0 });
 
         let open = self.updates.values().filter(|row| row.state.is_open()).map(|row| self.update(row.id)).collect();

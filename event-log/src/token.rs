@@ -103,7 +103,9 @@ mod tests {
 
     #[test]
     fn a_proof_holds_for_one_side_one_token_and_one_pair_of_challenges() {
-        let (token, a, b) = (Token::random(), challenge(), challenge());
+        let token = Token::random();
+        let a = challenge();
+        let b = challenge();
         let proof = token.prove(Side::Node, &a, &b);
         assert_eq!(proof, token.clone().prove(Side::Node, &a, &b));
 

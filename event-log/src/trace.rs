@@ -142,7 +142,8 @@ pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a log begins with its manifest, a line of its own"));
     }
 
-    let (mut hash, mut records) = (Sha256::new(), 0);
+    let mut hash = Sha256::new();
+    let mut records = 0;
     loop {
         let part = input.fill_buf()?;
         if part.is_empty() {

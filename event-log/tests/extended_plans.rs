@@ -59,7 +59,8 @@ fn faults_have_their_place_and_bursts() {
 fn a_plan_without_the_keys_has_the_defaults_and_the_same_runs() {
     let text = "name = \"p\"\n[cluster]\nsizes = [8, 4]\n[[setting]]\nname = \"a\"\n\
                 fault = [{ loss = { probability = 0.1 } }]";
-    let (plain, extended) = (Plan::parse("p", text).unwrap(), parse(text).unwrap());
+    let plain = Plan::parse("p", text).unwrap();
+    let extended = parse(text).unwrap();
     assert_eq!((&extended.plan, &extended.extensions), (&plain, &Extensions::default()));
     assert_eq!(extended.runs().into_iter().map(|run| run.key).collect::<Vec<_>>(), plain.runs());
 }

@@ -454,7 +454,8 @@ fn the_hash_tells_plans_apart_and_ignores_how_they_are_written() {
 fn runs_go_from_small_to_large_with_every_setting_at_each_size() {
     let runs = Plan::parse("p", FULL).expect("a plan").runs();
     let told: Vec<(u32, &str)> = runs.iter().map(|run| (run.size, run.setting.as_str())).collect();
-    let (none, kinds) = ("none", "all kinds, 10 % & more");
+    let none = "none";
+    let kinds = "all kinds, 10 % & more";
     assert_eq!(told, [(8, none), (8, kinds), (16, none), (16, kinds)]);
 }
 

@@ -49,7 +49,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The birth holds the time, configuration and setup with which the recorded node was created.
     let (birth, mut reader) = Reader::new::<u16>(&bytes)?;
     let mut again = birth.node()?;
-    let (mut outputs, mut equal) = (Outputs::default(), 0);
+    let mut outputs = Outputs::default();
+    let mut equal = 0;
 
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {

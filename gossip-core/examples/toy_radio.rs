@@ -58,7 +58,8 @@ fn main() {
         if let Some(transmit) = stations[turn].poll_transmit(now, &mut frame) {
             frames += 1;
             if !frames.is_multiple_of(5) {
-                let (from, bytes) = (stations[turn].local(), &frame[..transmit.len]);
+                let from = stations[turn].local();
+                let bytes = &frame[..transmit.len];
                 let receiver = &mut stations[usize::from(transmit.to.number)];
                 receiver.handle(now, Input::Datagram { from, bytes }).expect("our own frame");
             }

@@ -170,7 +170,8 @@ impl<A: Address> Coordinates<A> {
         peer.round_trips.rotate_left(1);
         peer.round_trips[FILTER - 1] = rtt;
 
-        let (other, rtt) = (peer.coordinate, median(peer.round_trips));
+        let other = peer.coordinate;
+        let rtt = median(peer.round_trips);
         self.own.pull(&other, rtt, rng);
 
         self.samples[self.next] = (rtt - self.own.raw_distance(&other)).clamp(-rtt, rtt);
@@ -284,7 +285,8 @@ mod tests {
         let mut wrong: Vec<f64> = Vec::new();
         for a in 3..30 {
             for b in a + 1..30 {
-                let (told, real) = (nodes[a].own.distance_to(&nodes[b].own), round_trip(a, b));
+                let told = nodes[a].own.distance_to(&nodes[b].own);
+                let real = round_trip(a, b);
                 wrong.push((told.as_secs_f64() / real.as_secs_f64() - 1.0).abs());
             }
         }

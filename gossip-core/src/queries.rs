@@ -320,7 +320,8 @@ impl Slots {
 
     /// Adds a slot, and returns true if it was not in the set.
     fn insert(&mut self, slot: Slot) -> bool {
-        let (word, bit) = (slot as usize / 64, 1 << (slot % 64));
+        let word = slot as usize / 64;
+        let bit = 1 << (slot % 64);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
         }

@@ -360,7 +360,8 @@ impl<A: Address> Rumors<A> {
     /// Stores the event in a record that holds only its identity, and evicts other events if necessary. Returns whether
     /// the event was stored, and what was evicted. It is not stored if events of higher priority take all the room.
     fn keep(&mut self, slot: u32, event: Kept, config: &Config) -> (bool, Evicted) {
-        let (priority, len) = (event.attributes.priority, event.payload.len());
+        let priority = event.attributes.priority;
+        let len = event.payload.len();
         let mut evicted = Evicted::default();
 
         let is_kept = self.has_room(len, priority, config);

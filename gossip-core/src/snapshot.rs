@@ -217,7 +217,8 @@ impl<'a, A: Address> Snapshot<'a, A> {
 impl<'a> List<'a> {
     /// Returns the entries up to the first that cannot be read.
     fn entries<T>(&self, mut read: impl FnMut(&mut Reader<'a>, &mut Previous) -> Option<T>) -> impl Iterator<Item = T> {
-        let (mut reader, mut previous) = (self.reader.clone(), Previous::NONE);
+        let mut reader = self.reader.clone();
+        let mut previous = Previous::NONE;
         (0..self.count).map_while(move |_| read(&mut reader, &mut previous))
     }
 }
@@ -309,7 +310,8 @@ fn read_remembered<A: Address>(
     }
 
     let [sequence, remaining, age] = *last;
-    let (remaining, age) = (Duration::from_millis(remaining), Duration::from_millis(age));
+    let remaining = Duration::from_millis(remaining);
+    let age = Duration::from_millis(age);
     Some(Remembered { id: EventId { origin, sequence }, remaining, age })
 }
 
@@ -377,7 +379,8 @@ impl<'v> Composer<'v> {
         let count_at = self.out.len();
         self.out.extend_from_slice(&[0; 4]);
 
-        let (mut count, mut previous) = (0_u32, Previous::NONE);
+        let mut count = 0_u32;
+        let mut previous = Previous::NONE;
         for entry in entries {
             count += u32::from(self.append(address_max + ENTRY_MAX, |writer| write(writer, &mut previous, entry)));
         }

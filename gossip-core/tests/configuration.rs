@@ -13,7 +13,9 @@ fn values(config: &Config) -> BTreeMap<String, String> {
     let body = text.strip_prefix("Config { ").and_then(|text| text.strip_suffix(" }")).expect("a struct");
 
     // Split at the commas that are not inside a nested value.
-    let (mut fields, mut depth, mut start) = (Vec::new(), 0, 0);
+    let mut fields = Vec::new();
+    let mut depth = 0;
+    let mut start = 0;
     for (at, letter) in body.char_indices() {
         match letter {
             '{' | '(' => depth += 1,

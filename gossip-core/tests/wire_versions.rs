@@ -118,7 +118,8 @@ fn record() -> String {
             }
             4_000 => at(&mut nodes[3], now, Command::SetMetadata { metadata: "changed".into() }),
             4_500 => {
-                let (payload, deadline) = (Bytes::from("who is there?"), Duration::from_secs(5));
+                let payload = Bytes::from("who is there?");
+                let deadline = Duration::from_secs(5);
                 let options = QueryOptions::default();
                 at(&mut nodes[LISTENER], now, Command::StartQuery { payload: payload.clone(), deadline, options });
                 at(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
@@ -196,7 +197,9 @@ fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('=')).map(|line| {
         let mut fields = line.split(' ');
         let mut field = || fields.next().expect("three fields");
-        let (ms, from, hex) = (field(), field(), field());
+        let ms = field();
+        let from = field();
+        let hex = field();
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
         let bytes = (0..hex.len()).step_by(2).map(byte).collect();
         (Instant::from_millis(ms.parse().expect("milliseconds")), from.parse().expect("an address"), bytes)

@@ -63,7 +63,8 @@ async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
 
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let (network, mut agents) = (MemoryNetwork::new(), Vec::new());
+    let network = MemoryNetwork::new();
+    let mut agents = Vec::new();
     for (host, name) in (1..).zip(["a", "b", "c"]) {
         let transport = network.bind(SocketAddr::from(([10, 0, 0, host], 7400)))?;
         let (agent, _) = Agent::builder().name(name).transport(transport).join("10.0.0.1").start().await?;

@@ -154,7 +154,8 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
     };
 
     let ip = listed.unwrap_or(if is_port_only { unspecified(here) } else { here });
-    let (address, public) = (SocketAddr::new(ip, port.unwrap_or(PORT)), named.unwrap_or(here));
+    let address = SocketAddr::new(ip, port.unwrap_or(PORT));
+    let public = named.unwrap_or(here);
     check_families(ip, public, &config.join)?;
     Ok(Choice { address, here, public, public_port, is_guess })
 }
@@ -250,7 +251,8 @@ async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr>
     let look_up = |seed: String| tokio::spawn(async move { resolve(&seed).await.ok() });
     let lookups: Vec<_> = seeds.iter().cloned().map(look_up).collect();
 
-    let (mut loopback, mut is_one_machine) = (None, true);
+    let mut loopback = None;
+    let mut is_one_machine = true;
     for lookup in lookups {
         let mut found: Vec<Found> = lookup.await.ok().flatten().unwrap_or_default();
         is_one_machine &= !found.is_empty() && found.iter().all(|found| found.ip.is_loopback() && !found.is_own_name);

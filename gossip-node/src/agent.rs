@@ -131,7 +131,8 @@ impl Agent {
     /// # Errors
     /// Fails if the member is unknown or not alive, or if the payload is too long.
     pub async fn send(&self, to: &str, payload: impl AsRef<[u8]>) -> Result<(), Error> {
-        let (to, payload) = (to.to_owned(), Bytes::copy_from_slice(payload.as_ref()));
+        let to = to.to_owned();
+        let payload = Bytes::copy_from_slice(payload.as_ref());
         let send = move |driver: &mut Driver| {
             let to = driver.find(&to, true)?;
             if to == driver.node.local() {

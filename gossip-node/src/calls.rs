@@ -103,7 +103,8 @@ impl Calls {
 
     /// Passes a response to the waiting caller, or queues a request. Returns `None` if the message had to be dropped.
     fn dispatch(&mut self, from: SocketAddr, mut payload: Bytes) -> Option<()> {
-        let (kind, id) = (payload.try_get_u8().ok()?, payload.try_get_u64().ok()?);
+        let kind = payload.try_get_u8().ok()?;
+        let id = payload.try_get_u64().ok()?;
         if kind == RESPONSE {
             if let Some(caller) = self.waiting.remove(&(from, id)) {
                 let _ = caller.send(payload);

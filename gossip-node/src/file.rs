@@ -103,7 +103,8 @@ pub fn keep_replaced(path: &Path) -> io::Result<PathBuf> {
 /// accessible only to its owner.
 #[cfg(feature = "serf")]
 pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
-    let (target, mut bytes) = (unused_name(path, "replaced")?, Vec::new());
+    let target = unused_name(path, "replaced")?;
+    let mut bytes = Vec::new();
     io::copy(&mut open(path)?, &mut bytes)?;
     swap(&target, &bytes).map(|()| target)
 }

@@ -150,7 +150,8 @@ pub(crate) fn write_tags(tags: &Tags) -> Vec<u8> {
 
 /// Decodes the output of `write_tags`. Returns `None` if the bytes are malformed.
 pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
-    let (mut reader, mut tags) = (Reader::new(bytes), Tags::new());
+    let mut reader = Reader::new(bytes);
+    let mut tags = Tags::new();
     while !reader.rest().is_empty() {
         let mut text = || String::from_utf8(reader.string(TAGS_MAX)?.to_vec()).ok();
         tags.insert(text()?, text()?);

@@ -217,7 +217,8 @@ impl History {
 
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
     pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: Record) {
-        let (member, origin) = (record.member(address), Origin { address, generation: record.life });
+        let member = record.member(address);
+        let origin = Origin { address, generation: record.life };
 
         let mut lines = lock(&self.lines);
         let _ = match change {
@@ -298,7 +299,8 @@ impl Reader {
         // includes a cursor in the future, if the clock of the earlier run was ahead.
         let missed = (lines.first..oldest).contains(next).then(|| oldest - *next);
         *next = oldest;
-        let (at, what) = (lines.wall.now_ms(), EventKind::Gap { missed });
+        let at = lines.wall.now_ms();
+        let what = EventKind::Gap { missed };
         Some((Event { id: oldest - 1, at, who: String::new(), what }, Details::default()))
     }
 }
@@ -481,7 +483,8 @@ mod tests {
     fn a_line_for_people_has_no_control_characters() {
         let at = 1_797_504_129_333;
         let line = |who: &str, what| Event { id: 1, at, who: who.to_owned(), what }.to_string();
-        let (name, payload) = ("deploy".to_owned(), Bytes::from("v2\n\u{1b}[2J"));
+        let name = "deploy".to_owned();
+        let payload = Bytes::from("v2\n\u{1b}[2J");
         let query = EventKind::Query { name: "load".to_owned(), payload: Bytes::new(), ends_at: 0 };
         let address = "127.0.0.3:7400".parse().unwrap();
 

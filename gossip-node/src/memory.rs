@@ -239,7 +239,8 @@ impl Transport for MemoryTransport {
         };
 
         ready!(arrival.as_mut().poll(context));
-        let (len, from) = (bytes.len().min(buffer.len()), *from);
+        let len = bytes.len().min(buffer.len());
+        let from = *from;
         buffer[..len].copy_from_slice(&bytes[..len]);
         self.next = None;
         Poll::Ready(Ok((len, from)))

@@ -23,10 +23,12 @@ impl crate::Agent {
 
         let is_other = |member: &crate::Member| member.state == crate::State::Alive && member.address != self.address();
         let mut live = self.members().await?.into_iter().filter(is_other);
-        let (mut calls, mut failed) = (tokio::task::JoinSet::new(), Vec::new());
+        let mut calls = tokio::task::JoinSet::new();
+        let mut failed = Vec::new();
         loop {
             for member in live.by_ref().take(CALLS_MAX - calls.len()) {
-                let (agent, request) = (self.clone(), request.clone());
+                let agent = self.clone();
+                let request = request.clone();
                 calls.spawn(async move {
                     let response = agent.call(member.address, crate::calls::Service::Forget, request).await;
                     (!response.is_ok_and(|response| response == FORGOTTEN)).then_some(member.name)
@@ -73,7 +75,9 @@ mod tests {
         let start = async |number| {
             Agent::builder().transport(network.bind(address(number)).unwrap()).join(address(1)).start().await.unwrap().0
         };
-        let (n1, n2, n3) = (start(1).await, start(2).await, start(3).await);
+        let n1 = start(1).await;
+        let n2 = start(2).await;
+        let n3 = start(3).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
         n3.leave().await.unwrap();
 

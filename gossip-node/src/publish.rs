@@ -150,7 +150,8 @@ impl Agent {
         };
 
         while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
-            let (name, payload) = (name.to_owned(), payload.clone());
+            let name = name.to_owned();
+            let payload = payload.clone();
             match self.with(move |driver| driver.start_event(name, payload, options, coalesce)).await? {
                 Err(Error::Refused(CommandError::NoRoom)) => sleep(RETRY_INTERVAL).await,
                 result => return result,

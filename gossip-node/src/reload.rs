@@ -85,7 +85,8 @@ impl Driver {
         let differs = |key| changed.contains(&key);
 
         let metadata = if differs("name") || differs("tags") {
-            let (name, tags) = (config.name.clone(), config.tags.clone());
+            let name = config.name.clone();
+            let tags = config.tags.clone();
             Some(self.metadata(differs("name").then_some(name), differs("tags").then_some(tags))?)
         } else {
             None

@@ -193,7 +193,8 @@ impl Driver {
     /// Succeeds if one of the seeds in `texts` leads to a live member that has responded at or after `since`. Without
     /// `since`, any live member counts. Otherwise it returns the causes.
     fn progress(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Result<(), Vec<Trouble>> {
-        let (causes, now) = (self.causes(texts, since), self.now());
+        let causes = self.causes(texts, since);
+        let now = self.now();
         let (network, view) = self.network_at(now);
         let mut members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
         if members.any(|member| network.book.has_responded(member, since)) { Ok(()) } else { Err(causes) }
@@ -251,7 +252,8 @@ impl Driver {
     fn on_seed_tick(&mut self) -> Duration {
         self.serve_seeds();
 
-        let (now, configured) = (self.now(), self.config.join.clone());
+        let now = self.now();
+        let configured = self.config.join.clone();
         let (network, view) = self.network_at(now);
         network.book.warnings(view, &network.paths).into_iter().for_each(|cause| network.warnings.note(cause));
 

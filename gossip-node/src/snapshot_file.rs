@@ -101,7 +101,9 @@ impl SnapshotFile {
     /// Saves snapshots periodically, until the agent stops. After an event it saves one soon, because the agent would
     /// otherwise deliver that event again after a crash.
     pub(crate) async fn keep_saving(self, agent: WeakHandle) {
-        let (mut pause, mut waited, mut saved_events) = (PAUSE_MIN, Duration::ZERO, 0);
+        let mut pause = PAUSE_MIN;
+        let mut waited = Duration::ZERO;
+        let mut saved_events = 0;
         let count =
             |driver: &mut Driver| driver.node.counters().events_received + driver.node.counters().events_started;
 

@@ -59,7 +59,8 @@ mod tests {
 
     #[test]
     fn a_reaction_is_later_than_its_cause_although_the_wall_clock_is_behind() {
-        let (mut ahead, mut behind) = (Clock::default(), Clock::default());
+        let mut ahead = Clock::default();
+        let mut behind = Clock::default();
         let cause = ahead.tick(9_000, true);
         behind.announced = Some(cause.to_wire());
 

@@ -77,7 +77,8 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     let Extras { mut hook, transport, keys, state: initial, overrides } = extras;
     let core = config.core()?;
     let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
-    let (has_own_keys, keyring) = (keys.is_some(), first_keyring(&config, keys).await?);
+    let has_own_keys = keys.is_some();
+    let keyring = first_keyring(&config, keys).await?;
 
     let memory = transport.as_ref().and_then(|transport| transport.memory_network());
     let wall = memory.as_ref().map_or(Wall::System, MemoryNetwork::wall);
@@ -89,7 +90,9 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
     };
-    let ((handle, calls), mut tasks, local) = (Handle::new(), JoinSet::new(), own.advertised);
+    let (handle, calls) = Handle::new();
+    let mut tasks = JoinSet::new();
+    let local = own.advertised;
     let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
     #[cfg(feature = "long-messages")]
     let long = crate::long::LongMessages::new(&config, (own.bound, memory.clone()), handle.downgrade(), &mut tasks)?;

@@ -239,7 +239,9 @@ impl WeakHandle {
 
     /// Returns the inventory of a settled member or, if none is found, the merged inventories of several members.
     async fn inventory(&self) -> Result<(Items, Sources), Error> {
-        let (mut items, mut sources, mut failure) = (Items::new(), 0, None);
+        let mut items = Items::new();
+        let mut sources = 0;
+        let mut failure = None;
         for (member, name) in self.with(Driver::candidates).await?? {
             match self.read_inventory(member, &mut items).await {
                 Ok(Some(true)) => return Ok((items, Sources::Settled)),
@@ -265,7 +267,8 @@ impl WeakHandle {
             return Ok(None);
         }
 
-        let (mut after, max) = (None, self.with(|driver| driver.node.config().members_max).await?);
+        let mut after = None;
+        let max = self.with(|driver| driver.node.config().members_max).await?;
         loop {
             let request = after.map_or_else(Vec::new, |after| write(|writer| writer.address(&after)));
             let response = self.call(source, Service::Inventory, request.into()).await?;
@@ -305,7 +308,8 @@ impl Driver {
 
     /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
     fn lacking(&mut self, items: Items, scope: Scope) -> Result<(Items, Option<String>), Error> {
-        let (mut rest, mut first) = (Items::new(), None);
+        let mut rest = Items::new();
+        let mut first = None;
         for (address, item) in items {
             if let Some(part) = self.lacking_part(address, item, scope)? {
                 first.get_or_insert_with(|| format!("{part} {}", self.who(address).escape_debug()));
@@ -415,7 +419,8 @@ impl Driver {
 
     /// Responds to a request for this agent's inventory with one page.
     pub(crate) fn serve_inventory(&mut self, request: &[u8]) -> Bytes {
-        let (now, after) = (self.now(), Reader::new(request).address::<SocketAddr>());
+        let now = self.now();
+        let after = Reader::new(request).address::<SocketAddr>();
         let is_settled = self.sync.has_caught_up || self.sync.age(now) >= SETTLED_AFTER.max(self.recall_time());
 
         let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
@@ -423,7 +428,8 @@ impl Driver {
 
         let mut page = vec![u8::from(is_settled) * SETTLED];
         for member in members {
-            let (is_departed, head) = (!member.state.is_live(), self.state_head(member.addr));
+            let is_departed = !member.state.is_live();
+            let head = self.state_head(member.addr);
             if is_departed && head.is_none() {
                 continue;
             }
@@ -457,12 +463,15 @@ fn write(function: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
 /// Decodes a page into its flags and its items. Returns `None` if the page is invalid. All addresses must be greater
 /// than `after`, so that reading page after page comes to an end.
 fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, Items)> {
-    let (mut reader, mut items) = (Reader::new(bytes), Items::new());
+    let mut reader = Reader::new(bytes);
+    let mut items = Items::new();
     let flags = reader.u8()?;
 
     while !reader.rest().is_empty() {
         let address = reader.address().filter(|&address| Some(address) > after)?;
-        let (incarnation, metadata_version, flags) = (reader.varint32()?, reader.varint32()?, reader.u8()?);
+        let incarnation = reader.varint32()?;
+        let metadata_version = reader.varint32()?;
+        let flags = reader.u8()?;
         let head = if flags & HAS_HEAD == 0 { None } else { Some(read_head(&mut reader)?) };
         items.insert(address, Item { source, incarnation, metadata_version, is_departed: flags & DEPARTED != 0, head });
     }

@@ -229,7 +229,8 @@ impl Driver {
 /// Fetches the long tags of members as they appear or change.
 pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
     let wake = agent.with(|driver| Arc::clone(&driver.long_tags.wake)).await?;
-    let (mut fetches, mut running) = (JoinSet::new(), BTreeSet::new());
+    let mut fetches = JoinSet::new();
+    let mut running = BTreeSet::new();
 
     loop {
         tokio::select! {

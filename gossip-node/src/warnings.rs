@@ -111,7 +111,8 @@ impl Losses {
 async fn write(mut troubles: mpsc::Receiver<Trouble>) {
     let mut schedule = Schedule::default();
     while let Some(trouble) = troubles.recv().await {
-        let (cause, remedy) = (trouble.cause(), trouble.remedy());
+        let cause = trouble.cause();
+        let remedy = trouble.remedy();
         if schedule.is_due(&cause, Instant::now()) {
             warn!("{cause}: {remedy}");
         }
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn a_trouble_is_written_at_once_and_then_more_and_more_rarely() {
-        let (start, mut schedule) = (Instant::now(), Schedule::default());
+        let start = Instant::now();
+        let mut schedule = Schedule::default();
         let mut written = |cause, seconds| schedule.is_due(cause, start + Duration::from_secs(seconds));
 
         let minutes: Vec<u64> = (0..=200).filter(|minute| written("a", minute * 60)).collect();
@@ -186,7 +188,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_troubles_is_bounded() {
-        let (now, mut schedule) = (Instant::now(), Schedule::default());
+        let now = Instant::now();
+        let mut schedule = Schedule::default();
         let written = (0..1_000).filter(|number| schedule.is_due(&number.to_string(), now)).count();
         assert_eq!((written, schedule.0.len()), (TROUBLES_MAX, TROUBLES_MAX));
     }

@@ -29,7 +29,8 @@ pub(crate) fn describe(
         Err(error) => return format!("{} bytes: {error}", bytes.len()),
     };
 
-    let (message, sender) = (shortened(&datagram.message), datagram.sender);
+    let message = shortened(&datagram.message);
+    let sender = datagram.sender;
     let mut text = format!("{message} [incarnation {}, digest {:08x}]", sender.incarnation, sender.digest);
     for item in datagram.items {
         let _ = match item {

@@ -140,7 +140,8 @@ impl Measurement {
     pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Self, GateError> {
         let (mut plan, keys) = (plan.clone(), keys_of(plan));
         plan.extensions.idle = netem::spec::Span::default();
-        let (planned, limit_ns) = (plan.plan.events.count, plan.plan.events.limit.get().as_nanos() as u64);
+        let planned = plan.plan.events.count;
+        let limit_ns = plan.plan.events.limit.get().as_nanos() as u64;
 
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
         let mut meter = Meter::new(show);
@@ -180,7 +181,8 @@ impl Measurement {
             return Ok(Verdict { worse: compare(&stored.cells, &self.table.cells), chance: Vec::new() });
         }
 
-        let (mut worse, mut chance) = (Vec::new(), Vec::new());
+        let mut worse = Vec::new();
+        let mut chance = Vec::new();
         for ((cell, values), samples) in self.table.cells.iter().zip(&self.table.values).zip(&self.samples) {
             let name = cell.name();
             let Some(row) = table::row_of(&stored.cells, cell.nodes, &cell.setting) else {

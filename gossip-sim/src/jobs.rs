@@ -28,13 +28,17 @@ impl Batch<'_> {
         cost: impl Fn(&J) -> f64,
         work: impl Fn(&J) -> Result<R, E> + Sync,
     ) -> Result<Vec<R>, E> {
-        let (next, failed) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let next = AtomicUsize::new(0);
+        let failed = AtomicBool::new(false);
         let (send, receive) = mpsc::channel();
         let mut results: Vec<Option<Result<R, E>>> = jobs.iter().map(|_| None).collect();
 
         std::thread::scope(|scope| {
             for _ in 0..self.threads.clamp(1, jobs.len().max(1)) {
-                let (send, next, failed, work) = (send.clone(), &next, &failed, &work);
+                let send = send.clone();
+                let next = &next;
+                let failed = &failed;
+                let work = &work;
                 scope.spawn(move || {
                     while !failed.load(Ordering::Relaxed) {
                         let index = next.fetch_add(1, Ordering::Relaxed);
@@ -48,7 +52,9 @@ impl Batch<'_> {
             // With this sender dropped, the channel disconnects as soon as all workers have ended.
             drop(send);
             let total: f64 = jobs.iter().map(&cost).sum();
-            let (mut meter, mut done, mut count) = (Meter::new(self.show), 0.0, 0);
+            let mut meter = Meter::new(self.show);
+            let mut done = 0.0;
+            let mut count = 0;
             loop {
                 match receive.recv_timeout(REFRESH) {
                     Ok((index, result)) => {

@@ -27,7 +27,8 @@ struct Recorded {
 impl Recorded {
     /// Creates a node at `addr(last)`, which encrypts its datagrams if it has a keyring.
     fn new(last: u8, keyring: Option<&Keyring>) -> Self {
-        let (now, config) = (Instant::from_millis(1), Config::local());
+        let now = Instant::from_millis(1);
+        let config = Config::local();
         let setup = Setup { seed: last.into(), life: 1, keyring, ..Setup::new(addr(last)) };
         let recording = Recording::new(1 << 20, &Birth::new(now, &config, &setup)).unwrap();
         Self { node: Node::new(now, config, &setup).unwrap(), recording }
@@ -43,7 +44,8 @@ impl Recorded {
             self.recording.outputs().event(&event);
         }
 
-        let (mut sent, mut buffer) = (Vec::new(), [0; 1400]);
+        let mut sent = Vec::new();
+        let mut buffer = [0; 1400];
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
             self.recording.outputs().transmit(&transmit.to, &buffer[..transmit.len]);
             sent.push(buffer[..transmit.len].to_vec());
@@ -57,7 +59,8 @@ impl Recorded {
 /// Returns the recording of node 2, which joins node 1, starts an event, receives one invalid datagram, and runs for
 /// two seconds.
 fn recorded(keyring: Option<&Keyring>) -> Vec<u8> {
-    let (mut one, mut two) = (Recorded::new(1, keyring), Recorded::new(2, keyring));
+    let mut one = Recorded::new(1, keyring);
+    let mut two = Recorded::new(2, keyring);
     let mut replies = Vec::new();
     for ms in 2..2_000 {
         let now = Instant::from_millis(ms);
@@ -186,7 +189,8 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
 #[test]
 fn the_stored_recording_of_version_4_is_read_with_its_requests() {
     let mut recorded = Recorded::new(1, None);
-    let (now, member) = (Instant::from_millis(2), SocketAddr::from(([10, 0, 0, 9], 7)));
+    let now = Instant::from_millis(2);
+    let member = SocketAddr::from(([10, 0, 0, 9], 7));
     let repeat = Request::RepeatService { to: member, payload: "call".into() };
     for request in [repeat, Request::Address { members: vec![member] }, Request::Forget { member }] {
         recorded.recording.request(now, &request).unwrap();
@@ -216,6 +220,7 @@ fn an_older_recording_whose_replay_differs_is_read_whole() {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         play(&birth, reader, &[], &mut ()).unwrap()
     };
-    let (current, older) = (replay(4), replay(2));
+    let current = replay(4);
+    let older = replay(2);
     assert_eq!((older.inputs, older.end), (current.inputs, End::Different));
 }

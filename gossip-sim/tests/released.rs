@@ -106,7 +106,8 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
     let stored = fs::read(released::root().join("ac33f68/node/sealed.rec")).unwrap();
     let read = |bytes: &[u8]| list("", bytes, Some((Duration::ZERO, Duration::MAX)), Some(Duration::MAX), &mut vec![]);
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
-    let (mut start, mut refused) = (10, 0);
+    let mut start = 10;
+    let mut refused = 0;
     while start < stored.len() {
         let len = u32::from_le_bytes(stored[start..start + 4].try_into().unwrap()) as usize;
         let chunk = start + 8..start + 8 + len;
@@ -173,7 +174,8 @@ fn a_gate_table_of_0_1_3_is_judged_in_all_its_columns() {
 #[test]
 fn no_output_displaces_an_input() {
     let copy = unpack("ac33f68");
-    let (path, times) = (|name| copy.path().join(name), "1000\n2000\n");
+    let path = |name| copy.path().join(name);
+    let times = "1000\n2000\n";
     fs::write(path("wan.csv"), times).unwrap();
     std::os::unix::fs::symlink("wan.csv", path("link")).unwrap();
     for network in [

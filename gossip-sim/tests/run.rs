@@ -267,7 +267,9 @@ at = "1s"
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
     let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
     let of = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
-    let (joins, leaves, crashes) = (of(schedule::Turn::Join), of(schedule::Turn::Leave), of(schedule::Turn::Crash));
+    let joins = of(schedule::Turn::Join);
+    let leaves = of(schedule::Turn::Leave);
+    let crashes = of(schedule::Turn::Crash);
     assert!(joins > 1 && leaves > 0 && crashes > 0, "the seed is of no use: {joins} {leaves} {crashes}");
 
     // Besides the nodes that joined, twelve nodes were added at the beginning, and two when they restarted.

@@ -60,7 +60,8 @@ pub(crate) fn parse() -> Arguments {
 
 /// Gives `program` a help template that lists its commands under their topics.
 fn with_topics(program: Command) -> Command {
-    let (commands, heading) = (visible(&program), *program.get_styles().get_header());
+    let commands = visible(&program);
+    let heading = *program.get_styles().get_header();
     let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
 

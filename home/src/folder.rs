@@ -39,7 +39,8 @@ impl Secrets {
     /// Reads the secrets, and creates those that are missing.
     pub(crate) fn open(data: &Path) -> Result<Self, Error> {
         let identity = Identity::open(&data.join(IDENTITY), Some("localhost"), "give clients the new certificate.pem")?;
-        let (path, public) = (data.join(CERTIFICATE), identity.public_pem());
+        let path = data.join(CERTIFICATE);
+        let public = identity.public_pem();
         if fs::read_to_string(&path).ok().as_ref() != Some(&public) {
             write_secret(&path, &public)?;
         }

@@ -39,7 +39,8 @@ impl Limits {
     fn update(&self, limit: &'static str, new: impl FnOnce(u64) -> u64, detail: impl Display) {
         let mut counters = self.lock();
         let counter = counters.entry(limit).or_default();
-        let (old, count) = (counter.count, new(counter.count));
+        let old = counter.count;
+        let count = new(counter.count);
         counter.count = count;
 
         if count > old && counter.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {

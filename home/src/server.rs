@@ -52,7 +52,8 @@ impl Apis {
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let (certificate, (socket, address)) = (self.choose(self.http, own)?, bind(self.http, "--http").await?);
+        let certificate = self.choose(self.http, own)?;
+        let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
         tasks.spawn(listener::serve_until(socket, certificate, router, Some(web::plain_router()), capacity, stop));
@@ -66,7 +67,8 @@ impl Apis {
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let (certificate, (socket, address)) = (self.choose(self.grpc, own)?, bind(self.grpc, "--grpc").await?);
+        let certificate = self.choose(self.grpc, own)?;
+        let (socket, address) = bind(self.grpc, "--grpc").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         tasks.spawn(grpc::serve(socket, certificate, backend, stop));
         Ok(endpoint)
@@ -96,7 +98,8 @@ pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener
 /// completes at SIGTERM or SIGINT.
 pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
     let listen = |kind| signal(kind).map_err(|error| Error(format!("cannot start: {error}")));
-    let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut interrupt = listen(SignalKind::interrupt())?;
 
     // The usual soft limit on open files is too low for a thousand connections.
     let maximum = getrlimit(Resource::Nofile).maximum;

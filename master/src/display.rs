@@ -86,7 +86,8 @@ impl Display {
 
     /// Sets the number of steps that are done.
     pub fn progress(&self, done: u64) {
-        let (done, elapsed) = (done.min(self.total), self.began.elapsed());
+        let done = done.min(self.total);
+        let elapsed = self.began.elapsed();
         let left = (0 < done && done < self.total).then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
 
         if let Some(screen) = &self.screen {

@@ -237,7 +237,8 @@ mod tests {
     #[test]
     fn a_sleeper_wakes_at_its_time_and_not_before() {
         let now = Instant::now();
-        let (soon, later) = (now + Duration::from_millis(10), now + Duration::from_millis(20));
+        let soon = now + Duration::from_millis(10);
+        let later = now + Duration::from_millis(20);
         let mut fleet = fleet(&[State::Asleep(later), State::CutOff(soon), State::Left]);
 
         assert_eq!(fleet.next_wake(), Some(soon));

@@ -197,7 +197,8 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     }
     plan.check_any_backend(path)?;
 
-    let (runs, repeat) = (plan.runs(), plan.extensions.repeat);
+    let runs = plan.runs();
+    let repeat = plan.extensions.repeat;
     let mut text =
         format!("{} is a valid plan: {} runs of {} events\n", path.display(), runs.len(), plan.plan.events.count);
     for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {

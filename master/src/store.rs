@@ -167,7 +167,8 @@ struct Kept {
 impl Kept {
     /// Scans the record file at `path`. Its first line, the manifest, is always kept.
     fn of(path: &Path) -> io::Result<Self> {
-        let (mut input, mut line) = (BufReader::new(File::open(path)?), Vec::new());
+        let mut input = BufReader::new(File::open(path)?);
+        let mut line = Vec::new();
         let mut offset = input.read_until(b'\n', &mut line)? as u64;
         let mut kept = Self { len: offset, ..Self::default() };
 

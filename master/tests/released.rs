@@ -18,7 +18,8 @@ fn commands_and_flags_are_still_offered() {
 fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
     let counts = LABS.map(|lab| {
         let copy = unpack(lab);
-        let (mut valid, mut refused) = (0, 0);
+        let mut valid = 0;
+        let mut refused = 0;
         let with_subfolders = |path: std::path::PathBuf| if path.is_dir() { entries(&path) } else { vec![path] };
         for plan in entries(&copy.path().join("plans")).into_iter().flat_map(with_subfolders) {
             let command = format!("check {}", plan.strip_prefix(&copy).unwrap().display());

@@ -103,7 +103,8 @@ pub(crate) struct Chain {
 impl Chain {
     /// Creates a chain in its stationary distribution, so that even the first datagram is lost with `probability`.
     pub(crate) fn new(seed: u64, probability: Probability, burst: Burst) -> Self {
-        let (p, end) = (probability.value(), 1.0 / burst.0);
+        let p = probability.value();
+        let end = 1.0 / burst.0;
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         Self { begin: p * end / (1.0 - p), end, losing: unit(&mut rng) < p, rng }
     }

@@ -21,7 +21,8 @@ use crate::streams::unit;
 
 /// Draws the delay of one datagram.
 pub(crate) fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
-    let (mean, jitter) = (delay.mean.get(), delay.jitter.get());
+    let mean = delay.mean.get();
+    let jitter = delay.jitter.get();
     match delay.distribution {
         Distribution::Fixed => mean,
         _ if jitter.is_zero() => mean,
@@ -33,7 +34,8 @@ pub(crate) fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
 /// Returns the expected mean of the delays: the configured mean plus the effect of the cut at zero.
 #[must_use]
 pub fn expected_mean(delay: &Delay) -> Duration {
-    let (mean, jitter) = (ns(delay.mean.get()), ns(delay.jitter.get()));
+    let mean = ns(delay.mean.get());
+    let jitter = ns(delay.jitter.get());
     if delay.jitter.get().is_zero() || delay.distribution == Distribution::Fixed {
         return delay.mean.get();
     }
@@ -62,7 +64,8 @@ fn uniform(mean: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
 /// second is dropped, so that the sampler has no state.
 fn standard_normal(rng: &mut impl Rng) -> f64 {
     loop {
-        let (x, y) = (2.0 * unit(rng) - 1.0, 2.0 * unit(rng) - 1.0);
+        let x = 2.0 * unit(rng) - 1.0;
+        let y = 2.0 * unit(rng) - 1.0;
         let square = x * x + y * y;
         if square > 0.0 && square < 1.0 {
             return x * libm::sqrt(-2.0 * libm::log(square) / square);
@@ -92,7 +95,8 @@ mod tests {
     const DRAWS: u32 = 40_000;
 
     fn delay(mean_ms: u32, jitter_ms: u32, distribution: Distribution) -> Delay {
-        let (mean, jitter) = (Span::from_millis(mean_ms), Span::from_millis(jitter_ms));
+        let mean = Span::from_millis(mean_ms);
+        let jitter = Span::from_millis(jitter_ms);
         Delay { mean, jitter, distribution, direction: Direction::Out }
     }
 

@@ -61,7 +61,10 @@ impl Streams {
             };
         }
 
-        let (seed, Endpoint(local), Endpoint(peer), model) = (self.seed, self.local, peer, self.model);
+        let seed = self.seed;
+        let Endpoint(local) = self.local;
+        let Endpoint(peer) = peer;
+        let model = self.model;
         self.links.entry(key).or_insert_with(|| {
             let label = match direction {
                 Direction::Out => format!("link/{local}/{peer}/out/{model}"),
@@ -124,7 +127,8 @@ mod tests {
             assert_eq!(first(&mut bounded, peer, Direction::Out), first(&mut free, peer, Direction::Out));
         }
 
-        let (third, fourth) = (first(&mut bounded, 3, Direction::Out), first(&mut bounded, 4, Direction::Out));
+        let third = first(&mut bounded, 3, Direction::Out);
+        let fourth = first(&mut bounded, 4, Direction::Out);
         let mut shared = stream(7, "shared/0/out/loss");
         assert_eq!([third, fourth], [shared.next_u64(), shared.next_u64()]);
 

@@ -48,12 +48,14 @@ fn the_first_datagram_is_lost_as_often_as_any_other() {
 fn bursts_leave_the_other_direction_and_independent_losses_alone() {
     assert!(!send(&mut bursty(1, 0.5, 5.0), Direction::In, 1_000).contains(&true));
 
-    let (mut plain, mut both) = (Netem::new(1, Endpoint(9)), bursty(1, 0.1, 5.0));
+    let mut plain = Netem::new(1, Endpoint(9));
+    let mut both = bursty(1, 0.1, 5.0);
     for netem in [&mut plain, &mut both] {
         netem.impair(Duration::ZERO, 1, Impairment::Loss(loss(0.2)));
     }
 
-    let (plain, both) = (send(&mut plain, Direction::Out, 10_000), send(&mut both, Direction::Out, 10_000));
+    let plain = send(&mut plain, Direction::Out, 10_000);
+    let both = send(&mut both, Direction::Out, 10_000);
     // Adding the bursts must keep every independent loss, and add further losses.
     assert!(plain.iter().zip(&both).all(|(plain, both)| !plain || *both) && plain != both);
 }

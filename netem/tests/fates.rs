@@ -28,7 +28,8 @@ fn loss(probability: f64, direction: Direction) -> Impairment {
 }
 
 fn delay(mean_ms: u32, jitter_ms: u32, distribution: Distribution) -> Impairment {
-    let (mean, jitter) = (Span::from_millis(mean_ms), Span::from_millis(jitter_ms));
+    let mean = Span::from_millis(mean_ms);
+    let jitter = Span::from_millis(jitter_ms);
     Impairment::Delay(Delay { mean, jitter, distribution, direction: OUT })
 }
 
@@ -86,7 +87,8 @@ fn the_share_lost_is_the_share_asked_for() {
 
         let counts = netem.counts();
         let lost = counts.loss_dropped as f64;
-        let (expected, deviation) = (TRIALS as f64 * p, (TRIALS as f64 * p * (1.0 - p)).sqrt());
+        let expected = TRIALS as f64 * p;
+        let deviation = (TRIALS as f64 * p * (1.0 - p)).sqrt();
         assert!((lost - expected).abs() < 3.5 * deviation, "p = {p}: {lost} lost, {expected} expected");
         assert_eq!(counts.loss_trials, TRIALS as u64);
         assert!((counts.loss_expected - expected).abs() < 1e-6);
@@ -260,7 +262,8 @@ fn a_flood_of_forged_addresses_is_judged_beyond_the_bound_too() {
         netem.judge(ms(0), IN, Endpoint(peer), 1);
     }
 
-    let (lost, n) = (netem.counts().loss_dropped as f64, flood as f64);
+    let lost = netem.counts().loss_dropped as f64;
+    let n = flood as f64;
     assert!((lost - n / 2.0).abs() < 3.5 * (n / 4.0).sqrt(), "{lost} of {n} lost");
 }
 
@@ -306,8 +309,10 @@ fn any_steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
 /// Runs the steps. Before each datagram, `extra` further datagrams are judged on the link with peer 99. Returns the
 /// fates of the steps' own datagrams, the ids of the impairments that ended, and the final counts.
 fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
-    let (mut netem, mut now) = (Netem::new(SEED, ME), Duration::ZERO);
-    let (mut fates, mut ended) = (Vec::new(), Vec::new());
+    let mut netem = Netem::new(SEED, ME);
+    let mut now = Duration::ZERO;
+    let mut fates = Vec::new();
+    let mut ended = Vec::new();
 
     for (pause, step) in steps {
         now += ms(*pause);

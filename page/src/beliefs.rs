@@ -180,7 +180,8 @@ impl Cluster {
         if members.len() > MATRIX_MAX {
             let oldest_s = observers().map(|(_, node)| age(node)).fold(0.0, f64::max);
             let mut counted = count(&members);
-            let (wrong, hidden) = (counted.iter().map(|it| it.wrong).sum(), counted.len().saturating_sub(COUNTED_MAX));
+            let wrong = counted.iter().map(|it| it.wrong).sum();
+            let hidden = counted.len().saturating_sub(COUNTED_MAX);
             counted.sort_by_key(|member| (std::cmp::Reverse(member.wrong), member.truth == Truth::Alive));
             counted.truncate(COUNTED_MAX);
             return Table::Counts { members: counted, hidden, oldest_s, wrong };
@@ -209,7 +210,8 @@ impl Cluster {
 /// exceptions, so its time is proportional to the number of members plus the number of exceptions.
 fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
     let observers = || members.iter().map(|(_, node)| *node).filter(|node| node.truth.runs());
-    let (all, converged) = (observers().count(), observers().filter(|node| node.converged).count());
+    let all = observers().count();
+    let converged = observers().filter(|node| node.converged).count();
     let assumed = |(name, member): &(&String, &Node)| {
         let itself = usize::from(member.truth.runs());
         let alive = if member.converged { converged - itself } else { 0 };

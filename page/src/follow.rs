@@ -114,7 +114,9 @@ impl Log {
         }
 
         file.seek(SeekFrom::Start(self.bytes)).map_err(fail)?;
-        let (mut input, mut line, limit) = (BufReader::new(file), Vec::new(), self.bytes + BYTES_PER_POLL);
+        let mut input = BufReader::new(file);
+        let mut line = Vec::new();
+        let limit = self.bytes + BYTES_PER_POLL;
         while self.bytes < limit {
             line.clear();
             input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut line).map_err(fail)?;

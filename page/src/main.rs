@@ -62,7 +62,8 @@ async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), Strin
     // A failure is ignored, because the page also works at the normal priority.
     let _ = rustix::process::setpriority_process(None, NICENESS);
     let listen = |kind| signal(kind).map_err(|error| format!("cannot listen for signals: {error}"));
-    let (mut interrupt, mut terminate) = (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
 
     let port = port.unwrap_or(0);
     let refused = |error| format!("cannot listen on 127.0.0.1:{port}: {error}. Choose another --port, or none.");

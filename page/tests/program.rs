@@ -27,7 +27,8 @@ impl Page {
     /// Starts the program for `folder`, and reads its address from the first line that it prints.
     fn start(folder: &Path, flags: &[&str]) -> Self {
         let process = Command::new(PROGRAM).arg(folder).args(flags).stdout(Stdio::piped()).spawn().unwrap();
-        let (mut page, mut url) = (Self { process, address: String::new() }, String::new());
+        let mut page = Self { process, address: String::new() };
+        let mut url = String::new();
         BufReader::new(page.process.stdout.take().unwrap()).read_line(&mut url).unwrap();
         assert!(url.starts_with("http://127.0.0.1:"), "{url}");
         page.address = url["http://".len()..].trim_end_matches(['/', '\n']).to_owned();

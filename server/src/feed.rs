@@ -76,7 +76,8 @@ impl Feed {
 
     /// Passes the writes of a committed transaction to the subscribers.
     pub(crate) fn publish(&self, writes: &[Write]) {
-        let (mut has_events, mut access) = (false, false);
+        let mut has_events = false;
+        let mut access = false;
         for write in writes {
             match write {
                 Write::Change(Change::Job(job)) => self.tell(job.id, None, |it| it.job = Some(job.clone())),

@@ -106,7 +106,8 @@ impl Follower {
     /// emitted. It blocks, because it lists the tasks' log files.
     pub(crate) fn open(data: &Path, saved: SavedJob, until: Until, limit: u64) -> io::Result<Self> {
         let SavedJob { job, stages: rows, tasks } = saved;
-        let (mut stages, changed) = (VecDeque::new(), Instant::now());
+        let mut stages = VecDeque::new();
+        let changed = Instant::now();
         for tasks in tasks.chunk_by(|a, b| a.stage == b.stage) {
             let Ok(index) = rows.binary_search_by_key(&tasks[0].stage, |row| row.number) else { continue };
 
@@ -115,8 +116,10 @@ impl Follower {
             };
             let tasks: BTreeMap<_, _> = tasks.iter().zip(Log::open_all(data, tasks)?).map(progress).collect();
 
-            let (row, dirty) = (rows[index].clone(), tasks.keys().cloned().collect());
-            let (last, incomplete) = (String::new(), BTreeSet::new());
+            let row = rows[index].clone();
+            let dirty = tasks.keys().cloned().collect();
+            let last = String::new();
+            let incomplete = BTreeSet::new();
             stages.push_back(StageProgress { row, is_told: false, limit, tasks, dirty, last, incomplete });
         }
 
@@ -291,7 +294,8 @@ impl Progress {
     /// Emits a gap up to the offset `end`, unless the output has already reached it.
     fn skip_to(&mut self, end: u64, items: &mut Vec<Item>) {
         if end > self.offset {
-            let (stage, host) = (self.row.stage, self.row.host.clone());
+            let stage = self.row.stage;
+            let host = self.row.host.clone();
             items.push(Item::Gap { stage, host, offset: self.offset, bytes: end - self.offset });
             self.offset = end;
         }

@@ -177,7 +177,8 @@ impl Server {
         let is_new_identity = base::stored::is_missing(&data.join(IDENTITY));
         let identity = Identity::open(&data.join(IDENTITY), host, "enrol all hosts again")?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
-        let (fingerprint, tls) = (tls.as_ref().map(Certificate::fingerprint), tls.map(watch::Sender::new));
+        let fingerprint = tls.as_ref().map(Certificate::fingerprint);
+        let tls = tls.map(watch::Sender::new);
 
         let place = Place::new(database, &data)?;
         let start = opening::Start { is_new_identity, erase_unreadable: options.erase_unreadable };

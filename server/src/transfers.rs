@@ -71,7 +71,8 @@ impl Transfer for Transfers {
         let FetchRequest { sha256, offset } = request.into_inner();
         let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
 
-        let (name, path) = (sha256.clone(), self.app.artifacts.path(&sha256));
+        let name = sha256.clone();
+        let path = self.app.artifacts.path(&sha256);
         if !self.app.read(move |store| store.is_used_on(&name, &host)).await.map_err(unavailable)? {
             return Err(Status::permission_denied("no running task of this host uses the artifact"));
         }

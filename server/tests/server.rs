@@ -182,7 +182,8 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let stranger = Client { http: server.http(), token: String::new() };
 
     // Starting at the web UI's main page, this fetches each script and style sheet that a fetched file names.
-    let (mut files, mut seen) = (vec!["".to_owned()], 0);
+    let mut files = vec!["".to_owned()];
+    let mut seen = 0;
     while let Some(file) = files.get(seen).cloned() {
         seen += 1;
         let (status, text) = stranger.text("GET", &format!("/{file}"), &[], &Value::Null).await;
@@ -361,7 +362,8 @@ fn psql(data: &Path, sql: &str) {
 #[tokio::test]
 #[ignore = "needs PostgreSQL: see .ci/postgres"]
 async fn a_database_has_one_server() {
-    let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
 
     let second = Config { data: other.path().to_owned(), ..config(data.path()) };

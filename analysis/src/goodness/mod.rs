@@ -265,7 +265,8 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
 
         let mut medians: Vec<f64> = expected.iter().filter_map(|cluster| median(cluster)).collect();
         medians.sort_unstable_by(f64::total_cmp);
-        let (model, model_interval) = (median(&medians)?, percentile_interval(&medians)?);
+        let model = median(&medians)?;
+        let model_interval = percentile_interval(&medians)?;
         Some(Test { quantity, measured, model, model_interval, chi2, bins, p })
     };
 
@@ -297,7 +298,8 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
     // The mean is meaningless if some events never reached their nodes.
     let finite = pooled.iter().chain(observed).all(|value| value.is_finite());
     pooled.sort_unstable_by(f64::total_cmp);
-    let (total, n) = (pooled.len() as f64, observed.len() as f64);
+    let total = pooled.len() as f64;
+    let n = observed.len() as f64;
     let below = |bound: f64| pooled.partition_point(|value| *value <= bound) as f64 / total;
 
     // These are the inclusive upper ends of the bins. The last bin has no upper end.

@@ -215,7 +215,8 @@ pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColo
     let mut taken: Vec<(i32, i32, i32)> = points.iter().map(place).map(|(x, y)| (x - 12, y, 24)).collect();
 
     for point in points {
-        let ((x, y), (_, name, color)) = (place(point), *point);
+        let (x, y) = place(point);
+        let (_, name, color) = *point;
         let wide = crate::plot::style::width(name, TYPE);
 
         let free = |&(label_x, label_y): &(i32, i32)| {

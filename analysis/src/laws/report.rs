@@ -136,7 +136,8 @@ fn verdicts(studies: &[Study]) -> Table {
 
     for study in studies {
         let all = &study.all;
-        let (first, last) = (all.points.first(), all.points.last());
+        let first = all.points.first();
+        let last = all.points.last();
         let share = |share: f64| if share == 0.0 { "< 0.1 %".to_owned() } else { format!("{:.1} %", share * 100.0) };
         table.row(vec![
             study.series.title(),
@@ -229,7 +230,8 @@ fn cost(study: &Study) -> Option<Cost> {
 fn prices(costs: &[Cost]) -> Table {
     let mut table = Table::new(&["strategy", "rounds", "calls of the busiest node", "copies per node"]);
     for cost in costs {
-        let (rounds, copies) = (format!("{:.1}", cost.rounds), format!("{:.1}", cost.copies));
+        let rounds = format!("{:.1}", cost.rounds);
+        let copies = format!("{:.1}", cost.copies);
         table.row(vec![cost.name.clone(), rounds, format!("{:.0}", cost.load), copies]);
     }
     table

@@ -134,7 +134,8 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
             in_max: value["in_max"].as_f64(),
         };
         let strategy = value["strategy"].as_str().ok_or_else(|| missing("strategy"))?;
-        let (nodes, loss) = (number("nodes")?, number("loss")?);
+        let nodes = number("nodes")?;
+        let loss = number("loss")?;
         if nodes < 2.0 {
             return Err(wrong("fewer than two nodes"));
         }

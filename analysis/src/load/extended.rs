@@ -86,7 +86,8 @@ impl Extras {
     /// # Errors
     /// Names the feature of the setting that the model cannot simulate.
     pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
-        let (plan, name) = (&self.plan, &setting.name);
+        let plan = &self.plan;
+        let name = &setting.name;
         let mut texts = (0..).zip(plan.describe_faults(name));
 
         if let Some(program) = self.program(name) {

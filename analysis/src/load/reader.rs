@@ -387,7 +387,9 @@ impl Loader {
 
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
                 self.extras.has_changes = true;
-                let (member, state, incarnation) = (*member, *state, *incarnation);
+                let member = *member;
+                let state = *state;
+                let incarnation = *incarnation;
                 self.run(run, at).changes.push(Change { observer: stay, member, state, incarnation, at });
             }
 
@@ -410,7 +412,9 @@ impl Loader {
     /// Stores a snapshot of traffic, fault counts or counters with the node that reported it. Traffic from before the
     /// run's beginning is stored as the start of the idle time instead.
     fn counted(&mut self, line: &Line, at: Nanos, Current { stay, life, .. }: Current) {
-        let (run, id, is_idle) = (line.run, stay, self.prepares(line.run));
+        let run = line.run;
+        let id = stay;
+        let is_idle = self.prepares(line.run);
         let stay = &mut self.stays[id];
 
         match &line.record.what {

@@ -54,7 +54,8 @@ impl Cost {
 ///
 /// The factor is 1 if the run also has losses at the receiver or in the network, because all losses share one counter.
 fn offered(study: &Study, extras: &Extras, place: usize) -> f64 {
-    let (experiment, run) = (&study.experiment, &study.experiment.runs[place]);
+    let experiment = &study.experiment;
+    let run = &study.experiment.runs[place];
     let is_at_node = |index: u32| {
         experiment.manifest.backend == Backend::Sim || extras.plan.place(&run.key.setting, index) == Place::Node
     };

@@ -108,7 +108,8 @@ impl Delivery {
                 }
             }
 
-            let (awake, asleep) = (audience.awake.len() as u32, audience.asleep.len() as u32);
+            let awake = audience.awake.len() as u32;
+            let asleep = audience.asleep.len() as u32;
             let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, until);
             // This is the range in which the number of nodes that the master waited for should lie.
             let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
@@ -154,7 +155,10 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
     let mut sleepers = Vec::new();
     for nap in run.naps() {
         let woke = nap.to.unwrap_or(run.to);
-        let (mut missed, mut caught_up, mut learnt_asleep, mut last) = (0, 0, 0, woke);
+        let mut missed = 0;
+        let mut caught_up = 0;
+        let mut learnt_asleep = 0;
+        let mut last = woke;
         let since = experiment.stays[nap.node].from;
 
         for event in run.events.iter().filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node) {

@@ -84,7 +84,8 @@ impl Detection {
         };
 
         // These sets hold the sleepers that were suspected, and that were declared dead, while they slept.
-        let (mut suspected, mut buried) = (BTreeSet::new(), BTreeSet::new());
+        let mut suspected = BTreeSet::new();
+        let mut buried = BTreeSet::new();
         // This set holds the open suspicions, as pairs of the observer and the suspect's address.
         let mut suspects: BTreeSet<(StayId, SocketAddr)> = BTreeSet::new();
 
@@ -239,7 +240,9 @@ mod tests {
     /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
         let addr = Some(addr(last));
-        let (traffic, faults, counters) = (vec![], vec![], vec![]);
+        let traffic = vec![];
+        let faults = vec![];
+        let counters = vec![];
         Stay { name: name.into(), addr, from, gone, stopped: None, traffic, faults, counters }
     }
 

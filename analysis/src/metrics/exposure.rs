@@ -41,7 +41,8 @@ impl Exposure {
         let faults = 0..run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
         let actions: Vec<Option<Action>> = faults.map(|fault| run.action(fault)).collect();
 
-        let (mut periods, mut unnoticed) = (Vec::new(), Vec::new());
+        let mut periods = Vec::new();
+        let mut unnoticed = Vec::new();
         for (fault, action) in (0..).zip(&actions) {
             let is_departure = matches!(action, Some(Action::Leave | Action::Crash(_)));
             let own = if is_departure { ordered(experiment, run, fault, departed) } else { Vec::new() };
@@ -92,7 +93,8 @@ pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Pe
         ((start.at, end.max(start.at)), false)
     };
 
-    let (mut open, mut periods) = (BTreeMap::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut periods = Vec::new();
     for applied in run.applied.iter().filter(|applied| applied.fault == fault) {
         // A fault that is applied in the network outlasts a restart of its node. The node is therefore identified by
         // its name, because its index in `stays` changes with each restart.

@@ -216,7 +216,8 @@ impl FaultEvidence {
 
             Some(Action::Churn(_)) => {
                 let joined = experiment.stays.iter().filter(|stay| run.from < stay.from && stay.from <= run.to).count();
-                let (left, killed) = (gone(Gone::Left), gone(Gone::Killed));
+                let left = gone(Gone::Left);
+                let killed = gone(Gone::Killed);
                 (format!("{joined} joined, {left} left, {killed} killed"), joined + left + killed > 0)
             }
 
@@ -262,7 +263,8 @@ fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
 /// shifts it by less than 10⁻⁴ of a standard deviation.
 #[must_use]
 pub fn asked(delay: &Delay) -> (f64, f64) {
-    let (mean, jitter) = (delay.mean.get().as_secs_f64() * 1e3, delay.jitter.get().as_secs_f64() * 1e3);
+    let mean = delay.mean.get().as_secs_f64() * 1e3;
+    let jitter = delay.jitter.get().as_secs_f64() * 1e3;
     match delay.distribution {
         Distribution::Fixed => (mean, 0.0),
         Distribution::Uniform => (mean, jitter / 3f64.sqrt()),
@@ -279,7 +281,8 @@ fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<Del
     let n = counts.delayed as f64;
     let mean_ns = counts.delay_sum_ns / n;
     let sd_ns = (counts.delay_square_sum_ns2 / n - mean_ns * mean_ns).max(0.0).sqrt();
-    let (mean_ms, sd_ms) = (mean_ns / 1e6, sd_ns / 1e6);
+    let mean_ms = mean_ns / 1e6;
+    let sd_ms = sd_ns / 1e6;
     let half = 1.96 * sd_ms / n.sqrt();
 
     Some(DelayCheck {

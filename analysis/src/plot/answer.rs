@@ -140,7 +140,8 @@ fn rounds_panel(
     radius: u32,
 ) -> Result<Vec<small::End>, DrawingAreaErrorKind<SvgError>> {
     let places = || points.iter().map(|point| log_log(point.x));
-    let (low, high) = (places().fold(f64::INFINITY, f64::min) - 0.1, places().fold(f64::NEG_INFINITY, f64::max) + 0.1);
+    let low = places().fold(f64::INFINITY, f64::min) - 0.1;
+    let high = places().fold(f64::NEG_INFINITY, f64::max) + 0.1;
     let mut chart = chart(
         area,
         &Axis { range: low..high, title: "nodes N (log log scale)", label: &plain, labels: 0 },

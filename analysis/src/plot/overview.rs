@@ -161,7 +161,8 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
     let top =
         heights.flatten().filter(|time| time.is_finite() && *time > 0.0).reduce(f64::max).map_or(1.0, |top| 1.1 * top);
     let ticks: Vec<(f64, String)> = sizes.iter().map(|size| (log_log(f64::from(*size)), size.to_string())).collect();
-    let (low, high) = (ticks.first().map_or(0.0, |tick| tick.0), ticks.last().map_or(0.0, |tick| tick.0));
+    let low = ticks.first().map_or(0.0, |tick| tick.0);
+    let high = ticks.last().map_or(0.0, |tick| tick.0);
     let margin = 0.08 * (high - low).max(0.1);
 
     let alt = "Median time until all nodes know against their number, on a log log N axis".to_owned();

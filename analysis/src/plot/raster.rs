@@ -24,7 +24,8 @@ const UNITS: f32 = 2048.0;
 pub fn png(svg: &str) -> Result<Vec<u8>, String> {
     let document = Document::parse(svg).map_err(|error| error.to_string())?;
     let root = document.root_element();
-    let (width, height): (u32, u32) = (number(root, "width")?, number(root, "height")?);
+    let width: u32 = number(root, "width")?;
+    let height: u32 = number(root, "height")?;
     let mut pixels =
         Pixmap::new(width, height).ok_or_else(|| format!("{width} × {height} pixels do not fit into memory"))?;
 
@@ -85,7 +86,8 @@ fn outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
             let corners = element.attribute("points").unwrap_or_default().split_whitespace();
             for (place, corner) in corners.enumerate() {
                 let (x, y) = corner.split_once(',').ok_or("a corner is not x,y")?;
-                let (x, y) = (x.parse().map_err(|_| "x is not a number")?, y.parse().map_err(|_| "y is not a number")?);
+                let x = x.parse().map_err(|_| "x is not a number")?;
+                let y = y.parse().map_err(|_| "y is not a number")?;
                 if place == 0 { path.move_to(x, y) } else { path.line_to(x, y) }
             }
             if kind == "polygon" {
@@ -123,7 +125,8 @@ fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
         other => return Err(format!("dy = {other:?} is not known")),
     };
 
-    let (mut x, y) = (number::<f32>(element, "x")? - left, number::<f32>(element, "y")? + down * size);
+    let mut x = number::<f32>(element, "x")? - left;
+    let y = number::<f32>(element, "y")? + down * size;
     let mut path = PathBuilder::new();
     for (advance, outline) in glyphs {
         append(&mut path, outline, (x, y), scale);
@@ -181,7 +184,8 @@ mod tests {
     #[test]
     fn text_is_drawn_with_the_outlines_in_the_program() {
         assert_eq!(ink(""), 0);
-        let (one, two) = (ink("H"), ink("HH"));
+        let one = ink("H");
+        let two = ink("HH");
         assert!(one > 50 && two > one * 3 / 2, "{one} {two}");
     }
 

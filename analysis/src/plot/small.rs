@@ -45,7 +45,8 @@ pub(crate) fn head<'a>(
         None => name.to_owned(),
     };
 
-    let (mut x, mut y) = (30, 60);
+    let mut x = 30;
+    let mut y = 60;
     for (name, color, mark) in entries {
         let name = short(name);
         let wide = 58 + raster::text_width(&name, TYPE);
@@ -63,7 +64,8 @@ pub(crate) fn head<'a>(
 
 /// Converts `point` from the coordinates of `chart` to a pixel position within `area`.
 pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -> (i32, i32) {
-    let ((left, top), (x, y)) = (area.get_base_pixel(), chart.backend_coord(&point));
+    let (left, top) = area.get_base_pixel();
+    let (x, y) = chart.backend_coord(&point);
     (x - left, y - top)
 }
 

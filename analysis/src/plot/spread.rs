@@ -174,7 +174,8 @@ impl Overlay<'_> {
 /// Formats the number of events: "20", or "18 to 20" if the runs differ.
 #[must_use]
 pub fn events_in_words(counts: impl Iterator<Item = usize> + Clone) -> String {
-    let (least, most) = (counts.clone().min().unwrap_or(0), counts.max().unwrap_or(0));
+    let least = counts.clone().min().unwrap_or(0);
+    let most = counts.max().unwrap_or(0);
     if least == most { format!("{least}") } else { format!("{least} to {most}") }
 }
 

@@ -73,7 +73,8 @@ pub fn sequential(index: usize, count: usize) -> RGBColor {
     ];
 
     let place = if count < 2 { 0.4 } else { index as f64 / (count - 1) as f64 } * (STOPS.len() - 1) as f64;
-    let (low, share) = ((place.floor() as usize).min(STOPS.len() - 2), place.fract());
+    let low = (place.floor() as usize).min(STOPS.len() - 2);
+    let share = place.fract();
     let share = if place >= (STOPS.len() - 1) as f64 { 1.0 } else { share };
 
     let mix = |a: u8, b: u8| (f64::from(a) + share * (f64::from(b) - f64::from(a))).round() as u8;
@@ -172,7 +173,8 @@ pub fn legend<'a>(
     const TYPE: f64 = 23.0;
 
     let right = i32::try_from(area.dim_in_pixel().0).unwrap_or(i32::MAX) - 30;
-    let (mut x, mut y) = (30, 14);
+    let mut x = 30;
+    let mut y = 14;
     for (name, color, mark) in entries {
         let wide = 62 + width(name, TYPE) + 34;
         if x > 30 && x + wide > right {

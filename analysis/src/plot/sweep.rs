@@ -69,7 +69,8 @@ pub(crate) fn figure(
 
     let mut ticks = values.ticks.clone();
     ticks.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let (low, high) = (ticks.first().map_or(0.0, |tick| tick.0), ticks.last().map_or(0.0, |tick| tick.0));
+    let low = ticks.first().map_or(0.0, |tick| tick.0);
+    let high = ticks.last().map_or(0.0, |tick| tick.0);
     let margin = if high > low { 0.08 * (high - low) } else { 1.0 };
 
     Figure::draw(name.to_owned(), title.to_owned(), caption, SIZE, |area| {
@@ -93,7 +94,8 @@ pub(crate) fn figure(
 /// Draws the points of one line with their intervals, and connects them. `rank` is the line's index in the figure.
 fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank: usize) -> Drawn {
     // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
-    let (color, radius) = (qualitative(rank), [11, 8].get(rank).copied().unwrap_or(6));
+    let color = qualitative(rank);
+    let radius = [11, 8].get(rank).copied().unwrap_or(6);
 
     let mut line: Vec<(f64, f64)> = Vec::new();
     for Point { value, y, interval } in points {

@@ -41,7 +41,8 @@ fn untitled(svg: &str) -> Option<String> {
         rest = rest.split_once("</text>\n")?.1;
     }
 
-    let (width, height) = (number(root, "width")?, number(root, "height")? - head);
+    let width = number(root, "width")?;
+    let height = number(root, "height")? - head;
     Some(format!(
         "<svg width=\"{width}\" height=\"{height}\" viewBox=\"0 {head} {width} {height}\" \
          xmlns=\"http://www.w3.org/2000/svg\">\n{background}{rest}"

@@ -58,7 +58,8 @@ pub fn write_with_options(
     folder: &Path,
     options: Options,
 ) -> Result<PathBuf, ReportError> {
-    let (mut page, [a, b]) = (Page::default(), &comparison.names);
+    let mut page = Page::default();
+    let [a, b] = &comparison.names;
     if !verdicts.is_empty() {
         page.text(&format!("Time until all know, {b} divided by {a}, without late deliveries:"));
         page.blocks.push(Block::List(verdicts.iter().map(ToString::to_string).collect()));
@@ -101,7 +102,8 @@ fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
-    let (mut page, [a, b]) = (Page::default(), &comparison.names);
+    let mut page = Page::default();
+    let [a, b] = &comparison.names;
     runs(comparison, &mut page).map(|()| Report { title: format!("{a} against {b}"), blocks: page.blocks })
 }
 
@@ -180,8 +182,10 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
 
     for time in run.times.iter().filter(|time| ["mean", "t50", "t100"].contains(&time.name)) {
         if let Some(distance) = time.distance {
-            let (difference, share) = (signed(distance.difference), relative(&distance));
-            let (most, p) = (significant(time.test.statistic), p_value(time.test.p));
+            let difference = signed(distance.difference);
+            let share = relative(&distance);
+            let most = significant(time.test.statistic);
+            let p = p_value(time.test.p);
             let _ = write!(text, " {}: {difference} ms ({share}), max |F1 − F2| {most}, p = {p}.", time.name);
         }
     }
@@ -255,7 +259,8 @@ fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
 fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Item = String> {
     run.times.iter().flat_map(move |time| {
         (0..2).filter_map(move |place| {
-            let (lag, n) = (time.lag_one[place]?, run.curves[place].len());
+            let lag = time.lag_one[place]?;
+            let n = run.curves[place].len();
             // Ten correlations are tested (five times on two sides). The factor 2.81 is the two-sided normal quantile
             // for 5 % divided by ten, so the bound holds for all of them together.
             (lag.abs() > 2.81 / (n as f64).sqrt()).then(|| {

@@ -44,7 +44,8 @@ pub(super) fn section(study: &Study, supplement: &Supplement, page: &mut Page) {
 
 /// Adds the table of the configured faults, each with the evidence that it happened and the events that met it.
 fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
-    let (plan, runs) = (&supplement.extras.plan, &study.experiment.runs);
+    let plan = &supplement.extras.plan;
+    let runs = &study.experiment.runs;
     let row = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
     let sheet =
         Columns::of_runs(study, &|run| (0..study.metrics[run].faults.faults.len()).map(|it| (run, it)).collect())
@@ -99,7 +100,8 @@ fn losses(study: &Study, page: &mut Page) {
         })
         .add("realised", "realised_percent", |it| Cell::percent(it.dropped, it.trials))
         .add("95 % interval", "low_percent high_percent", |it| {
-            let (low, high) = (it.interval.low * 100.0, it.interval.high * 100.0);
+            let low = it.interval.low * 100.0;
+            let high = it.interval.high * 100.0;
             Cell::new(format!("{low:.2} to {high:.2} %"), &[low, high])
         })
         .add("z", "z", |it| Cell::maybe(it.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z])))

@@ -88,7 +88,8 @@ impl Page {
         stem: &str,
         options: Options,
     ) -> Result<PathBuf, ReportError> {
-        let (report, plots) = (Report { title, blocks: self.blocks }, folder.join("plots"));
+        let report = Report { title, blocks: self.blocks };
+        let plots = folder.join("plots");
         let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
 
         fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;

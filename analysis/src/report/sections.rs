@@ -38,7 +38,8 @@ pub(super) fn title(study: &Study) -> String {
 
 /// Builds all sections of the report, in order.
 pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
-    let (mut page, extras) = (first_screen(study, supplement)?, &supplement.extras);
+    let mut page = first_screen(study, supplement)?;
+    let extras = &supplement.extras;
     faults::section(study, supplement, &mut page);
     cost::cost(study, extras, &mut page);
     detection::section(study, extras, detection::figures(study, supplement)?, &mut page);
@@ -67,7 +68,8 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
 
 /// Builds the top of the report: the question, the result, the warnings, the main figures and the summary table.
 fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
-    let (mut page, question) = (Page::default(), &study.experiment.manifest.plan.question);
+    let mut page = Page::default();
+    let question = &study.experiment.manifest.plan.question;
     if !question.is_empty() {
         page.text(&format!("Question: {question}"));
     }

@@ -48,7 +48,8 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     }
 
     let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
-    let (in_time, due) = (sum(|group| group.events.in_time), sum(|group| group.events.due));
+    let in_time = sum(|group| group.events.in_time);
+    let due = sum(|group| group.events.due);
     if in_time < due {
         text.push_str(&format!("; {} of {} deliveries were in time", count(in_time), count(due)));
     }

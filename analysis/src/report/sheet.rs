@@ -157,7 +157,8 @@ impl<T> Columns<T> {
     /// Starts a sheet whose first column names a run of the experiment. `items` is called with the index of each run of
     /// `study`, and returns the items that become this run's rows.
     pub(crate) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
-        let (mut all, mut cells) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut cells = Vec::new();
         for (place, run) in study.experiment.runs.iter().enumerate() {
             let own = items(place);
             cells.resize(cells.len() + own.len(), run_cell(study, run));

@@ -30,7 +30,8 @@ impl Row<'_> {
 
 /// Adds the figures and the table, if the plan has a sweep.
 pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), PlotError> {
-    let (plan, groups) = (&supplement.extras.plan, &supplement.groups);
+    let plan = &supplement.extras.plan;
+    let groups = &supplement.groups;
     let Some(key) = plan.extensions.sweep.as_ref().filter(|_| !groups.is_empty()) else { return Ok(()) };
 
     let rows: Vec<Row<'_>> =

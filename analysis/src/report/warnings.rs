@@ -67,7 +67,8 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
 /// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
 /// their nodes and times count together, but each of them must meet at least one event.
 fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<String> {
-    let (events, first) = (group.events.curves.len(), group.runs[0]);
+    let events = group.events.curves.len();
+    let first = group.runs[0];
     let mut warnings = Vec::new();
     for (fault, exposure) in supplement.exposure[first].iter().enumerate() {
         let sum = |of: fn(&Exposure) -> usize| group.runs.iter().map(|run| of(&supplement.exposure[*run][fault])).sum();
@@ -169,7 +170,9 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
 /// Warns of measurements that are complete but may mislead, in the run whose index is `place`: late deliveries, a flood
 /// of suspicions, an unlikely number of losses, an overloaded machine, or problems of the reflector.
 fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
-    let (run, metrics, timely) = (&study.experiment.runs[place], &study.metrics[place], &supplement.timely[place]);
+    let run = &study.experiment.runs[place];
+    let metrics = &study.metrics[place];
+    let timely = &supplement.timely[place];
     let name = run_label(study, run);
     let mut warnings = Vec::new();
 

@@ -50,7 +50,8 @@ const ROUNDS_MAX: u32 = 100_000;
 impl Chain {
     /// Simulates one round, equations (1) to (4). Returns the number of informed nodes after it.
     pub fn round(&self, informed: u64, rng: &mut impl Rng) -> u64 {
-        let (n, arrive) = (self.nodes as f64, 1.0 - self.loss);
+        let n = self.nodes as f64;
+        let arrive = 1.0 - self.loss;
         let uninformed = self.nodes - informed;
 
         let mut hit = 0;

@@ -103,12 +103,14 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
     // longest latency is negligible.
     let (longest, delay) = match &network.latency {
         Latency::Constant(time) => {
-            let (jitter, distribution) = (Span::default(), Distribution::Fixed);
+            let jitter = Span::default();
+            let distribution = Distribution::Fixed;
             (time.get(), Some(Delay { mean: *time, jitter, distribution, direction }))
         }
         Latency::Uniform(Uniform { min, max }) => {
             let half = |time: Duration| Span::new(time / 2).expect("half of what is at most a day");
-            let (mean, jitter) = (half(min.get() + max.get()), half(max.get() - min.get()));
+            let mean = half(min.get() + max.get());
+            let jitter = half(max.get() - min.get());
             (max.get(), Some(Delay { mean, jitter, distribution: Distribution::Uniform, direction }))
         }
         // The distribution has no upper bound, so this takes the value below which 99.9 % of the latencies lie.

@@ -155,7 +155,8 @@ impl Model {
     /// Draws the one-way latency of a datagram, in milliseconds.
     fn latency(&self, rng: &mut impl Rng) -> f64 {
         let Some(delay) = self.delay else { return 0.0 };
-        let (mean, jitter) = (delay.mean.get().as_secs_f64() * 1e3, delay.jitter.get().as_secs_f64() * 1e3);
+        let mean = delay.mean.get().as_secs_f64() * 1e3;
+        let jitter = delay.jitter.get().as_secs_f64() * 1e3;
         match delay.distribution {
             Distribution::Fixed => mean,
             Distribution::Uniform => mean + jitter * (2.0 * unit(rng) - 1.0),
@@ -190,14 +191,20 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
     let pull = push * (1.0 - loss);
     let radius = |x: f64| {
         let (a, b) = (1.0 / x, 1.0 / x.exp_m1());
-        let (late, early) = ((-x * latency).exp(), (x * latency).exp());
-        let (m11, m12, m21, m22) = (push * a * late, pull * a * late, push * b * early, pull * a * late);
-        let (trace, det) = (m11 + m22, m11 * m22 - m12 * m21);
+        let late = (-x * latency).exp();
+        let early = (x * latency).exp();
+        let m11 = push * a * late;
+        let m12 = pull * a * late;
+        let m21 = push * b * early;
+        let m22 = pull * a * late;
+        let trace = m11 + m22;
+        let det = m11 * m22 - m12 * m21;
         f64::midpoint(trace, (trace * trace - 4.0 * det).max(0.0).sqrt())
     };
 
     // The radius falls as x grows, so bisection finds the point at which it is 1.
-    let (mut low, mut high) = (1e-9, 1e3);
+    let mut low = 1e-9;
+    let mut high = 1e3;
     for _ in 0..200 {
         let middle = f64::midpoint(low, high);
         if radius(middle) > 1.0 { low = middle } else { high = middle }
@@ -294,7 +301,9 @@ mod tests {
             median(&times).expect("runs")
         };
 
-        let (none, rare, often) = (half(None), half(Some(1e6)), half(Some(100.0)));
+        let none = half(None);
+        let rare = half(Some(1e6));
+        let often = half(Some(100.0));
         assert!((rare / none - 1.0).abs() < 0.1, "{none} {rare}");
         assert!((0.4..0.65).contains(&(often / none)), "{none} {often}");
     }
@@ -325,7 +334,8 @@ mod tests {
         let runs = size(1_000, 4_000);
         let informed: Vec<f64> = (0..runs).map(|_| model.spread(&[1; 9], &mut rng).len() as f64).collect();
 
-        let (mut mean, mut product) = (0.0, 1.0);
+        let mut mean = 0.0;
+        let mut product = 1.0;
         for k in 0..9 {
             mean += product;
             product *= (9.0 - f64::from(k + 1)) / 8.0;
@@ -377,7 +387,9 @@ mod tests {
             crate::stats::mean_sd(&times).expect("runs").0
         };
 
-        let (none, repeated, single) = (half(0.0, 10.0), half(0.5, 10.0), half(0.5, 1e4));
+        let none = half(0.0, 10.0);
+        let repeated = half(0.5, 10.0);
+        let single = half(0.5, 1e4);
         // Four standard errors: 4·236/√2000.
         assert!((none - 1e3 / 3.0).abs() < 21.0, "{none}");
         assert!(repeated - none < 60.0 && single - none > 200.0, "{none} {repeated} {single}");

@@ -166,17 +166,21 @@ impl Cluster<'_> {
     /// Simulates the run from the time `start`: its faults, its events and its traffic. Returns the time at which the
     /// next run can begin.
     fn run(mut self, start: u64) -> u64 {
-        let (run, setting) = (self.run, self.plan.setting(&self.key.setting).expect("planned").clone());
+        let run = self.run;
+        let setting = self.plan.setting(&self.key.setting).expect("planned").clone();
         let faults = setting.faults.iter().map(ToString::to_string).collect();
         self.script.master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
         self.snapshots(start);
 
-        let (mut loss, mut delay) = (0.0, 0.0);
+        let mut loss = 0.0;
+        let mut delay = 0.0;
         // A fault that is not for all nodes takes its nodes from the end of `nodes`, so that no node gets two such
         // faults. The places below `free` are still unused.
         let mut free = self.nodes.len();
         // A nap is (place, start, end). The other two lists hold (place, time).
-        let (mut naps, mut leavers, mut killed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut naps = Vec::new();
+        let mut leavers = Vec::new();
+        let mut killed = Vec::new();
         for (fault, spec) in (0u32..).zip(&setting.faults) {
             let count = self.count(&spec.nodes);
             let places: Vec<usize> = if spec.nodes == Nodes::All {
@@ -323,7 +327,8 @@ impl Cluster<'_> {
                 }
 
                 let knows = |place: usize, at: f64| learnt[place].filter(|(since, _)| *since <= at);
-                let (arrival, answered) = (at + delay + 0.2, at + 2.0 * delay + 0.4);
+                let arrival = at + delay + 0.2;
+                let answered = at + 2.0 * delay + 0.4;
                 match (knows(caller, at), knows(called, arrival)) {
                     (Some((_, hops)), None) if learnt[called].is_none() => {
                         learnt[called] = Some((arrival, hops + 1));

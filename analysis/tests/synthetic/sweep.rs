@@ -72,7 +72,8 @@ impl Sweep {
     /// `ms(event, node)` milliseconds. Each node sends 1,000 datagrams to join, 3 per idle second, and 10 per second of
     /// the run. `more` adds further records before the run ends.
     pub fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
-        let (key, script) = (self.plan.runs()[run as usize].key.clone(), &mut self.script);
+        let key = self.plan.runs()[run as usize].key.clone();
+        let script = &mut self.script;
         let size = key.size;
 
         for node in 0..size {

@@ -85,7 +85,8 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
 
     let mut took = Duration::ZERO;
     for first in (0..rounds).step_by(BATCH.into()) {
-        let (known, count) = (incarnation(node), (rounds - first).min(BATCH.into()) as u32);
+        let known = incarnation(node);
+        let count = (rounds - first).min(BATCH.into()) as u32;
         let fresh = |step| {
             let updates = chosen.iter().map(|&index| update(index, known + step));
             datagram(sender, &Message::Gossip { answer: false }, updates).0
@@ -110,13 +111,15 @@ fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
     let incarnation =
         |foca: &Peer| foca.iter_members().find(|it| *it.id() == v4(chosen[0])).expect("a member").incarnation();
 
-    let (mut foca, mut took) = (settled_foca(size, Sink), Duration::ZERO);
+    let mut foca = settled_foca(size, Sink);
+    let mut took = Duration::ZERO;
     for first in (0..rounds).step_by(BATCH.into()) {
         if incarnation(&foca) > u16::MAX - BATCH {
             foca = settled_foca(size, Sink);
         }
 
-        let (known, count) = (incarnation(&foca), (rounds - first).min(BATCH.into()) as u16);
+        let known = incarnation(&foca);
+        let count = (rounds - first).min(BATCH.into()) as u16;
         let fresh = |step| foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), known + step));
         let datagrams: Vec<_> = (1..=count).map(fresh).collect();
 

@@ -31,7 +31,8 @@ pub(crate) fn table() {
 
     // Fewer members cannot fill a datagram with updates.
     for size in SIZES.into_iter().filter(|&size| size >= 128) {
-        let (mut ours, mut theirs) = (Ours::new(size), Theirs::new(size));
+        let mut ours = Ours::new(size);
+        let mut theirs = Theirs::new(size);
         let rows = [
             ("probe tick", Ours::answered_probe as fn(&mut Ours) -> _, Theirs::answered_probe as fn(&mut Theirs) -> _),
             ("failed probe: helpers asked", Ours::helpers_asked, Theirs::helpers_asked),
@@ -42,7 +43,8 @@ pub(crate) fn table() {
         for (name, of_ours, of_theirs) in rows {
             let (work, encoding): (Vec<_>, Vec<_>) = (0..ROUNDS).map(|_| of_ours(&mut ours)).unzip();
             let foca = median((0..FOCA_ROUNDS).map(|_| of_theirs(&mut theirs)).collect());
-            let (work, encoding) = (median(work), median(encoding));
+            let work = median(work);
+            let encoding = median(encoding);
             let ratio = foca as f64 / (work + encoding).max(1) as f64;
             println!("| {size} | {name} | {work} | {encoding} | {foca} | {ratio:.1} |");
         }

@@ -79,7 +79,8 @@ async fn bytes_sent(members: &[impl Member]) -> anyhow::Result<u64> {
 }
 
 async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
-    let (mut members, slowly) = (Vec::new(), Duration::from_millis(20));
+    let mut members = Vec::new();
+    let slowly = Duration::from_millis(20);
     for index in 0..size {
         members.push(M::start(index).await?);
     }
@@ -95,7 +96,9 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
         // The pause is not a multiple of the gossip interval, so that the changes fall in all phases of a round.
         sleep(Duration::from_millis(370)).await;
 
-        let (owner, value, start) = (change * 37 % size, format!("change {change}"), Instant::now());
+        let owner = change * 37 % size;
+        let value = format!("change {change}");
+        let start = Instant::now();
         members[owner].set("service/007", &value).await?;
         until(&members, Duration::from_millis(1), async |member| member.has(owner, "service/007", &value).await)
             .await?;
@@ -117,11 +120,13 @@ async fn main() -> anyhow::Result<()> {
     let size = std::env::args().nth(1).map_or(Ok(100), |text| text.parse()).context("MEMBERS is a number")?;
     ensure!((2..=1000).contains(&size), "MEMBERS is 2 to 1000");
 
-    let (ours, theirs) = (measure::<ours::Ours>(size).await?, measure::<theirs::Theirs>(size).await?);
+    let ours = measure::<ours::Ours>(size).await?;
+    let theirs = measure::<theirs::Theirs>(size).await?;
 
     println!("| {size} members with {KEYS} keys each | gossip-node | chitchat | ratio |\n|---|---:|---:|---:|");
     let row = |name: &str, read: fn(&Figures) -> f64| {
-        let (ours, theirs) = (read(&ours), read(&theirs));
+        let ours = read(&ours);
+        let theirs = read(&theirs);
         println!("| {name} | {ours:.1} | {theirs:.1} | {:.1} |", theirs / ours);
         theirs / ours
     };

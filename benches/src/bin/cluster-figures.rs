@@ -184,7 +184,8 @@ fn strategies(sizes: &[u32]) {
             cluster.run_for(Duration::from_secs(30));
             cluster.clear_stats();
 
-            let (mut most, mut all) = (Vec::new(), Vec::new());
+            let mut most = Vec::new();
+            let mut all = Vec::new();
             for origin in 0..20 {
                 let event = cluster.start_event(origin % size, &PAYLOAD);
                 let at = |cluster: &mut Watched, goal| {

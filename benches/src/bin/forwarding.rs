@@ -155,7 +155,8 @@ fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     // This order puts the successor on the ring first.
     others.sort_by_key(|&other| (other < own, other));
 
-    let (sender, mut rng) = (share(&socket), Xoshiro256PlusPlus::seed_from_u64(own.port().into()));
+    let sender = share(&socket);
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(own.port().into());
     let forward = move |datagram: &[u8]| {
         for place in 0..fanout.min(others.len()) {
             // A partial Fisher-Yates shuffle that leaves the successor in the first place.
@@ -180,8 +181,11 @@ fn start_events(times: &Times, socket: &UdpSocket) {
 
 /// Runs a node that only forwards new datagrams, on a blocking thread.
 fn baseline() {
-    let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
-    let (shared, receiver, mut datagram) = (Arc::clone(&times), share(&socket), [0; PAYLOAD_LEN]);
+    let times = Arc::new(Mutex::new([0; EVENTS]));
+    let (socket, mut forward) = forwarder();
+    let shared = Arc::clone(&times);
+    let receiver = share(&socket);
+    let mut datagram = [0; PAYLOAD_LEN];
 
     spawn(move || {
         while receiver.recv(&mut datagram).is_ok() {
@@ -198,12 +202,14 @@ fn baseline() {
 /// the socket is registered only for reading.
 #[tokio::main(flavor = "current_thread")]
 async fn baseline_on_tokio() {
-    let (times, (socket, mut forward)) = (Arc::new(Mutex::new([0; EVENTS])), forwarder());
+    let times = Arc::new(Mutex::new([0; EVENTS]));
+    let (socket, mut forward) = forwarder();
     socket.set_nonblocking(true).expect("it is a socket");
     #[allow(deprecated, reason = "its successor is unsafe")]
     let receiver = AsyncFd::with_interest(share(&socket), Interest::READABLE).expect("the runtime takes it");
 
-    let (shared, mut datagram) = (Arc::clone(&times), [0; PAYLOAD_LEN]);
+    let shared = Arc::clone(&times);
+    let mut datagram = [0; PAYLOAD_LEN];
     tokio::spawn(async move {
         while receiver.async_io(Interest::READABLE, |socket| socket.recv(&mut datagram)).await.is_ok() {
             if note(&shared, datagram[0]) {
@@ -229,8 +235,10 @@ async fn agent() {
         tokio::time::sleep(PAUSE / 10).await;
     }
 
-    let (times, runtime) = (Arc::new(Mutex::new([0; EVENTS])), tokio::runtime::Handle::current());
-    let (shared, all) = (Arc::clone(&times), Arc::clone(&times));
+    let times = Arc::new(Mutex::new([0; EVENTS]));
+    let runtime = tokio::runtime::Handle::current();
+    let shared = Arc::clone(&times);
+    let all = Arc::clone(&times);
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             if let EventKind::Event { payload, .. } = event.what {
@@ -240,7 +248,8 @@ async fn agent() {
     });
 
     let start = move |event| {
-        let (agent, times) = (agent.clone(), Arc::clone(&times));
+        let agent = agent.clone();
+        let times = Arc::clone(&times);
         runtime.spawn(async move {
             let start = move |driver: &mut gossip_node::Driver| {
                 note(&times, event);

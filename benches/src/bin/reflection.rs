@@ -22,7 +22,9 @@ const RELAY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
 
 /// Returns the messages to forge, each with its name in the table.
 fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
-    let (bits, buckets, first) = (0, 1, 0);
+    let bits = 0;
+    let buckets = 1;
+    let first = 0;
     vec![
         ("Ping", Message::Ping { seq: 1 }),
         ("Ack", Message::Ack { seq: 1 }),
@@ -71,7 +73,9 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
         node.handle(now, Input::Datagram { from: victim, bytes }).expect("a valid datagram");
     }
 
-    let (end, mut buffer, mut bytes) = (now + Duration::from_secs(60), [0; 1400], 0);
+    let end = now + Duration::from_secs(60);
+    let mut buffer = [0; 1400];
+    let mut bytes = 0;
     while now < end {
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             bytes += if transmit.to == victim { transmit.len as i32 } else { 0 };

@@ -38,7 +38,8 @@ async fn main() {
 
 /// Starts `size` agents on an in-memory network, and waits until agent 1 has the keys of all of them.
 async fn cluster(size: u16) -> Vec<Agent> {
-    let (network, mut agents) = (MemoryNetwork::new(), Vec::new());
+    let network = MemoryNetwork::new();
+    let mut agents = Vec::new();
     let address = |number: u16| SocketAddr::from(([10, 0, 0, 1], 1 + number));
     for number in 0..size {
         let builder = Agent::builder().transport(network.bind(address(number)).expect("it is free")).join(address(0));

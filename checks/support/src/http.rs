@@ -97,7 +97,8 @@ impl Request {
         // A server that refuses a request may close the connection before it has read the body.
         let _ = stream.write_all(&self.to_bytes());
 
-        let (mut reader, mut head) = (BufReader::new(stream), String::new());
+        let mut reader = BufReader::new(stream);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             let read = reader.read_line(&mut head);
             assert!(matches!(read, Ok(1..)), "{}: {read:?} after {head:?}", self.line);
@@ -122,7 +123,8 @@ impl Request {
         // A server that refuses a request may close the connection before it has read the body.
         let _ = timeout(TIMEOUT, stream.write_all(&self.to_bytes())).await;
 
-        let (mut reader, mut head) = (tokio::io::BufReader::new(stream), String::new());
+        let mut reader = tokio::io::BufReader::new(stream);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             let read = timeout(TIMEOUT, reader.read_line(&mut head)).await;
             assert!(matches!(read, Ok(Ok(1..))), "{}: {read:?} after {head:?}", self.line);

@@ -73,7 +73,8 @@ impl Tree {
 
     /// Prepares a command that runs `.ci/long` on this repository.
     fn long(&self, arguments: &[&str]) -> Command {
-        let (mut command, folder) = (Command::new(repository().join(".ci/long")), self.0.path());
+        let mut command = Command::new(repository().join(".ci/long"));
+        let folder = self.0.path();
         command.arg("--repository").arg(folder.join("source")).args(arguments).current_dir(folder);
         command.env("TMPDIR", folder.join("tmp")).env("CARGO_TARGET_DIR", folder.join("target"));
         command.env_remove("HEARSAY_CI_STRICT");
@@ -237,7 +238,8 @@ fn each_script_path_of_a_released_manual_leads_to_its_checks() {
     }
 
     // In this copy of the scripts, `.ci/long` only lists the checks that it would run.
-    let (copy, repository) = (TempDir::new().unwrap(), repository());
+    let copy = TempDir::new().unwrap();
+    let repository = repository();
     let forward = copy.path().join("checks/lib/forward");
     write_script(&forward, &fs::read_to_string(repository.join("checks/lib/forward")).unwrap());
     write_script(&copy.path().join(".ci/long"), "exec \"$REPOSITORY/.ci/long\" --list \"$@\"");

@@ -264,7 +264,8 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
 
 impl Host {
     pub(super) fn new(now: Now, row: host::Host) -> Self {
-        let (due, running) = (BTreeSet::new(), BTreeMap::new());
+        let due = BTreeSet::new();
+        let running = BTreeMap::new();
         Self { row, session: None, lost_at: now.steady, is_dead: false, due, running }
     }
 }

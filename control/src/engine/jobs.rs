@@ -129,7 +129,8 @@ impl Engine {
 
         if job.row.state == State::Pending && !job.is_cancelled() {
             let obstacle = self.obstacle(job);
-            let (is_blocked, is_new) = (obstacle.is_some(), obstacle != job.row.reason);
+            let is_blocked = obstacle.is_some();
+            let is_new = obstacle != job.row.reason;
             self.change_job(id, |row| {
                 row.reason = obstacle;
                 if !is_blocked {
@@ -204,7 +205,8 @@ impl Engine {
     /// open.
     fn stop(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
-        let (at, is_cancelled) = (job.at, job.row.cancelled_at.is_some());
+        let at = job.at;
+        let is_cancelled = job.row.cancelled_at.is_some();
 
         if !job.is_stopped {
             job.is_stopped = true;

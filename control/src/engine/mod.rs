@@ -281,7 +281,8 @@ impl Engine {
         }
 
         self.last_event += 1;
-        let (who, host) = (who.to_owned(), host.map(str::to_owned));
+        let who = who.to_owned();
+        let host = host.map(str::to_owned);
         self.save(Change::Event(Event { id: self.last_event, at: now.wall, who, what, job, host, detail }));
     }
 

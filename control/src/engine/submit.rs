@@ -109,7 +109,8 @@ impl Engine {
         }
 
         let exclusive = new.exclusive.unwrap_or_else(|| new.stage.iter().any(|stage| stage.action.is_exclusive()));
-        let (mut stages, mut count) = (Vec::new(), 0);
+        let mut stages = Vec::new();
+        let mut count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
             let at = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
             let options = options.stage(i);
@@ -126,7 +127,9 @@ impl Engine {
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
             let share = |percent| u32::try_from(hosts.len() * percent as usize / 100).unwrap_or(u32::MAX).max(1);
             let parallel = options.parallel_percent.map_or(parallel, share);
-            let (job, number, state) = (0, 0, State::Pending);
+            let job = 0;
+            let number = 0;
+            let state = State::Pending;
             stages.push((job::Stage { job, number, state, action, parallel, tolerate, wait, timeout }, hosts));
         }
 

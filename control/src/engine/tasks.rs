@@ -101,7 +101,8 @@ impl Engine {
 
         let task = self.task(place);
         let Some(host) = self.hosts.get(&task.host) else { return };
-        let (name, seen) = (&host.row.name, clock(now, host.row.seen_at));
+        let name = &host.row.name;
+        let seen = clock(now, host.row.seen_at);
         let Some(number) = task.order_number else {
             let reason = format!("{name} is not connected, last seen {seen}");
             return self.end_task(now, place, State::Failed, Some(reason));
@@ -201,7 +202,8 @@ impl Engine {
 
 /// Formats a time for a message, without the date if that is today.
 pub(super) fn clock(now: Now, time: Time) -> String {
-    let (now, time) = (now.wall.to_string(), time.to_string());
+    let now = now.wall.to_string();
+    let time = time.to_string();
     match (now.split_once(' '), time.split_once(' ')) {
         (Some((today, _)), Some((day, clock))) if today == day => clock.to_owned(),
         _ => time,

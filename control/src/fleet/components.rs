@@ -124,7 +124,8 @@ impl Fleet {
         if old.map(|old| old.component.state) != Some(*state) {
             let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
             let who = if row.update.is_some() { "server" } else { &row.host };
-            let (what, detail) = (format!("component.{}", state.name()), format!("{name} {version}{reason}"));
+            let what = format!("component.{}", state.name());
+            let detail = format!("{name} {version}{reason}");
             self.record(now, who, &what, None, Some(&row.host), detail);
         }
 

@@ -118,7 +118,8 @@ impl Fleet {
             return Err(wanted);
         }
 
-        let (mut saves, mut effects) = (Vec::new(), Vec::new());
+        let mut saves = Vec::new();
+        let mut effects = Vec::new();
         while let Some(effect) = self.next_effect() {
             match effect {
                 Effect::Save(change) => saves.push(Save::Engine(change)),
@@ -134,7 +135,9 @@ impl Fleet {
 
     /// Records an event in the history whose kind [`What`] cannot express, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
-        let (id, who, what) = (self.engine.next_event(), who.to_owned(), what.to_owned());
+        let id = self.engine.next_event();
+        let who = who.to_owned();
+        let what = what.to_owned();
         self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host: None, detail }));
         id
     }
@@ -251,8 +254,10 @@ impl Fleet {
 
     /// Appends an event to the history.
     fn record(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, host: Option<&str>, detail: String) {
-        let (id, who, what, host) =
-            (self.engine.next_event(), who.to_owned(), what.to_owned(), host.map(str::to_owned));
+        let id = self.engine.next_event();
+        let who = who.to_owned();
+        let what = what.to_owned();
+        let host = host.map(str::to_owned);
         self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host, detail }));
     }
 }

@@ -36,7 +36,8 @@ impl Fleet {
         let mut all = self.rollouts[&id].row.packages.clone();
         // `own` collects the indexes in `all` of this host's upgrades. `conflict` is the first pair of indexes that
         // disagree.
-        let (mut own, mut conflict) = (Vec::new(), None);
+        let mut own = Vec::new();
+        let mut conflict = None;
         for upgrade in packages.into_iter().take(PACKAGES_MAX) {
             let planned = Planned { system: system.clone(), upgrade };
             let known = all.iter().position(|other| *other == planned);
@@ -52,8 +53,10 @@ impl Fleet {
             let rows = self.rollouts[&id].members.values().map(|member| &member.row);
             let mut holders = rows.filter(|row| row.packages.iter().flatten().any(|&index| index == other));
             let holder = holders.next().map_or(host, |row| &row.host);
-            let (ours, theirs) = (&all[place].upgrade, &all[other].upgrade.new);
-            let (name, version) = (&ours.name, &ours.new);
+            let ours = &all[place].upgrade;
+            let theirs = &all[other].upgrade.new;
+            let name = &ours.name;
+            let version = &ours.new;
             let remedy = format!("try again when their repositories agree, name {name}=VERSION, or patch them apart");
             self.fail(id, format!("{host} would get {name} {version}, and {holder} {theirs}: {remedy}"));
         }

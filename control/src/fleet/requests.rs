@@ -70,7 +70,8 @@ impl Fleet {
             notes: Notes::default(),
         };
 
-        let (hosts, waits_for) = (chosen.iter().map(row).collect(), self.engine.queue(present.iter()));
+        let hosts = chosen.iter().map(row).collect();
+        let waits_for = self.engine.queue(present.iter());
         Ok(Preview { release: update.release.clone(), parallel, hosts, waits_for })
     }
 
@@ -205,7 +206,8 @@ pub(super) fn restore_time(release: &Release) -> Duration {
 
 /// Returns a stage that runs a step on these hosts, and tolerates no failure.
 pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
-    let (action, state) = (step.to_action(), job::State::Pending);
+    let action = step.to_action();
+    let state = job::State::Pending;
     (job::Stage { job: 0, number: 0, state, action, parallel, tolerate: 0, wait: None, timeout }, hosts)
 }
 

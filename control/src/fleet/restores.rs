@@ -44,7 +44,9 @@ impl Fleet {
         let changing = busy.iter().filter(|member| !member.row.failed).count();
         let mut room = (rollout.row.parallel as usize).saturating_sub(changing);
 
-        let (mut starting, mut absent, mut times) = (Vec::new(), Vec::new(), Vec::new());
+        let mut starting = Vec::new();
+        let mut absent = Vec::new();
+        let mut times = Vec::new();
         for Member { row, retry_at, .. } in idle {
             match self.engine.absent_since(&row.host) {
                 Some(_) if row.deferred => {}

@@ -20,7 +20,8 @@ impl Fleet {
         mut saved: SavedUpdate,
         later: &[SavedUpdate],
     ) -> Result<JobId, Refusal> {
-        let (id, noun) = (saved.update.id, saved.update.release.noun());
+        let id = saved.update.id;
+        let noun = saved.update.release.noun();
         let obstacle = match self.rollouts.get(&id).map_or(saved.update.state, |rollout| rollout.row.state) {
             // A repeated request succeeds, because the response to the first one may have been lost.
             State::RollingBack => return Ok(id),
@@ -65,7 +66,8 @@ impl Fleet {
     /// there is one.
     fn rival(&self, saved: &SavedUpdate) -> Option<String> {
         self.rollouts.iter().find_map(|(id, rollout)| {
-            let (own, other) = (saved.update.release.kind, &rollout.row.release);
+            let own = saved.update.release.kind;
+            let other = &rollout.row.release;
             let is_pair = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
             let is_rival = is_pair(own, other.kind) || is_pair(other.kind, own);
 

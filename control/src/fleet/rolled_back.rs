@@ -51,7 +51,8 @@ impl Rollbacks<'_> {
 
         // Another build under the same version is another release.
         let is_same_build = |withdrawn: &&SavedUpdate| {
-            let (theirs, own) = (&withdrawn.update.release, &source.update.release);
+            let theirs = &withdrawn.update.release;
+            let own = &source.update.release;
             let has_other_file = theirs.artifact.as_ref().zip(own.artifact.as_ref()).is_some_and(|(a, b)| a != b);
             theirs.is_patch() || own.version != version || !(has_other_file || theirs.image != own.image)
         };

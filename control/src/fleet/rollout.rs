@@ -106,7 +106,8 @@ impl Fleet {
         }
 
         if task.state == job::State::Failed {
-            let (host, reason) = (&task.host, task.reason.as_deref().unwrap_or_default());
+            let host = &task.host;
+            let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
             self.fail(task.job, if names_host { reason.to_owned() } else { format!("{host}: {reason}") });
         }

@@ -105,7 +105,8 @@ pub fn plan_after_rollbacks(
 
     let is_origin = |it: &&SavedUpdate| it.update.id == origin(latest) && it.update.state == State::Successful;
     let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
-    let (version, patched) = (wanted.version.clone(), wanted.version != source.release.version);
+    let version = wanted.version.clone();
+    let patched = wanted.version != source.release.version;
     let mut plan = Plan {
         source: source.id,
         version,

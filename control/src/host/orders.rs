@@ -86,7 +86,8 @@ impl<S: System> Orders<S> {
 
     /// Saves a new order, and returns its locked file. After an error this host does not have the order.
     pub(super) fn accept(&mut self, order: &Order) -> io::Result<S::File> {
-        let (new, folder) = (self.path.join("new"), self.folder(order.number).path);
+        let new = self.path.join("new");
+        let folder = self.folder(order.number).path;
         let saved = self.save(order, &new, &folder);
         if saved.is_err() {
             // Errors are ignored, because whatever cannot be removed now is found at the next start. Such an order
@@ -168,7 +169,8 @@ impl<'a, S: System> Folder<'a, S> {
     /// they are renamed.
     fn check_readable(&self) -> io::Result<()> {
         let explain = |name: &str, error: io::Error| {
-            let (file, folder) = (self.path.join(name), self.path.display());
+            let file = self.path.join(name);
+            let folder = self.path.display();
             let remedy = format!("Repair it, or give up the order: move all files out of {folder} and keep the folder");
             io::Error::new(error.kind(), format!("{}: {error}. {remedy}", file.display()))
         };

@@ -247,7 +247,8 @@ mod tests {
 
     #[test]
     fn recoveries_are_a_minute_apart_and_end_after_three() {
-        let (mut tracker, mut records) = (Tracker::default(), [record(1, Phase::Installing)]);
+        let mut tracker = Tracker::default();
+        let mut records = [record(1, Phase::Installing)];
         tracker.observe("web", &records, at(0));
 
         let mut times = Vec::new();

@@ -301,7 +301,8 @@ impl NewBatch {
     /// Refuses a command that the longest item would make too long.
     fn check_length(&self) -> Result<(), String> {
         // The item also appears once in the prefix `env HEARSAY_ITEM=…`, which is put before the command.
-        let (template, prefix) = (self.template(), "env".len() + VARIABLE.len() + 1);
+        let template = self.template();
+        let prefix = "env".len() + VARIABLE.len() + 1;
         let uses = 1 + template.all_fields().count();
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
 
@@ -377,7 +378,8 @@ impl Batch {
     /// Returns the action that runs one item, with its options. `number` is the item's position, and `slot` is the
     /// value of `{%}`.
     pub(crate) fn work(&self, item: &str, number: u32, slot: u32) -> (Action, HostOptions) {
-        let (mut command, mut options) = (self.template().fill(item, number, slot), self.options.clone());
+        let mut command = self.template().fill(item, number, slot);
+        let mut options = self.options.clone();
         if options.script.is_some() {
             // The command cannot get a prefix here, because its first word is the script's name.
             options.env.insert(VARIABLE.to_owned(), item.to_owned());

@@ -280,7 +280,8 @@ impl Work {
             return action.to_json();
         }
 
-        let (mut json, options) = (serde_json::json!(action), serde_json::json!(options));
+        let mut json = serde_json::json!(action);
+        let options = serde_json::json!(options);
         if let (Some(keys), Value::Object(options)) = (json[action.name()].as_object_mut(), options) {
             keys.extend(options);
         }

@@ -22,7 +22,8 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
 
     let invalid = || format!("`{pattern}` has an invalid range: write h[1-3], h[01-10], h[1,4-6] or db-[a-c]");
     let max = if pattern.contains('*') { WILDCARDS_MAX } else { NAMES_MAX };
-    let (mut names, mut rest) = (vec![String::new()], pattern);
+    let mut names = vec![String::new()];
+    let mut rest = pattern;
 
     while let Some((before, after)) = rest.split_once('[') {
         let (ranges, after) = after.split_once(']').filter(|_| !before.contains(']')).ok_or_else(invalid)?;

@@ -180,7 +180,8 @@ impl TryFrom<String> for Select {
             character == ',' && !is_in_range
         };
 
-        let (mut terms, mut names) = (Vec::new(), 0);
+        let mut terms = Vec::new();
+        let mut names = 0;
         for term in text.split(is_separator) {
             let term = Term::parse(term)?;
             for part in &term.parts {

@@ -28,12 +28,14 @@ impl Time {
 impl fmt::Display for Time {
     /// Writes the time in the form `2026-12-18 10:42:07 UTC`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, second) = (self.0 / 86_400_000, self.0 / 1000 % 86_400);
+        let days = self.0 / 86_400_000;
+        let second = self.0 / 1000 % 86_400;
 
         // The date is computed from the days since 1 March of the year 0, so that a leap day is the last day of its
         // year. The calendar repeats every 400 years (146,097 days).
         let days = days + 719_468;
-        let (cycle, day) = (days / 146_097, days % 146_097);
+        let cycle = days / 146_097;
+        let day = days % 146_097;
         let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
         let day = day - (365 * year + year / 4 - year / 100);
 
@@ -43,7 +45,9 @@ impl fmt::Display for Time {
         let (month, is_next_year) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
         let year = cycle * 400 + year + is_next_year;
 
-        let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
+        let hour = second / 3600;
+        let minute = second / 60 % 60;
+        let second = second % 60;
         write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
     }
 }

@@ -41,7 +41,8 @@ fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
 
 /// Compares two parts of versions as Debian does: it alternates between runs of non-digits and runs of digits.
 fn compare(a: &str, b: &str) -> Ordering {
-    let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
+    let mut a = a.as_bytes();
+    let mut b = b.as_bytes();
     while !a.is_empty() || !b.is_empty() {
         let [text_a, text_b] = [&mut a, &mut b].map(|rest| take(rest, |byte| !byte.is_ascii_digit()));
         let [number_a, number_b] = [&mut a, &mut b].map(|rest| {

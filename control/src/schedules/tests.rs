@@ -93,7 +93,8 @@ fn many_outages_take_bounded_room_and_forget_no_run() {
 
 #[test]
 fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
-    let (mut progress, busy) = (Progress::default(), Situation { open: Some(7), ..IDLE });
+    let mut progress = Progress::default();
+    let busy = Situation { open: Some(7), ..IDLE };
     let now = |hour| Now { wall: at(hour * HOUR), steady: Duration::MAX };
     let overlap = "skipped the run of 1970-01-01 01:00:00 UTC: job 7 of an earlier run has not ended";
     assert_eq!(progress.poll(now(1), &Hourly, busy)[0].to_string(), overlap);

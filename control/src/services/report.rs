@@ -86,7 +86,9 @@ impl Report {
     /// Returns a report that has no settings version and no fingerprint.
     #[must_use]
     pub fn new(service: &str, role: &str, state: State, detail: &str) -> Self {
-        let (service, role, detail) = (service.to_owned(), role.to_owned(), text::clean(detail, DETAIL_MAX));
+        let service = service.to_owned();
+        let role = role.to_owned();
+        let detail = text::clean(detail, DETAIL_MAX);
         Self { service, role, state, detail, settings_version: None, fingerprint: String::new() }
     }
 

@@ -241,7 +241,9 @@ impl Manifest {
         let Some(default) = self.settings.get(name) else {
             let known: Vec<&str> = self.settings.keys().map(String::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            let (stack, version, name) = (&self.name, &self.version, text::clean(name, text::NAME_MAX));
+            let stack = &self.name;
+            let version = &self.version;
+            let name = text::clean(name, text::NAME_MAX);
             let other = match &self.conf {
                 Some(_) => format!(". To pass it to the software as it is, write {CONF}{name}"),
                 None if name.starts_with(CONF) => ". A later version may pass others on: see --stack".to_owned(),

@@ -13,7 +13,8 @@ use super::World;
 fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
     world.server.engine.call(world.server.now, 1, call);
 
-    let (mut response, mut actions) = (None, Vec::new());
+    let mut response = None;
+    let mut actions = Vec::new();
     for effect in world.server.handle([]) {
         match effect {
             Effect::Answer { answer, .. } => response = Some(answer),
@@ -116,7 +117,8 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
     submit(&mut world, &job("h1")).unwrap();
     world.result("h1", 1, Outcome::Successful);
     world.result("h1", 2, Outcome::Failed);
-    let (job, options) = (world.server.store.job(1), world.server.store.options[&1].clone());
+    let job = world.server.store.job(1);
+    let options = world.server.store.options[&1].clone();
     let (_, actions) = call(&mut world, Call::Retry { who: "olga".to_owned(), job, options });
     assert_eq!(actions, [r#"{"exec":{"command":["sh","-c","b"],"cwd":"/srv"}}"#]);
 }

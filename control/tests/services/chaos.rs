@@ -56,7 +56,8 @@ fn all_members_end_with_the_current_version_or_are_named() {
     let mut ends = BTreeMap::<&str, u64>::new();
 
     for seed in 0..seeds {
-        let (mut world, mut dice) = (World::new(), Dice(seed));
+        let mut world = World::new();
+        let mut dice = Dice(seed);
         // In half of the runs, the new settings make the member on one host unhealthy.
         let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][dice.below(6)];
         let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood}))).unwrap();
@@ -68,7 +69,8 @@ fn all_members_end_with_the_current_version_or_are_named() {
         world.absent.clone().iter().for_each(|host| world.connect(host));
         world.until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
 
-        let (operation, current) = (&world.operations[&id], world.services["zk"].version().number);
+        let operation = &world.operations[&id];
+        let current = world.services["zk"].version().number;
         // Version 1 has the initial settings, and version 2 the changed ones.
         assert_eq!(current, if operation.state == State::Successful { 2 } else { 1 }, "seed {seed}");
         assert_eq!(operation.debts.is_empty(), operation.state != State::Inconsistent, "seed {seed}");

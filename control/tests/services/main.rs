@@ -183,7 +183,8 @@ fn adding_continues_and_formats_once() {
 
 #[test]
 fn interrupted_or_lost_storage_needs_a_person() {
-    let (mut world, request) = (World::new(), new(stack("web", &[]), "h1"));
+    let mut world = World::new();
+    let request = new(stack("web", &[]), "h1");
     let id = world.begin(Kind::Add, "w", &request).unwrap();
     world.until(at("h1", Verb::Init));
     // This kills the step after `init.sh` has written data, but before its end is recorded.

@@ -87,7 +87,9 @@ impl World {
     pub(crate) fn new() -> Self {
         let mut world = Self::default();
         for host in ["h1", "h2", "h3", "h4"].map(str::to_owned) {
-            let (cluster, machine, key_hash) = ("c".to_owned(), host.clone(), host.clone());
+            let cluster = "c".to_owned();
+            let machine = host.clone();
+            let key_hash = host.clone();
             let new = Enrolment {
                 host: host.clone(),
                 cluster,
@@ -171,7 +173,8 @@ impl World {
 
         let open_orders: Vec<u64> = self.orders.iter().filter(|it| it.0 == host).map(|it| it.1).collect();
         let former = open_orders.iter().filter_map(|&order| self.former(host, order)).collect();
-        let (last_order, gossip_address) = (self.hosts[host].next_order - 1, "192.0.2.1:1".to_owned());
+        let last_order = self.hosts[host].next_order - 1;
+        let gossip_address = "192.0.2.1:1".to_owned();
         let hello = Hello { version: VERSION, last_order, open_orders, gossip_address };
 
         self.ask(engine::Request::Open { host: host.to_owned(), key_hash: host.to_owned(), hello, former });
@@ -201,7 +204,8 @@ impl World {
             tasks: self.tasks.values().filter(|task| task.job == job.id).cloned().collect(),
         };
         let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(job).collect();
-        let (hosts, last_job) = (self.hosts.values().cloned().collect(), self.jobs.len() as u64);
+        let hosts = self.hosts.values().cloned().collect();
+        let last_job = self.jobs.len() as u64;
         // The world does not record the ids of events, so `last_event` is simply a large number.
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 1 << 20 });
 

@@ -71,7 +71,8 @@ impl DatagramOrder {
         let (action, tag) = rest.split_first_chunk()?;
         token.authenticate(&datagram[..datagram.len() - tag.len()]).verify_slice(tag).ok()?;
 
-        let (address, action) = (u128::from_be_bytes(*address), u128::from_be_bytes(*action));
+        let address = u128::from_be_bytes(*address);
+        let action = u128::from_be_bytes(*action);
         let outage = match (action >> 64) as u32 {
             0 => Outage::Sleep(Span::new(Duration::from_nanos(action as u64)).ok()?),
             1 => Outage::Leave,

@@ -218,7 +218,8 @@ fn events(plan: &Plan) -> Result<(), Fail> {
 /// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
 /// protocol's table in the file.
 pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[Step]) -> Result<Config, Fail> {
-    let (events, place) = (&plan.events, |key: &str| [section, &[key.into()]].concat());
+    let events = &plan.events;
+    let place = |key: &str| [section, &[key.into()]].concat();
     let config = protocol.config().or_else(|message| {
         // The message begins with the offending key. If the file does not contain that key, the error points to the
         // section instead.
@@ -246,7 +247,8 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
 
 /// Checks the faults of the setting at `index` for a cluster of `size` nodes.
 fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Fail> {
-    let (drawn, mut gone) = (extended.to_draw(setting, size), Gone::default());
+    let drawn = extended.to_draw(setting, size);
+    let mut gone = Gone::default();
     for (number, (written, fault)) in setting.faults.iter().zip(&drawn.faults).enumerate() {
         let place = |key: &str| path!["setting", index, "fault", number, key];
         let options = extended.fault_options(&setting.name, number as u32);
@@ -372,7 +374,8 @@ pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
     let mut distinct = BTreeSet::new();
     for name in names {
         if node_index(name).is_none_or(|index| index >= smallest) {
-            let (first, last) = (node_name(0), node_name(smallest - 1));
+            let first = node_name(0);
+            let last = node_name(smallest - 1);
             return Err(format!("{name:?} is not a node of every cluster ({first} to {last})"));
         }
         if !distinct.insert(name) {

@@ -143,7 +143,8 @@ const KEYS: [&str; 12] = [
 
 /// Deserialises a latency that is written as a table, such as `{ file = "times.csv", unit = "ms" }`.
 fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
-    let (mut found, mut options) = (Vec::new(), Options::default());
+    let mut found = Vec::new();
+    let mut options = Options::default();
     while let Some(key) = map.next_key::<String>()? {
         match key.as_str() {
             "constant" => found.push(Latency::Constant(map.next_value()?)),

@@ -164,13 +164,15 @@ impl Topology {
 
         for &size in sizes {
             let neighbours = self.neighbours(size);
-            let (mut reached, mut open) = (BTreeSet::from([0]), vec![0]);
+            let mut reached = BTreeSet::from([0]);
+            let mut open = vec![0];
             while let Some(node) = open.pop() {
                 open.extend(neighbours[node as usize].iter().filter(|other| reached.insert(**other)));
             }
 
             if let Some(apart) = (0..size).find(|node| !reached.contains(node)) {
-                let (apart, first) = (node_name(apart), node_name(0));
+                let apart = node_name(apart);
+                let first = node_name(0);
                 return Err(format!(
                     "in a cluster of {size}, {file} has no path from {first} to {apart}: add an edge, or remove \
                      this size"

@@ -52,7 +52,8 @@ pub fn create_folder(
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |it: &ExtendedManifest| {
         let program = it.node_program.as_ref().map(|it| format!("{} (SHA-256 {:.12})", it.name, it.sha256));
-        let (backend, it) = (it.awaited.as_ref().map(|_| "--await-nodes".to_owned()), &it.manifest);
+        let backend = it.awaited.as_ref().map(|_| "--await-nodes".to_owned());
+        let it = &it.manifest;
         let backend = backend.unwrap_or_else(|| it.backend.to_string());
         let program = program.unwrap_or_else(|| "hearsay-node".to_owned());
         [it.seed.to_string(), backend, it.version.clone(), it.commit.clone(), program]

@@ -53,7 +53,9 @@ struct Outline {
 /// Reads and indexes the parts at `paths`, and returns them sorted by part number. Fails with a list of all problems
 /// unless they form one complete sweep.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
-    let (mut sources, mut seen, mut problems) = (Vec::<Source>::new(), BTreeSet::new(), Vec::new());
+    let mut sources = Vec::<Source>::new();
+    let mut seen = BTreeSet::new();
+    let mut problems = Vec::new();
 
     for path in paths {
         let log = if path.is_dir() { path.join(RECORDS) } else { path.clone() };
@@ -135,7 +137,8 @@ fn gaps(sources: &[Source]) -> Vec<String> {
 /// Scans a log for the byte ranges and the state of each run. `io` converts an I/O error.
 fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32, Lines>, ReadError> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(log).map_err(&io)?);
-    let (mut runs, mut buffer) = (BTreeMap::<u32, Lines>::new(), Vec::new());
+    let mut runs = BTreeMap::<u32, Lines>::new();
+    let mut buffer = Vec::new();
     // Skip the first line, which is the manifest.
     let mut start = input.skip_until(b'\n').map_err(&io)? as u64;
 
@@ -152,7 +155,8 @@ fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32
             message: error.to_string(),
         })?;
 
-        let (run, end) = (runs.entry(outline.run).or_default(), start + len as u64);
+        let run = runs.entry(outline.run).or_default();
+        let end = start + len as u64;
         match run.bytes.last_mut() {
             Some(bytes) if bytes.end == start => bytes.end = end,
             _ => run.bytes.push(start..end),
@@ -180,7 +184,8 @@ impl Source {
     /// Lists the differences that show that two parts belong to different sweeps.
     fn differences(&self, other: &Self) -> Vec<String> {
         let mut found = differences(&self.manifest, &other.manifest);
-        let (ours, theirs) = (self.part().count(), other.part().count());
+        let ours = self.part().count();
+        let theirs = other.part().count();
         found.extend((ours != theirs).then(|| format!("{ours} parts instead of {theirs}")));
         found
     }
@@ -188,7 +193,8 @@ impl Source {
     /// Returns a message if the part has incomplete runs, or if its records do not match their hash. Returns `None` if
     /// it can be merged.
     fn unfinished(&self) -> io::Result<Option<String>> {
-        let (manifest, name) = (&self.manifest.manifest, self.name.display());
+        let manifest = &self.manifest.manifest;
+        let name = self.name.display();
         let wanted = self.manifest.runs();
         let done = wanted.iter().filter(|run| self.runs.get(&run.index).is_some_and(|it| it.is_complete)).count();
         if done < wanted.len() || (manifest.backend == Backend::Sim && manifest.trace_hash.is_none()) {

@@ -142,7 +142,8 @@ unsafe extern "C" fn memmove(to: *mut u8, from: *const u8, len: usize) -> *mut u
     }
 
     // The destination begins inside the source, so the bytes are copied backwards.
-    let (end_to, end_from) = (to.wrapping_add(len).wrapping_sub(1), from.wrapping_add(len).wrapping_sub(1));
+    let end_to = to.wrapping_add(len).wrapping_sub(1);
+    let end_from = from.wrapping_add(len).wrapping_sub(1);
     // SAFETY: the caller guarantees that both ranges are valid. `cld` restores the direction flag.
     unsafe {
         core::arch::asm!("std", "rep movsb", "cld", inout("rcx") len => _, inout("rdi") end_to => _, inout("rsi") end_from => _);

@@ -47,7 +47,8 @@ impl Permutation {
     /// Applies the Feistel network once. The result may be `len` or greater.
     fn encrypt(&self, value: u32) -> u32 {
         let mask = ((1_u64 << self.half_bits) - 1) as u32;
-        let (mut left, mut right) = ((value >> self.half_bits) & mask, value & mask);
+        let mut left = (value >> self.half_bits) & mask;
+        let mut right = value & mask;
         for key in self.keys {
             (left, right) = (right, left ^ (mix(right ^ key) & mask));
         }

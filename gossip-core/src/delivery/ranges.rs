@@ -69,7 +69,8 @@ mod tests {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
             let mut draw = |bound| u64::from(rng.below(bound));
-            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut set = BTreeSet::new();
 
             for _ in 0..40 {
                 let start = draw(100);

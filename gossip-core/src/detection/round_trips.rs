@@ -35,7 +35,8 @@ pub(crate) struct RoundTrips(Vec<RoundTrip>);
 impl RoundTrips {
     /// Adds a measured round trip.
     pub(crate) fn sample(&mut self, slot: Slot, rtt: Duration) {
-        let (len, wanted) = (self.0.len(), slot as usize + 1);
+        let len = self.0.len();
+        let wanted = slot as usize + 1;
         if len < wanted {
             // Members are probed in a random order, so the vector grows only about ln N times for N members.
             self.0.reserve_exact(wanted - len);

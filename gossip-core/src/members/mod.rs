@@ -109,7 +109,8 @@ impl<A: Address> Members<A> {
     ) -> Self {
         let table =
             shared.map_or_else(|| Arc::new(Table::new(FixedState::with_seed(hash_seed))), |table| table.0.clone());
-        let (found, cycle) = (table.find(&local), Cycle::NEW);
+        let found = table.find(&local);
+        let cycle = Cycle::NEW;
         let mut members = Self {
             table,
             me: found.unwrap_or(0),

@@ -45,7 +45,8 @@ mod tests {
 
     #[test]
     fn the_successor_follows_all_changes() {
-        let (mut rng, mut members) = (Rng::new(1), Members::new(12_u16, 0, &[], 0, None));
+        let mut rng = Rng::new(1);
+        let mut members = Members::new(12_u16, 0, &[], 0, None);
         let mut alive = alloc::collections::BTreeSet::new();
 
         for incarnation in 0..5_000 {

@@ -148,13 +148,15 @@ impl<A: Address> Table<A> {
     /// metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
         let Some(row) = self.get_mut(slot) else { return };
-        let (identity, old) = (hash_of(&row.addr), row.claim());
+        let identity = hash_of(&row.addr);
+        let old = row.claim();
         (row.incarnation, row.state) = (claim.incarnation, claim.state);
 
         let known = self.metadata(slot);
         let item =
             |claim: Claim, metadata| claim.state.is_live().then(|| member_item(identity, claim.incarnation, metadata));
-        let (before, after) = (item(old, known), item(claim, metadata.unwrap_or(known)));
+        let before = item(old, known);
+        let after = item(claim, metadata.unwrap_or(known));
         before.into_iter().chain(after).for_each(|item| self.digests.toggle(item));
         self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
 

@@ -41,7 +41,8 @@ fn slots_survive_the_removal_of_others() {
 #[test]
 fn the_digest_depends_on_the_members_not_on_the_order_of_changes() {
     let digest = |members: &Members<u16>| members.digests().all();
-    let (mut one, mut other) = (table(3), node(3, 99));
+    let mut one = table(3);
+    let mut other = node(3, 99);
     for addr in [2, 0, 1] {
         other.insert(addr, ALIVE, None);
     }

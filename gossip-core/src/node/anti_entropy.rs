@@ -185,7 +185,8 @@ impl<A: Address> Node<A> {
         };
         let mut gap = least.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
 
-        let (tried, bit) = (if fruitless == 0 { 0 } else { state.tried }, 1 << (difference % u64::BITS));
+        let tried = if fruitless == 0 { 0 } else { state.tried };
+        let bit = 1 << (difference % u64::BITS);
         if fruitless > 0 && tried & bit == 0 {
             gap = gap.min(self.config.sync_interval);
         }
@@ -300,7 +301,8 @@ impl<A: Address> Node<A> {
         // Symbols that this node did not request leave the running exchange unchanged.
         let few = symbols.len() <= SYMBOLS_PER_DATAGRAM_MAX as usize * SYMBOL_LEN;
         let requested = self.anti_entropy.running.take_if(|exchange| {
-            let (held, same) = (exchange.symbols.len(), (exchange.bits, exchange.buckets) == (bits, buckets));
+            let held = exchange.symbols.len();
+            let same = (exchange.bits, exchange.buckets) == (bits, buckets);
             let next = first == 0 || (same && first as usize == held);
             // Symbols can be early only if some are held already. After the sketch was restarted, symbols of the
             // earlier sketch are useless.
@@ -412,7 +414,8 @@ impl<A: Address> Node<A> {
         let mut wanted: Vec<u32> = core::iter::from_fn(|| reader.u32()).collect();
         wanted.sort_unstable();
 
-        let (mut members, mut events) = (corrections, Vec::new());
+        let mut members = corrections;
+        let mut events = Vec::new();
         if !wanted.is_empty() && self.grant(LIST_GRANTS) {
             let (known, kept) = self.select(|item| wanted.binary_search(&identity(item)).is_ok());
             members.extend(known);

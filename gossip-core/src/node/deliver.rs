@@ -146,7 +146,8 @@ impl<A: Address> Node<A> {
     fn deliver(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>, payload: Bytes) {
         self.counters.events_received += 1;
 
-        let (id, hops) = (EventId { origin: rumor.origin, sequence: rumor.sequence }, rumor.hops);
+        let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
+        let hops = rumor.hops;
         let Arrival { from, via, .. } = arrival;
         let event = match rumor.attributes.kind {
             RumorKind::Event => Event::UserEvent { id, payload, hops, from, via },

@@ -82,7 +82,8 @@ impl<A: Address> Node<A> {
     pub(super) fn encode_ask(&self, now: Instant, buffer: &mut [u8], Ask { sequence, entry }: &Ask) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_ASK, body: &[] })?;
         let age_ms = u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX);
-        let (origin, attributes) = (self.local(), entry.attributes);
+        let origin = self.local();
+        let attributes = entry.attributes;
         let rumor = Rumor { origin, sequence: *sequence, age_ms, hops: 1, attributes, payload: &entry.payload };
         encoder.push_rumor((rumor, entry.stamp)).then(|| encoder.finish())
     }

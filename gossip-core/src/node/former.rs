@@ -206,9 +206,11 @@ impl<A: Copy + PartialEq> Former<A> {
         let next = current().nth(FAVOURITES_MAX);
         let favourites = next.map_or(called, |next| current().take_while(|entry| has_more(entry, next)).count());
 
-        let (first, others) = (seeds.len() + favourites, called - favourites);
+        let first = seeds.len() + favourites;
+        let others = called - favourites;
         let round = first + others.min(OTHERS);
-        let (rounds, mut place) = (self.turn.checked_div(round)?, self.turn % round);
+        let rounds = self.turn.checked_div(round)?;
+        let mut place = self.turn % round;
         self.turn += 1;
         if place >= first {
             place = first + (rounds * others.min(OTHERS) + place - first) % others;

@@ -76,7 +76,8 @@ impl<A: Address> Node<A> {
     /// Confirms the suspicion of a member if that member has failed an indirect probe by this node. A node whose local
     /// health score is above 0 does not confirm, because the fault may be its own.
     pub(super) fn corroborate_suspicion(&mut self, slot: Slot) {
-        let (addr, state) = (self.members.row(slot).addr, self.members.row(slot).state);
+        let addr = self.members.row(slot).addr;
+        let state = self.members.row(slot).state;
         if state == MemberState::Suspect
             && self.detector.awareness.score() == 0
             && self.detector.indirect.iter().any(|probe| probe.target == addr && probe.has_failed())

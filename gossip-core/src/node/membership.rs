@@ -86,7 +86,8 @@ impl<A: Address> Node<A> {
     /// overrides the metadata of that process, even at members that do not notice the restart.
     pub(super) fn raise_incarnation(&mut self, incarnation: u32) {
         let me = self.members.me();
-        let (own, is_first) = (self.members.metadata(me), self.members.row(me).incarnation == 0);
+        let own = self.members.metadata(me);
+        let is_first = self.members.row(me).incarnation == 0;
 
         let version = incarnation.checked_mul(TAKEOVER_STEP).filter(|&version| version < INCARNATION_MAX);
         let version = version.filter(|&version| self.is_current && is_first && (1..version).contains(&own.version));

@@ -41,7 +41,8 @@ impl<A> Outbox<A> {
 
     /// Drops the newest messages beyond `max`, failure detection messages last. Returns the number of dropped messages.
     pub(super) fn truncate(&mut self, max: usize) -> usize {
-        let (before, max) = (self.len(), max.saturating_sub(self.ack.is_some().into()));
+        let before = self.len();
+        let max = max.saturating_sub(self.ack.is_some().into());
         self.others.truncate(max.saturating_sub(self.urgent.len()));
         self.urgent.truncate(max);
         before - self.len()

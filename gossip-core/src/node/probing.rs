@@ -76,7 +76,9 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let (target, seq, addr) = (probe.target, probe.seq, probe.addr);
+        let target = probe.target;
+        let seq = probe.seq;
+        let addr = probe.addr;
         self.counters.probes_indirect += 1;
         if !self.detector.suspicions.contains_key(&target) {
             self.detector.stall.on_unanswered();
@@ -129,7 +131,8 @@ impl<A: Address> Node<A> {
         let Some(probe) = self.detector.probe.take().filter(|probe| !probe.acked) else { return };
 
         self.counters.probes_failed += 1;
-        let (helpers, nacks) = (probe.helpers(), probe.nacks());
+        let helpers = probe.helpers();
+        let nacks = probe.nacks();
         self.detector.awareness.on_probe_failure(helpers, helpers - nacks, self.config.awareness_max);
         self.events.push_back(Event::ProbeFailed { addr: probe.addr, helpers, nacks });
 
@@ -184,7 +187,8 @@ impl<A: Address> Node<A> {
         }
 
         self.timers.set(Timer::Suspicion(slot), suspicion.deadline());
-        let (addr, confirmations) = (self.members.row(slot).addr, suspicion.confirmations());
+        let addr = self.members.row(slot).addr;
+        let confirmations = suspicion.confirmations();
         self.events.push_back(Event::SuspicionConfirmed { addr, accuser, confirmations, reported_by });
 
         self.updates.insert(slot);
@@ -214,7 +218,8 @@ impl<A: Address> Node<A> {
         let is_witness =
             |addr: &&A| members.find(addr).is_some_and(|slot| members.row(slot).state == MemberState::Alive);
         for (&slot, suspicion) in &mut detector.suspicions {
-            let (before, accusers) = (suspicion.deadline(), suspicion.accusers().iter().filter(is_witness).count());
+            let before = suspicion.deadline();
+            let accusers = suspicion.accusers().iter().filter(is_witness).count();
             suspicion.limit(end.filter(|_| accusers >= witnesses));
             if suspicion.deadline() != before {
                 timers.set(Timer::Suspicion(slot), suspicion.deadline());

@@ -127,7 +127,8 @@ impl<A: Address> Node<A> {
             Noted::New => {
                 if let Some(payload) = payload {
                     self.counters.answers_received += 1;
-                    let (id, payload) = (EventId { origin: self.local(), sequence }, Bytes::copy_from_slice(payload));
+                    let id = EventId { origin: self.local(), sequence };
+                    let payload = Bytes::copy_from_slice(payload);
                     self.events.push_back(Event::QueryAnswer { id, from, payload });
                 } else if self.has_extensions() {
                     self.events.push_back(Event::QueryReceipt { id: EventId { origin: self.local(), sequence }, from });

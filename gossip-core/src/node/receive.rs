@@ -380,7 +380,8 @@ impl<A: Address> Node<A> {
 
     /// Stores newer metadata of a member, and leaves its incarnation and state unchanged.
     fn renew_metadata(&mut self, slot: Slot, metadata: Metadata<'_>) {
-        let (addr, claim) = (self.members.row(slot).addr, self.members.row(slot).claim());
+        let addr = self.members.row(slot).addr;
+        let claim = self.members.row(slot).claim();
         let changed = metadata.bytes != self.members.metadata(slot).bytes;
         self.members.set(slot, claim, Some(metadata));
         self.counters.updates_applied += 1;

@@ -69,7 +69,8 @@ impl<A: Address> Node<A> {
     /// Applies the new `tombstone_lifetime`, the time for which dead members and members that left are remembered. If
     /// the table exceeds `members_max`, forgets the members whose tombstones expire first.
     fn shrink_members(&mut self, old: &Config) {
-        let (before, after) = (old.tombstone_lifetime, self.config.tombstone_lifetime);
+        let before = old.tombstone_lifetime;
+        let after = self.config.tombstone_lifetime;
         let mut tombstones: Vec<_> =
             self.timers.tombstones().map(|(slot, deadline)| (deadline - before + after, slot)).collect();
         tombstones.sort_unstable();

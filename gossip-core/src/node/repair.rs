@@ -215,7 +215,8 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let (mut confirmed, mut behind) = (self.log.end(), 0);
+        let mut confirmed = self.log.end();
+        let mut behind = 0;
         for peer in self.peer_slots(0).map(|slot| self.polls.peers.get(&slot)) {
             if !peer.is_some_and(|peer| peer.is_out_of_contact(now, &self.config)) {
                 let has = peer.map_or(0, |peer| peer.has);
@@ -236,7 +237,8 @@ impl<A: Address> Node<A> {
 
     /// Queues a poll for a member. If a poll is still pending, repeats it with the same token.
     fn poll(&mut self, now: Instant, slot: Slot) {
-        let (carries_events, token) = (self.old_members.contains(&slot), self.ping_token());
+        let carries_events = self.old_members.contains(&slot);
+        let token = self.ping_token();
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
 

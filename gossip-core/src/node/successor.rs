@@ -71,7 +71,8 @@ impl<A: Address> Node<A> {
             return self.end_repetitions(now);
         };
 
-        let (to, least) = (self.members.row(successor).addr, self.config.retransmission_min());
+        let to = self.members.row(successor).addr;
+        let least = self.config.retransmission_min();
         let pause = self.detector.round_trips.retransmission_timeout(successor, least).unwrap_or(least);
         self.timers.set(Timer::Successor, now + pause * (1 << (count + 1).saturating_sub(STEADY_PINGS)));
 

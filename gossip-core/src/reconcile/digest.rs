@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn coarse_buckets_are_the_sum_of_fine_ones_and_show_where_sets_differ() {
-        let (mut one, mut other) = (Digests::default(), Digests::default());
+        let mut one = Digests::default();
+        let mut other = Digests::default();
         for sequence in 0..500 {
             one.toggle(event(7, sequence));
             other.toggle(event(7, sequence));

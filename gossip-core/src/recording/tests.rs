@@ -48,7 +48,8 @@ fn recorded(max: u64) -> Vec<u8> {
 fn replay(bytes: &[u8]) -> Result<(u32, Option<bool>), ReplayError> {
     let (birth, mut reader) = Reader::new::<u16>(bytes)?;
     let mut node = birth.node()?;
-    let (mut outputs, mut equal) = (Outputs::default(), 0);
+    let mut outputs = Outputs::default();
+    let mut equal = 0;
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {
             Entry::Input(now, input) => give(&mut node, now, input, &mut outputs),

@@ -45,7 +45,8 @@ impl Previous {
         }
 
         next.len = address.encode(&mut next.bytes)?;
-        let (old, new) = (&self.bytes[..self.len], &next.bytes[..next.len]);
+        let old = &self.bytes[..self.len];
+        let new = &next.bytes[..next.len];
         if old.len() != new.len() {
             return Some(Coded { next, shared: None });
         }
@@ -70,7 +71,8 @@ impl Previous {
         // If two or more bytes at the ends are shared, the delta form is shorter and the plain form is not valid.
         if old.len() == len && len >= 2 {
             let same = |at: usize| old[at] == encoded[at];
-            let (first, last) = (same(0), same(len - 1));
+            let first = same(0);
+            let last = same(len - 1);
             if (first && (last || same(1))) || (last && same(len - 2)) {
                 return None;
             }
@@ -86,7 +88,8 @@ impl Previous {
     #[inline(always)]
     pub(crate) fn read_delta<A: Address, const CHECKED: bool>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let shared = usize::from(reader.u8()?);
-        let (front, back) = (shared >> 4, shared & NIBBLE);
+        let front = shared >> 4;
+        let back = shared & NIBBLE;
         let end = self.len.checked_sub(back).filter(|&end| front <= end && front + back >= 2)?;
         let new = reader.bytes(end - front)?;
         let old = self.bytes.get_mut(front..end)?;

@@ -111,7 +111,9 @@ pub(crate) struct Receipt {
 impl Receipt {
     pub(crate) fn read(body: &[u8]) -> Option<Self> {
         let reader = &mut Reader::new(body);
-        let (token, uptime_ms, flags) = (reader.varint32()?, reader.varint()?, reader.u8()?);
+        let token = reader.varint32()?;
+        let uptime_ms = reader.varint()?;
+        let flags = reader.u8()?;
 
         let mut holes: Vec<Range<u64>> = Vec::new();
         while !reader.rest().is_empty() && holes.len() < HOLES_MAX {

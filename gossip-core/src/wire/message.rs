@@ -239,7 +239,8 @@ impl<'a, A: Address> Items<'a, A> {
             tag if tag & TAG_KINDS == TAG_RUMOR => Rumor::read(tag, reader).map(|rumor| Some(Item::Rumor(rumor))),
             TAG_COORDINATE => Coordinate::read(reader).map(|coordinate| Some(Item::Coordinate(coordinate))),
             TAG_REMOVAL => {
-                let (addr, incarnation) = (reader.address()?, read_incarnation(reader)?);
+                let addr = reader.address()?;
+                let incarnation = read_incarnation(reader)?;
                 Some(Some(Item::Removal { addr, incarnation }))
             }
             tag if tag & TAG_KINDS == TAG_EXTENSION && self.extensible => reader.string(STRING_MAX).map(|_| None),
@@ -376,7 +377,8 @@ fn read_bits(reader: &mut Reader<'_>) -> Option<u8> {
 /// Reads the base-2 logarithm of the number of buckets, and a bit mask of buckets. Refuses a mask that names a bucket
 /// beyond that number.
 fn read_buckets(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
-    let (bits, buckets) = (read_bits(reader)?, reader.u64()?);
+    let bits = read_bits(reader)?;
+    let buckets = reader.u64()?;
     (bits == BUCKET_BITS_MAX || buckets >> (1_u32 << bits) == 0).then_some((bits, buckets))
 }
 

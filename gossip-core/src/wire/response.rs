@@ -36,7 +36,8 @@ const PAYLOAD_MAX: usize = 65_535;
 
 impl<'a> Response<'a> {
     pub(super) fn read(reader: &mut Reader<'a>) -> Option<Self> {
-        let (part, sequence) = (reader.u8()?, reader.varint()?);
+        let part = reader.u8()?;
+        let sequence = reader.varint()?;
         let part = match part {
             RECEIVED => Part::Received,
             ANSWER => Part::Answer(reader.string(PAYLOAD_MAX)?),

@@ -66,7 +66,8 @@ const PAYLOAD_MAX: usize = 65_535;
 impl<'a, A: Address> Rumor<'a, A> {
     /// Reads the bytes after the tag.
     pub(super) fn read(tag: u8, reader: &mut Reader<'a>) -> Option<Self> {
-        let (origin, sequence) = (reader.address()?, reader.varint()?);
+        let origin = reader.address()?;
+        let sequence = reader.varint()?;
         let age_ms = reader.varint32()?;
         let hops = u8::try_from(reader.varint()?).ok()?;
         let lifetime_ms =

@@ -176,7 +176,8 @@ impl Cluster {
     /// delivers no event twice.
     fn input(&mut self, at: usize, input: Input<'_, u16>) {
         let Self { config, now, hosts, flights } = self;
-        let (now, host) = (*now, &mut hosts[at]);
+        let now = *now;
+        let host = &mut hosts[at];
         let Some(node) = &mut host.node else { return };
 
         let is_command = matches!(input, Input::Command(_));

@@ -233,7 +233,8 @@ impl<A: World> Subject<A> {
 
     fn command(&mut self, script: &mut Script<'_>) {
         let max = event_payload_max::<A>(&self.config);
-        let (filler, lens) = (Bytes::from(vec![7; max + 1]), [0, 1, 30, 256, max, max + 1]);
+        let filler = Bytes::from(vec![7; max + 1]);
+        let lens = [0, 1, 30, 256, max, max + 1];
 
         let result = match script.u8() % 12 {
             0 | 1 => {
@@ -293,7 +294,8 @@ impl<A: World> Subject<A> {
 
     /// Stops the node and its twin, and restores both from the node's snapshot.
     fn restart(&mut self, script: &mut Script<'_>) {
-        let (mut bytes, mut others) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut others = Vec::new();
         self.node.snapshot(self.now, &mut bytes);
         self.twin.snapshot(self.now, &mut others);
         assert_eq!(bytes, others, "the twin has the same snapshot");
@@ -310,7 +312,8 @@ impl<A: World> Subject<A> {
             Node::restore(self.now, self.config.clone(), &setup, &before, Duration::ZERO)
                 .expect("it is its own snapshot")
         };
-        let (node, twin) = (restore(), restore());
+        let node = restore();
+        let twin = restore();
         self.evicted += self.node.counters().event_ids_evicted;
         (self.node, self.twin) = (node, twin);
         self.mirror = Mirror::new(&self.node);
@@ -361,7 +364,8 @@ impl<A: World> Subject<A> {
 
     /// Pulls one datagram into a buffer of `len` bytes. Returns false if there is none.
     fn pull(&mut self, len: usize) -> bool {
-        let (mut buffer, mut other) = (vec![0; len], vec![0; len]);
+        let mut buffer = vec![0; len];
+        let mut other = vec![0; len];
         let transmit = self.node.poll_transmit(self.now, &mut buffer);
         assert_eq!(transmit, self.twin.poll_transmit(self.now, &mut other), "the twin sends the same");
         let Some(transmit) = transmit else { return false };

@@ -82,7 +82,8 @@ impl World for SocketAddr {
     fn numbered(number: u8) -> Self {
         let id = u16::from(number & 15);
         if id % 3 == 0 {
-            let (flow, scope) = (u32::from(number >> 4 & 3), u32::from(number >> 6));
+            let flow = u32::from(number >> 4 & 3);
+            let scope = u32::from(number >> 6);
             SocketAddrV6::new(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, id), 7400, flow, scope).into()
         } else {
             (Ipv4Addr::new(10, 0, 0, 1), 7400 + id).into()

@@ -143,7 +143,9 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
     let sealer = if flaw == 1 { A::numbered(script.u8()) } else { from }.canonical();
     let receiver = if flaw == 2 { A::numbered(script.u8()).canonical() } else { local };
     // No keyring has the id 4. The shift limits the counter to its 48 bits.
-    let (id, session, counter) = (script.u8() % 5, u64::from(script.u8() % 4), script.number() >> 16);
+    let id = script.u8() % 5;
+    let session = u64::from(script.u8() % 4);
+    let counter = script.number() >> 16;
     let secret = if flaw == 3 { Key::new(id, [0xff; 32]) } else { key(id) };
     let seal = Seal::new(id, session, counter);
 
@@ -157,7 +159,8 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
 
     let mut changed = false;
     if flaw == 4 {
-        let (at, change) = (usize::from(script.u8()) % bytes.len(), script.u8());
+        let at = usize::from(script.u8()) % bytes.len();
+        let change = script.u8();
         bytes[at] ^= change;
         changed = change != 0;
     } else if flaw == 5 {

@@ -55,7 +55,8 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
 fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
     use gossip_core::recording::{Birth, Entry, Reader, Recording, ReplayError};
 
-    let (at, first) = (Instant::ZERO, keyring(&[1]));
+    let at = Instant::ZERO;
+    let first = keyring(&[1]);
     let setup = Setup { seed: 5, life: 7, keyring: Some(&first), ..Setup::new(1_u16) };
     let mut recording = Recording::new(1 << 20, &Birth::new(at, &Config::lan(), &setup)).unwrap();
     let mut node = Node::new(at, Config::lan(), &setup).unwrap();

@@ -15,7 +15,9 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
     let seeds: Vec<u16> = (2..12).collect();
     node.handle(start, Input::Command(Command::Join { seeds })).unwrap();
 
-    let (mut now, mut sent, mut wakes) = (start, Vec::new(), 0);
+    let mut now = start;
+    let mut sent = Vec::new();
+    let mut wakes = 0;
     while sent.len() < 10 {
         while let Some(transmit) = node.poll_transmit(now, &mut [0; 1400]) {
             sent.push((now, transmit.to));

@@ -18,8 +18,10 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
         Node::with_members(Instant::ZERO, Config::lan(), &Setup { seed: 5, ..Setup::new(addr) }, &table).unwrap()
     };
 
-    let (mut node, mut other) = (fresh(1), fresh(2));
-    let (mut recording, mut sent) = (Vec::new(), Vec::new());
+    let mut node = fresh(1);
+    let mut other = fresh(2);
+    let mut recording = Vec::new();
+    let mut sent = Vec::new();
     let mut give = |now: Instant, input: Input<'_, u16>| {
         recording.push((now, typed::encode(&input).unwrap()));
         node.handle(now, input).unwrap();

@@ -180,9 +180,11 @@ pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Se
         EventKind::Gap { missed } => Contents::Gap { missed: *missed },
     };
 
-    let (ltime, coalesce) = (Some(stamp.time).filter(|&time| time > 0), stamp.coalesce);
+    let ltime = Some(stamp.time).filter(|&time| time > 0);
+    let coalesce = stamp.coalesce;
     let from = origin.filter(|_| !matches!(contents, Contents::Member { .. })).map(|origin| origin.address);
-    let (Event { id, at, who, what }, generation) = (event, origin.map(|origin| origin.generation));
+    let Event { id, at, who, what } = event;
+    let generation = origin.map(|origin| origin.generation);
 
     Line {
         id: *id,

@@ -12,7 +12,8 @@ use crate::State::{Alive, Dead, Left};
 
 /// Handles `GET /metrics`.
 pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse, Problem> {
-    let (address, members) = (app.agent.address(), app.agent.members().await?);
+    let address = app.agent.address();
+    let members = app.agent.members().await?;
     let health = app.agent.with(|driver| driver.node().health_score()).await?;
     let name = members.iter().find(|member| member.address == address).map(|me| me.name.as_str()).unwrap_or_default();
 
@@ -33,7 +34,8 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     let lags = app.agent.state_lag().await?;
     gauge(&mut text, "state_owners_behind", "Members whose newest known state has not arrived.", [("", lags.len())]);
     let lag = lags.first().map_or(0.0, |owner| owner.lag.as_secs_f64());
-    let (name, about) = ("hearsay_state_lag_seconds", "Age of the oldest known change of state that has not arrived.");
+    let name = "hearsay_state_lag_seconds";
+    let about = "Age of the oldest known change of state that has not arrived.";
     let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} gauge\n{name} {lag:.3}");
 
     for (name, count) in app.agent.counters().await? {

@@ -121,7 +121,8 @@ pub(super) struct NewRequest {
 
 /// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
 pub(super) async fn request(State(app): State<App>, Body(new): Body<NewRequest>) -> Result<Response, Problem> {
-    let (payload, timeout) = (payload(new.payload, new.payload_base64)?, new.timeout.as_deref().unwrap_or("5s"));
+    let payload = payload(new.payload, new.payload_base64)?;
+    let timeout = new.timeout.as_deref().unwrap_or("5s");
     let response = app.agent.request(&new.to, &new.name, payload, short_timeout(timeout)?).await;
     Ok(Json(Payload::new(&response.map_err(|error| Problem::from(error).at_member("to"))?)).into_response())
 }

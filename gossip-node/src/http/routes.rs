@@ -82,7 +82,8 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     };
     let (health_score, network, key_ids) = app.agent.with(read).await?;
 
-    let (address, list) = (app.agent.address(), app.agent.members().await?);
+    let address = app.agent.address();
+    let list = app.agent.members().await?;
     let mut members = BTreeMap::from([("alive", 0), ("dead", 0), ("left", 0)]);
     for member in &list {
         *members.entry(word(member.state)).or_default() += 1;

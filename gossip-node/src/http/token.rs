@@ -121,7 +121,8 @@ mod tests {
     #[test]
     fn only_this_machine_with_the_token_gets_the_api() {
         let token = Token::new(Some("secret".to_owned())).unwrap();
-        let (here, there) = (true, false);
+        let here = true;
+        let there = false;
         for (is_here, host, authorization, path, status) in [
             (here, "127.0.0.1:7402", "Bearer secret", "/api/self", None),
             (here, "localhost:7402", "Bearer secret", "/api/self", None),

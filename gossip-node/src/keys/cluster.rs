@@ -106,7 +106,8 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
     let members = live_members(agent).await?;
     let mut report = Report { members: members.len(), ..Report::default() };
 
-    let (mut reserved, mut inventories) = (Vec::new(), Vec::new());
+    let mut reserved = Vec::new();
+    let mut inventories = Vec::new();
     for (member, response) in call_all(agent, &members, &Request::Reserve(ticket)).await {
         if let Ok(Response::Inventory(inventory)) = response {
             reserved.push(member.clone());
@@ -182,11 +183,14 @@ async fn call_all<'a>(
     request: &Request,
 ) -> Vec<(&'a Member, Result<Response, Error>)> {
     let mut responses: Vec<_> = members.iter().map(|member| (member, Err(Error::Ended))).collect();
-    let (mut waiting, mut calls) = (members.iter().enumerate(), JoinSet::new());
+    let mut waiting = members.iter().enumerate();
+    let mut calls = JoinSet::new();
 
     loop {
         for (at, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
-            let (agent, to, request) = (agent.clone(), member.address, request.write());
+            let agent = agent.clone();
+            let to = member.address;
+            let request = request.write();
             calls.spawn(async move { (at, agent.call(to, Service::Keys, request).await) });
         }
 

@@ -151,7 +151,8 @@ fn number(rest: &mut &[u8]) -> Option<u64> {
 /// Reads a key's id and secret. Returns `None` if they are truncated or the secret is all zeros, which the protocol
 /// cannot use.
 fn key(rest: &mut &[u8]) -> Option<Key> {
-    let (id, mut secret) = (rest.try_get_u8().ok()?, [0; KEY_LEN]);
+    let id = rest.try_get_u8().ok()?;
+    let mut secret = [0; KEY_LEN];
     rest.try_copy_to_slice(&mut secret).ok()?;
     (secret != [0; KEY_LEN]).then(|| Key::new(id, secret))
 }

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn a_second_change_waits_for_the_release_or_the_end_of_the_lease() {
-        let (mut member, now) = (Reservation::default(), Instant::now());
+        let mut member = Reservation::default();
+        let now = Instant::now();
         assert!(member.reserve(now, 1));
 
         member.release(2);

@@ -57,14 +57,16 @@ impl Store {
     /// Checks that a change could be saved: the file must be writable and still hold the keys in use. Returns whether
     /// the file's format stores ids.
     pub(super) fn check(&self, in_use: &Keyring) -> Result<bool, String> {
-        let (path, file) = (self.path()?, self.read()?);
+        let path = self.path()?;
+        let file = self.read()?;
         file::check_writable(path).map_err(|error| unwritable(path, &error))?;
         if file.keyring == *in_use { Ok(file.stores_ids()) } else { Err(edited(path)) }
     }
 
     /// Replaces the keys in use with `new`, durably.
     pub(super) fn save(&self, in_use: &Keyring, new: &Keyring) -> Result<(), String> {
-        let (path, file) = (self.path()?, self.read()?);
+        let path = self.path()?;
+        let file = self.read()?;
         // The file has the new keys already if several agents share it.
         if file.keyring != *in_use && file.keyring != *new {
             return Err(edited(path));

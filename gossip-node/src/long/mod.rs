@@ -96,7 +96,8 @@ impl Agent {
     /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: that is
     /// [`Error::NotDelivered`], a member that is unknown or not alive, or a payload that is too long.
     pub async fn send_long(&self, to: &str, payload: impl Into<Bytes>) -> Result<(), Error> {
-        let (to, payload) = (to.to_owned(), payload.into());
+        let to = to.to_owned();
+        let payload = payload.into();
         if payload.len() > LONG_MESSAGE_MAX {
             return Err(CommandError::PayloadTooLong { len: payload.len(), max: LONG_MESSAGE_MAX }.into());
         }
@@ -147,7 +148,8 @@ async fn transmit(
     to: SocketAddr,
     payload: Bytes,
 ) -> Result<(Link, Sending), String> {
-    let (broken, refused) = (|error| explain(&error, to), |refusal: Refusal| refusal.reason().to_owned());
+    let broken = |error| explain(&error, to);
+    let refused = |refusal: Refusal| refusal.reason().to_owned();
     let mut link = Link::connect(memory, own.address, to).await.map_err(broken)?;
 
     let (greeting, hello) = Greeting::new(own, to, payload).map_err(refused)?;

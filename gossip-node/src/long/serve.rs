@@ -34,7 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Accepts connections until the task is aborted, and serves each one in a task of its own.
 pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<Inbox>) {
-    let (mut connections, memory) = (JoinSet::new(), Arc::new(Semaphore::new(MEMORY_MAX)));
+    let mut connections = JoinSet::new();
+    let memory = Arc::new(Semaphore::new(MEMORY_MAX));
     loop {
         tokio::select! {
             Some(_) = connections.join_next() => {}
@@ -70,7 +71,8 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
     };
 
     // `room` holds the memory for the message until this function returns.
-    let (address, room) = (greeted.from, admit(&greeted, agent, memory).await);
+    let address = greeted.from;
+    let room = admit(&greeted, agent, memory).await;
     let (reply, receiving) = greeted.reply(room.as_ref().map(drop).map_err(|&refusal| refusal));
     link.write(&reply).await?;
     let Some(mut receiving) = receiving else { return Ok(false) };
@@ -93,7 +95,8 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
 /// Checks that the sender is a live member, and reserves memory for its message. The check waits for a while, because a
 /// member that has just joined can connect before the gossip about it arrives.
 async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -> Result<SemaphorePermit<'a>, Refusal> {
-    let (from, deadline) = (hello.from, Instant::now() + MEMBER_TIMEOUT);
+    let from = hello.from;
+    let deadline = Instant::now() + MEMBER_TIMEOUT;
     let is_live = move |driver: &mut Driver| driver.node.member(&from).is_some_and(|member| member.state.is_live());
     while !agent.with(is_live).await.unwrap_or(false) {
         if Instant::now() >= deadline {

@@ -29,7 +29,8 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
         Ok(greeted) => greeted.reply(Ok(())),
         Err(refusal) => (refusal.in_cleartext(), None),
     };
-    let (mut sending, mut receiving) = (greeting.on_reply(&carry(reply))?, receiving.unwrap());
+    let mut sending = greeting.on_reply(&carry(reply))?;
+    let mut receiving = receiving.unwrap();
 
     let mut message = None;
     while let Some(frame) = sending.next_frame() {

@@ -64,7 +64,8 @@ impl Paths {
 
     /// Sends a `Hello`, unless it is longer than `len_max` or `called` is this agent's own address.
     pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
-        let (from, cluster) = (view.node.local(), view.node.config().cluster);
+        let from = view.node.local();
+        let cluster = view.node.config().cluster;
         let flags = flags | self.flags_for(called) | if route == Route::Advertised { 0 } else { INDIRECT };
         let nonce = self.hash(called, Some(epoch(view.now)));
         let hello = Handshake { kind: Kind::Hello, flags, cluster, from, called, seen: from, nonce, ticket: 0 };
@@ -104,7 +105,8 @@ impl Paths {
         bytes: &[u8],
         code: &[u8],
     ) {
-        let (now, called) = (view.now, message.called);
+        let now = view.now;
+        let called = message.called;
         let is_own = self.has_own_nonce(now, &message);
 
         match (message.kind, refusal(view, &message, bytes, code)) {
@@ -165,7 +167,8 @@ impl Paths {
 
     /// Handles the `Welcome` or `Seen` that responds to a `Hello` of this agent.
     fn on_response(&mut self, view: View<'_>, source: SocketAddr, response: Handshake) {
-        let (now, local) = (view.now, view.node.local());
+        let now = view.now;
+        let local = view.node.local();
         let Handshake { kind, flags, from, called, seen, ticket, .. } = response;
         let is_repeated = self.identities.recent(now, called, REORDERING) == Some(&from);
 
@@ -193,7 +196,8 @@ impl Paths {
 
         self.identities.insert(now, called, from);
         if flags & TRANSLATED != 0 || source != from {
-            let (nonce, ticket) = (ticket, self.ticket_for(from));
+            let nonce = ticket;
+            let ticket = self.ticket_for(from);
             let grant = Handshake { kind: Kind::Grant, from: local, nonce, ticket, ..response };
             self.send(view, Route::SecondPort, from, grant, usize::MAX);
             self.take_ticket(view, &response);

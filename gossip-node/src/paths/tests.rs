@@ -53,7 +53,8 @@ impl Host {
 
     /// Processes the pending outputs of `Paths` and of the core, and returns the packets that they send.
     fn sent(&mut self, now: Instant) -> Vec<Vec<u8>> {
-        let (mut sent, mut buffer) = (Vec::new(), [0; 1400]);
+        let mut sent = Vec::new();
+        let mut buffer = [0; 1400];
         while let Some(output) = self.paths.poll() {
             match output {
                 Output::Send(_, _, bytes) => sent.push(bytes),
@@ -77,7 +78,8 @@ impl Host {
 
 /// Returns an unencrypted datagram in the given wire version. It says that the member `listed`, if any, is alive.
 fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAddr>) -> Vec<u8> {
-    let (mut buffer, sender) = ([0; 200], Sender { incarnation: 0, digest: 0 });
+    let mut buffer = [0; 200];
+    let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap();
     if let Some(addr) = listed {
         let claim = Claim { incarnation: 0, state: MemberState::Alive };
@@ -159,7 +161,8 @@ fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
 
 #[test]
 fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
-    let (seed, later) = (v4(5), NOW + Duration::from_secs(1));
+    let seed = v4(5);
+    let later = NOW + Duration::from_secs(1);
     for (version, member) in [(1, seed), (1, v4(6)), (VERSION_MIN, seed), (VERSION_MIN, v4(6))] {
         let mut host = Host::new(v4(1), v4(2), false);
         let prove = prove_for(version, &host.join(seed));
@@ -178,7 +181,9 @@ fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
 #[test]
 fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost() {
     for is_lost in [false, true] {
-        let (mut host, seed, mut now) = (Host::new(v4(1), v4(2), false), v4(5), NOW);
+        let mut host = Host::new(v4(1), v4(2), false);
+        let seed = v4(5);
+        let mut now = NOW;
         let prove = prove_for(1, &host.join(seed));
         host.receive(now, seed, &prove);
         host.receive(now, seed, &plain(1, &Message::Members, Some(v4(6))));

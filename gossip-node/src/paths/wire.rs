@@ -83,14 +83,19 @@ impl<'a> Packet<'a> {
     /// Decodes a packet. Returns `None` for anything else, such as a datagram without an envelope.
     pub(crate) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes.strip_prefix(&[MAGIC])?);
-        let (kind, from, ticket) = (reader.u8()?, reader.address()?, reader.u64()?);
+        let kind = reader.u8()?;
+        let from = reader.address()?;
+        let ticket = reader.u64()?;
         if kind == KIND_ENVELOPE {
             return Some(Self::Envelope { from, ticket, datagram: reader.rest() });
         }
 
-        let (kind, flags) = (Kind::from_byte(kind)?, reader.u8()?);
+        let kind = Kind::from_byte(kind)?;
+        let flags = reader.u8()?;
         let cluster = ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?]));
-        let (called, seen, nonce) = (reader.address()?, reader.address()?, reader.u64()?);
+        let called = reader.address()?;
+        let seen = reader.address()?;
+        let nonce = reader.u64()?;
         Some(Self::Handshake(Handshake { kind, flags, cluster, from, called, seen, nonce, ticket }, reader.rest()))
     }
 

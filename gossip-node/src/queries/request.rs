@@ -60,12 +60,15 @@ impl Agent {
         payload: impl AsRef<[u8]>,
         timeout: Duration,
     ) -> Result<Bytes, Error> {
-        let (member, payload) = (to.to_owned(), Bytes::copy_from_slice(payload.as_ref()));
-        let (mut events, wanted) = (self.events(None), member.clone());
+        let member = to.to_owned();
+        let payload = Bytes::copy_from_slice(payload.as_ref());
+        let mut events = self.events(None);
+        let wanted = member.clone();
         let address = self.with(move |driver| driver.find(&wanted, true)).await??;
 
         let query = Query { name: name.to_owned(), payload, to: vec![member.clone()], timeout };
-        let (mut replies, mut is_received) = (self.ask(query, None, Wanted::Response).await?, false);
+        let mut replies = self.ask(query, None, Wanted::Response).await?;
+        let mut is_received = false;
 
         let mut ended = std::pin::pin!(async {
             while events.next().await.is_some_and(|event| !ends(&event, address)) {}
@@ -119,9 +122,11 @@ impl Agent {
         // A leaving agent waits, up to its timeout, for as long as `_sending` exists.
         let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else { return Ok(()) };
 
-        let (is_error, whole) = (result.is_err(), result.unwrap_or_else(Bytes::from));
+        let is_error = result.is_err();
+        let whole = result.unwrap_or_else(Bytes::from);
         let mut offsets = (0..whole.len().max(1)).step_by(room - HEAD_LEN);
-        let (mut calls, mut failure) = (JoinSet::new(), None);
+        let mut calls = JoinSet::new();
+        let mut failure = None;
         loop {
             for offset in offsets.by_ref().take(if failure.is_none() { WINDOW - calls.len() } else { 0 }) {
                 let mut part = sequence.to_be_bytes().to_vec();
@@ -234,7 +239,9 @@ mod tests {
 
     #[test]
     fn parts_in_any_order_give_the_whole_or_nothing() {
-        let (mut rng, whole, mut complete) = (Xoshiro256PlusPlus::seed_from_u64(1), b"response", 0);
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        let whole = b"response";
+        let mut complete = 0;
         for _ in 0..2_000 {
             let mut assembly = Assembly::default();
             for _ in 0..40 {

@@ -85,7 +85,9 @@ impl Agent {
 
         let mut confirmed = BTreeSet::new();
         loop {
-            let (query, matching, by_address) = (query.clone(), matching.clone(), confirmed.clone());
+            let query = query.clone();
+            let matching = matching.clone();
+            let by_address = confirmed.clone();
             let attempt = move |driver: &mut Driver| {
                 let asked = driver.asked(&query, matching.as_ref())?;
                 let is_for_all = query.to.is_empty() && matching.is_none();
@@ -143,7 +145,8 @@ impl Driver {
     /// Starts each part as a query of the protocol, and returns one stream with the replies to all of them. If
     /// `is_direct` is true, the parts go straight to their members instead of being gossiped.
     fn query(&mut self, query: &Query, parts: Vec<Part>, wanted: Wanted, is_direct: bool) -> Result<Answers, Error> {
-        let (receipts, request) = (wanted != Wanted::Answers, wanted == Wanted::Response);
+        let receipts = wanted != Wanted::Answers;
+        let request = wanted == Wanted::Response;
 
         // Queries whose reader has been dropped are closed first, to free their slots.
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
@@ -155,10 +158,11 @@ impl Driver {
         }
 
         let priority = if self.node.event_backlog() > BACKLOG_MAX { Priority::High } else { Priority::Normal };
-        let (options, stamp) =
-            (QueryOptions { priority, receipts }, Stamp { request, ..self.clock.tick(self.wall.now_ms(), false) });
+        let options = QueryOptions { priority, receipts };
+        let stamp = Stamp { request, ..self.clock.tick(self.wall.now_ms(), false) };
         let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
-        let (me, members) = (self.node.local(), parts.iter().map(|(_, asked)| asked.len()).sum());
+        let me = self.node.local();
+        let members = parts.iter().map(|(_, asked)| asked.len()).sum();
 
         for (payload, expected) in parts {
             let overhead = payload.len() - query.payload.len();
@@ -171,13 +175,15 @@ impl Driver {
             };
 
             let line = (expected.contains(&me) && query.name != PING).then(|| {
-                let (name, payload) = (query.name.clone(), query.payload.clone());
+                let name = query.name.clone();
+                let payload = query.payload.clone();
                 let ends_at = self.wall.now_ms() + query.timeout.as_millis() as u64;
                 self.tell_stamped(me, EventKind::Query { name, payload, ends_at }, stamp)
             });
 
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
-            let (answers, response) = (answers.clone(), request.then(Assembly::default));
+            let answers = answers.clone();
+            let response = request.then(Assembly::default);
             self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers, response });
 
             // If this agent is asked too, its own receipt and its answer to a ping need no datagram.
@@ -241,7 +247,8 @@ fn divide(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<Strin
     let mut groups: Vec<(Vec<String>, BTreeSet<SocketAddr>)> = Vec::new();
     let mut used = 0;
     for namesakes in members.chunk_by(|a, b| a.0 == b.0) {
-        let (name, addresses) = (&namesakes[0].0, namesakes.iter().map(|&(_, address)| address));
+        let name = &namesakes[0].0;
+        let addresses = namesakes.iter().map(|&(_, address)| address);
         used += 1 + name.len();
         match groups.last_mut() {
             Some((names, asked)) if used <= room && names.len() < usize::from(u8::MAX) => {

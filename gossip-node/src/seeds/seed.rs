@@ -40,7 +40,8 @@ impl Seed {
     /// Stores the result of a lookup, and schedules the next one. Returns the number of hosts that were dropped because
     /// of the limit `SEEDS_MAX`.
     pub(super) fn on_resolved(&mut self, now: Instant, own: &Own, result: Result<Vec<Found>, String>) -> usize {
-        let (host, pause) = (self.text.clone(), self.pause);
+        let host = self.text.clone();
+        let pause = self.pause;
         self.lookup_at = super::literal(&host).is_none().then_some(now + pause);
         self.pause = (pause * 2).min(PAUSE_MAX);
 

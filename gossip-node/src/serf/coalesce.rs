@@ -69,7 +69,8 @@ mod tests {
     /// Coalesces events, each given as arrival time, name and Lamport time. Returns the arrival times of the events
     /// that are delivered.
     fn remaining(events: &[(u64, &str, u64)]) -> Vec<u64> {
-        let (mut coalescer, mut told) = (Coalescer::default(), Vec::new());
+        let mut coalescer = Coalescer::default();
+        let mut told = Vec::new();
         for &(at, name, time) in events {
             told.extend(coalescer.advance(at));
             coalescer.hold(at, name.to_owned(), time, at);

@@ -161,7 +161,8 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
 
 /// Returns the agent's description and statistics, in the sections that Serf's `stats` request expects.
 pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
-    let (members, counters) = (agent.members().await?, agent.counters().await?);
+    let members = agent.members().await?;
+    let counters = agent.counters().await?;
     let (health, is_encrypted) = agent.with(|driver| (driver.node().health_score(), driver.keyring.is_some())).await?;
 
     let me = members.iter().find(|member| member.address == agent.address());

@@ -207,8 +207,12 @@ impl Member {
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
         };
         let port = address.port();
-        let (protocol_min, protocol_max, protocol_cur) = (0, 0, 0);
-        let (delegate_min, delegate_max, delegate_cur) = (0, 0, 0);
+        let protocol_min = 0;
+        let protocol_max = 0;
+        let protocol_cur = 0;
+        let delegate_min = 0;
+        let delegate_max = 0;
+        let delegate_cur = 0;
 
         Self {
             name,

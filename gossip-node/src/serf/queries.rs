@@ -36,7 +36,8 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
         query.timeout = Duration::from_nanos(request.timeout.unsigned_abs());
     }
 
-    let (names, tags) = (request.filter_nodes.unwrap_or_default(), request.filter_tags.unwrap_or_default());
+    let names = request.filter_nodes.unwrap_or_default();
+    let tags = request.filter_tags.unwrap_or_default();
     let is_filtered = !(names.is_empty() && tags.is_empty());
     let addresses: Vec<_> = names.iter().filter_map(|name| parse_address(name)).collect();
     let tags = TagFilter::new(tags)?;

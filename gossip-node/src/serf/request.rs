@@ -217,7 +217,8 @@ mod tests {
             (state >> 33) as usize % bound
         };
 
-        let (requests, mut read_well) = (requests(), 0);
+        let requests = requests();
+        let mut read_well = 0;
         for round in 0..200_000 {
             let mut bytes = if round % 4 == 0 {
                 (0..random(64)).map(|_| random(256) as u8).collect()

@@ -97,7 +97,8 @@ impl Subscriptions {
 
         // Without an entry, either a burst has ended or the agent has stopped. Held events are sent in both cases.
         let Some(first) = first else { return flush_after.map(|_| self.flush()) };
-        let (mut bytes, stamp) = (Vec::new(), events.stamp());
+        let mut bytes = Vec::new();
+        let stamp = events.stamp();
         self.on_entry(&mut bytes, first, stamp);
         self.add_waiting(&mut bytes);
         Some(bytes)

@@ -114,7 +114,8 @@ mod tests {
     #[tokio::test]
     async fn datagrams_are_sent_read_and_counted() {
         let any = "127.0.0.1:0".parse().unwrap();
-        let (mut one, mut two) = (Socket::bind(any, None).unwrap(), Socket::bind(any, None).unwrap());
+        let mut one = Socket::bind(any, None).unwrap();
+        let mut two = Socket::bind(any, None).unwrap();
         let to = two.bound().unwrap();
         let mut buffer = [0; 8];
 

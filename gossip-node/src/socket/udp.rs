@@ -34,7 +34,8 @@ pub(super) struct Udp {
 
 impl Udp {
     pub(super) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
-        let (socket, ip) = (open(address, RECEIVE_BUFFER)?, address.ip());
+        let socket = open(address, RECEIVE_BUFFER)?;
+        let ip = address.ip();
         let address = socket.local_addr()?;
 
         #[cfg(target_os = "linux")]
@@ -87,7 +88,8 @@ impl Udp {
     }
 
     pub(super) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
-        let (ip, main) = (self.address.ip(), SockRef::from(&self.socket));
+        let ip = self.address.ip();
+        let main = SockRef::from(&self.socket);
         let to = SocketAddr::new(in_family_of(ip, to.ip()), to.port());
 
         let socket = match (route, &mut self.second) {
@@ -98,7 +100,8 @@ impl Udp {
             (Route::SecondPort, none) => SockRef::from(&*none.insert(open(SocketAddr::new(ip, 0), 0)?)),
         };
 
-        let (to, buffers) = (to.into(), [IoSlice::new(bytes)]);
+        let to = to.into();
+        let buffers = [IoSlice::new(bytes)];
         let Some(source) = &self.source else { return socket.send_to(bytes, &to) };
         socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source), 0)
     }

@@ -227,7 +227,9 @@ impl Agent {
         for snapshot @ Snapshot { who, address, departed, entries } in &snapshots {
             list.missing.extend(entries.is_none().then(|| who.clone()));
             for (key, value) in snapshot.with_prefix(prefix) {
-                let (who, key, value) = (who.clone(), key.into(), value.clone());
+                let who = who.clone();
+                let key = key.into();
+                let value = value.clone();
                 list.entries.push(StateEntry { who, address: *address, key, value, departed: *departed });
             }
         }

@@ -246,7 +246,8 @@ fn is_visible(node: &Members, head: &Head, if_departed: bool) -> bool {
 
 /// Returns the number of the owner's bucket among 2^`bits` buckets, and the fingerprint of the head.
 pub(super) fn fingerprint(head: &Head, bits: u8) -> (usize, u64) {
-    let (mut hasher, mut address) = (SipHasher13::new(), [0; SocketAddr::ENCODED_MAX]);
+    let mut hasher = SipHasher13::new();
+    let mut address = [0; SocketAddr::ENCODED_MAX];
     let len = head.owner.encode(&mut address).unwrap_or(0);
     hasher.write(&address[..len]);
 

@@ -152,7 +152,9 @@ impl StateWatch {
 
                 for (key, value) in snapshot.with_prefix(&self.prefix) {
                     if other.and_then(|other| other.get(key)).is_none_or(|other| !is_removal && other != value) {
-                        let (who, key, value) = (who.clone(), key.to_owned(), (!is_removal).then(|| value.clone()));
+                        let who = who.clone();
+                        let key = key.to_owned();
+                        let value = (!is_removal).then(|| value.clone());
                         self.changes.push_back(StateChange { who, address: *address, key, value });
                     }
                 }

@@ -235,16 +235,19 @@ fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
 }
 
 pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
-    let (owner, (epoch, version)) = (reader.address()?, read_rank(reader)?);
+    let owner = reader.address()?;
+    let (epoch, version) = read_rank(reader)?;
     Some(Head { owner, epoch, version, size: reader.varint32()? })
 }
 
 fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
-    let (flags, head) = (reader.u8().filter(|&flags| flags <= NEWS | LAST)?, read_head(reader)?);
+    let flags = reader.u8().filter(|&flags| flags <= NEWS | LAST)?;
+    let head = read_head(reader)?;
     let from = read_version(reader)?;
     let to = read_version(reader).filter(|to| (from..=head.version).contains(to))?;
 
-    let (mut version, mut records) = (from, Vec::new());
+    let mut version = from;
+    let mut records = Vec::new();
     for _ in 0..reader.varint()? {
         version += read_version(reader).filter(|distance| (1..=to - version).contains(distance))?;
         records.push((version, read_record(reader)?));

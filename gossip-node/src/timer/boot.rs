@@ -76,7 +76,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_timer_fires_at_the_earliest_time() {
-        let (start, mut timer) = (clock(), Timer::new().unwrap());
+        let start = clock();
+        let mut timer = Timer::new().unwrap();
         for wait in [3600, 20, 7200] {
             timer.set(Duration::from_millis(wait));
         }

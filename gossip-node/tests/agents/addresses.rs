@@ -22,11 +22,14 @@ async fn proxy(targets: Vec<SocketAddr>) -> String {
     let address = front.local_addr().unwrap().to_string();
 
     tokio::spawn(async move {
-        let (mut flows, mut buffer) = (HashMap::new(), [0; 1500]);
+        let mut flows = HashMap::new();
+        let mut buffer = [0; 1500];
         while let Ok((len, client)) = front.recv_from(&mut buffer).await {
-            let (fresh, target) = (bind().await, targets[flows.len() % targets.len()]);
+            let fresh = bind().await;
+            let target = targets[flows.len() % targets.len()];
             let (back, target) = flows.entry(client).or_insert_with(|| {
-                let (front, back) = (front.clone(), fresh.clone());
+                let front = front.clone();
+                let back = fresh.clone();
                 tokio::spawn(async move {
                     while let Ok(len) = back.recv(&mut buffer).await {
                         front.send_to(&buffer[..len], client).await.unwrap();
@@ -107,7 +110,8 @@ async fn agents_behind_port_mappings_join_and_return_after_a_restart() {
 #[tokio::test]
 async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself() {
     for keys in [None, Some(&key_file("5a"))] {
-        let (one, inner) = (start(with("n1", keys, &[])).await, free(3));
+        let one = start(with("n1", keys, &[])).await;
+        let inner = free(3);
         let balanced = proxy(vec![inner, one.address()]).await;
         let two = start(with("n2", keys, &[("bind", &inner.to_string()), ("join", &balanced)])).await;
         let three = start(with("n3", keys, &[])).await;
@@ -142,7 +146,9 @@ async fn all_forms_of_an_address_join_without_envelopes() {
 
 #[tokio::test]
 async fn a_failure_to_join_names_its_cause() {
-    let (keys, others, hidden) = (key_file("5a"), key_file("6b"), free(6).to_string());
+    let keys = key_file("5a");
+    let others = key_file("6b");
+    let hidden = free(6).to_string();
     let keys = Some(&keys);
     let seed = start(with("seed", keys, &[])).await;
     let _hidden = start(with("hidden", keys, &[("bind", &hidden), ("advertise", "127.0.25.7:9")])).await;
@@ -170,7 +176,8 @@ async fn a_failure_to_join_names_its_cause() {
         (with("n", keys, &[]), "7946", "a seed is HOST or HOST:PORT"),
         (with("n", keys, &[]), "no such host", "cannot resolve"),
     ] {
-        let (agent, seeds) = (start(config).await, [seed.to_owned()]);
+        let agent = start(config).await;
+        let seeds = [seed.to_owned()];
         checks.spawn(async move {
             agent.check_joined().await.unwrap();
             let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_with_causes(&seeds));

@@ -31,7 +31,8 @@ impl Hook for Outage {
 /// Reads until `count` events have been delivered or reported as missed. Returns the origin and Lamport time of each
 /// delivered event, and the origin and size of each gap.
 async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(String, u64)>) {
-    let (mut delivered, mut gaps) = (BTreeSet::new(), Vec::new());
+    let mut delivered = BTreeSet::new();
+    let mut gaps = Vec::new();
     while delivered.len() as u64 + gaps.iter().map(|(_, missed)| missed).sum::<u64>() < count {
         let event = next(&mut events).await.unwrap();
         match event.what {

@@ -48,7 +48,8 @@ async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
 #[test]
 fn the_end_of_a_runtime_is_a_goodbye() {
     let runtime = || tokio::runtime::Runtime::new().unwrap();
-    let (stays, ends) = (runtime(), runtime());
+    let stays = runtime();
+    let ends = runtime();
     let (one, _events) = stays.block_on(Agent::start(config("n1", &[]))).unwrap();
     let (two, _) = ends.block_on(Agent::start(config("n2", &[&one]))).unwrap();
     stays.block_on(until_async("they know each other", async || state(&one, "n2").await == Some(State::Alive)));
@@ -81,7 +82,8 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     assert!(event.contains("n3  member.restarted"), "no death, no goodbye: {event}");
 
     // A damaged snapshot does not prevent the start.
-    let (address, one) = (agent.address().to_string(), agents.remove(0).0);
+    let address = agent.address().to_string();
+    let one = agents.remove(0).0;
     agent.leave().await.unwrap();
     std::fs::write(folder.path().join("new/snapshot"), "nonsense").unwrap();
     let mut fourth = config("n3", &[&one]);

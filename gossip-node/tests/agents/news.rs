@@ -28,7 +28,8 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
 async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
     let agents = cluster(2).await;
     let agent = &agents[0].0;
-    let (mut slow, mut quick) = (agent.events(None), agent.events(None));
+    let mut slow = agent.events(None);
+    let mut quick = agent.events(None);
 
     let reading = tokio::spawn(async move {
         for number in 0..5_000 {
@@ -114,7 +115,8 @@ async fn members_come_and_go_as_lines_with_their_names() {
 async fn the_last_line_about_a_name_that_moved_says_alive() {
     let mut agents = cluster(2).await;
     let (former, _) = agents.pop().unwrap();
-    let (old, mut events) = (former.address(), agents[0].0.events(None));
+    let old = former.address();
+    let mut events = agents[0].0.events(None);
 
     let (heir, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
     former.stop().await.unwrap();

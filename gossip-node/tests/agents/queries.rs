@@ -48,7 +48,8 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
 #[tokio::test]
 async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
     let mut agents = cluster(3).await;
-    let (to, timeout) = (vec!["n2".to_owned(), agents[2].0.address().to_string()], Duration::from_millis(800));
+    let to = vec!["n2".to_owned(), agents[2].0.address().to_string()];
+    let timeout = Duration::from_millis(800);
     let answers = agents[0].0.query(Query { to, timeout, payload: "?".into(), ..Query::new("load") }).await.unwrap();
     assert_eq!(answers.members(), 2);
 

@@ -29,7 +29,8 @@ async fn shown(events: &mut Events, expected: &Tags) -> Change {
 
 /// Runs a member named `old` that speaks wire version 1.
 async fn old_member(seed: SocketAddr) {
-    let (socket, began) = (UdpSocket::bind(loopback::unused()).await.unwrap(), std::time::Instant::now());
+    let socket = UdpSocket::bind(loopback::unused()).await.unwrap();
+    let began = std::time::Instant::now();
     let now = || Instant::ZERO + began.elapsed();
     // The metadata are the length of the name, and the name.
     let setup = Setup { metadata: b"\x03old", ..Setup::new(socket.local_addr().unwrap()) };

@@ -44,7 +44,8 @@ async fn more_than_256_connections_wait_for_each_other() {
 #[tokio::test]
 async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
     let node = Node::start("n1", &[]).await;
-    let (mut idle, mut quiet) = (node.connect().await, node.stream("/api/events").await);
+    let mut idle = node.connect().await;
+    let mut quiet = node.stream("/api/events").await;
     tokio::time::sleep(Duration::from_millis(100)).await;
 
     tokio::time::pause();
@@ -62,7 +63,8 @@ async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
 #[tokio::test]
 async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
     let node = Node::start("n1", &[]).await;
-    let (mut silent, mut stream) = (node.connect().await, node.stream("/api/events").await);
+    let mut silent = node.connect().await;
+    let mut stream = node.stream("/api/events").await;
     let mut used = node.connect().await;
     // With HTTP/1.1 the connection stays open.
     used.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();

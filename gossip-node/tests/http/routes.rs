@@ -80,7 +80,8 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
 async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     let nodes = Node::cluster(2).await;
     let mut asked = nodes[1].stream("/api/events?what=query:load").await;
-    let (ask, body) = ("/api/queries", r#"{"name":"load","to":["n2"],"timeout":"10s"}"#);
+    let ask = "/api/queries";
+    let body = r#"{"name":"load","to":["n2"],"timeout":"10s"}"#;
 
     let answer = async |asked: &mut Stream| {
         let id = asked.next().await.unwrap()["id"].clone();
@@ -103,7 +104,8 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
 
 #[tokio::test]
 async fn an_agent_joins_and_leaves_when_it_is_told() {
-    let (one, two) = (Node::start("n1", &[]).await, Node::start("n2", &[]).await);
+    let one = Node::start("n1", &[]).await;
+    let two = Node::start("n2", &[]).await;
     let seeds = json!({"seeds": [one.agent.address().to_string()]}).to_string();
     assert_eq!(two.call("POST", "/api/join", &seeds).await.status, 204);
     assert_eq!(two.get("/api/members").await.json().as_array().unwrap().len(), 2);

@@ -19,7 +19,8 @@ use crate::{S, address, alive, builder, cluster};
 async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     let network = MemoryNetwork::new();
     let [n1, _n2, n3] = cluster(&network, |builder| builder).await;
-    let (mut events, cut) = (n1.events(None), Instant::now());
+    let mut events = n1.events(None);
+    let cut = Instant::now();
 
     network.partition([n3.address()]);
     let event = events.next().await.unwrap();
@@ -91,7 +92,8 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     // Start events until the window of unconfirmed events is full.
     while timeout(S(1), n1.event("filler", "")).await.is_ok() {}
 
-    let (urgent, began) = (EventOptions { priority: Priority::Urgent, lifetime: None }, Instant::now());
+    let urgent = EventOptions { priority: Priority::Urgent, lifetime: None };
+    let began = Instant::now();
     tokio::select! {
         biased;
         _ = n1.event("waits", "") => panic!("the window is full"),

@@ -120,7 +120,8 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
     let (n2, _) = builder(&network, 2).start().await.unwrap();
     sleep(S(2)).await;
 
-    let (mut at_n1, mut at_n2) = (n1.events(None), n2.events(None));
+    let mut at_n1 = n1.events(None);
+    let mut at_n2 = n2.events(None);
     let mut answers = n1.query(Query { to: vec!["n2".into()], ..Query::new("load") }).await.unwrap();
     n2.answer(at_n2.next().await.unwrap().id, "0.1").await.unwrap();
     answers.next().await.unwrap();

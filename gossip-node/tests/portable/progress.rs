@@ -39,8 +39,10 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
         }
     }
 
-    let (alone, mut written) = (began.elapsed(), vec![began]);
-    let (mut longest, mut reported) = (Duration::ZERO, Duration::ZERO);
+    let alone = began.elapsed();
+    let mut written = vec![began];
+    let mut longest = Duration::ZERO;
+    let mut reported = Duration::ZERO;
     while began.elapsed() < alone + S(20) {
         if written[written.len() - 1].elapsed() >= interval {
             write(written.len() as u32).await.unwrap();

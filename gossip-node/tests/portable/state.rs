@@ -95,7 +95,8 @@ async fn limits_are_errors_and_never_a_silent_gap() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
-    let (mut watch, mut polls) = (n1.watch_state("a/"), 0);
+    let mut watch = n1.watch_state("a/");
+    let mut polls = 0;
     let counted = std::future::poll_fn(move |context| {
         polls += 1;
         watch.poll_next_unpin(context).map(|change| (change.unwrap().key, polls))

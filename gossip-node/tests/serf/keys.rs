@@ -105,7 +105,8 @@ fn keys_with_the_same_id_work_side_by_side() {
 
 #[test]
 fn a_member_that_cannot_follow_is_named_and_nothing_changes() {
-    let (both, one) = (format!("{:?}", [KEY32, KEY16]), format!("{:?}", [KEY32]));
+    let both = format!("{:?}", [KEY32, KEY16]);
+    let one = format!("{:?}", [KEY32]);
     let (_folder, paths) = files([&both, &one]);
     let cluster = start(&paths);
     let mut client = cluster.client(1);
@@ -130,7 +131,8 @@ fn a_member_that_cannot_follow_is_named_and_nothing_changes() {
 fn of_two_conflicting_changes_at_most_one_succeeds() {
     let (_folder, paths) = files([LINE; 3]);
     let cluster = start(&paths);
-    let (mut one, mut two) = (cluster.client(1), cluster.client(2));
+    let mut one = cluster.client(1);
+    let mut two = cluster.client(2);
     assert_eq!(one.change("install", KEY16), "");
 
     let used = std::thread::spawn(move || one.change("use", KEY16));

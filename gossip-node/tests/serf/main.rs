@@ -197,7 +197,8 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
 #[test]
 fn events_and_queries_reach_a_stream_until_it_is_stopped() {
     let cluster = Cluster::start(2);
-    let (mut reader, mut writer) = (cluster.client(2), cluster.client(1));
+    let mut reader = cluster.client(2);
+    let mut writer = cluster.client(1);
     assert_eq!(reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))), "");
     let stream = reader.seq;
 
@@ -298,7 +299,8 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
     });
 
     assert_eq!(cluster.client(1).ask("members", None), "", "others are served");
-    let (mut events, mut missing) = (0, 0);
+    let mut events = 0;
+    let mut missing = 0;
     while events + missing < count {
         let head = stuck.read();
         let record = stuck.read();
@@ -316,7 +318,8 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
 #[test]
 fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
     let cluster = Cluster::start(1);
-    let (agent, taken) = (&cluster.agents[0].0, cluster.address(1));
+    let agent = &cluster.agents[0].0;
+    let taken = cluster.address(1);
     let serve = |address, token| cluster.runtime.block_on(serve(agent, address, token));
 
     for (address, token, part) in [

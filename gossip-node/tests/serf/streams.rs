@@ -37,7 +37,8 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
 fn a_request_that_waits_does_not_stall_the_stream() {
     let cluster = Cluster::start(1);
     let mut client = subscribe(&cluster, 1);
-    let (stream, silent) = (client.seq, UdpSocket::bind(crate::HERE).unwrap());
+    let stream = client.seq;
+    let silent = UdpSocket::bind(crate::HERE).unwrap();
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
 
     let seeds = Value::Array(vec![silent.local_addr().unwrap().to_string().into()]);
@@ -124,7 +125,8 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
 #[test]
 fn a_monitor_gets_the_log_from_its_level_on() {
     let cluster = Cluster::start(1);
-    let (mut access, log) = (gossip_node::serf::Access::default(), gossip_node::serf::Log::default());
+    let mut access = gossip_node::serf::Access::default();
+    let log = gossip_node::serf::Log::default();
     (access.log, access.ignore_unknown) = (Some(log.clone()), true);
     let server = cluster.runtime.block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access)).unwrap();
     let mut client = Client::greet(server.address());

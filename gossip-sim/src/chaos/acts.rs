@@ -55,7 +55,8 @@ pub(super) enum Stage {
 pub(super) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = Vec::new();
     for (number, act) in plan.acts.iter().enumerate() {
-        let (begin, end) = (act.at.get(), plan.end_of(act));
+        let begin = act.at.get();
+        let end = plan.end_of(act);
         steps.push(Step { at: begin, act: number, stage: Stage::Begin });
         let parts = parts(&act.what);
         for part in 0..parts {
@@ -416,9 +417,11 @@ impl Run<'_> {
         // before the old name, and sometimes after it.
         let name = format!("{}-{number}", draw.pick(&["db", "web", "worker"]));
 
-        let (now, ended) = (self.now(), self.cluster.node(node));
+        let now = self.now();
+        let ended = self.cluster.node(node);
         let own = ended.member(&ended.local()).expect("a node is in its own table");
-        let (former, life) = (own.name().map(str::to_owned), own.life());
+        let former = own.name().map(str::to_owned);
+        let life = own.life();
         if let Some(former) = former {
             self.suite().world_mut(now).retire_name(node, &former, life);
         }
@@ -546,10 +549,12 @@ impl Run<'_> {
 /// Returns the nodes of a `Swizzle` act that are cut off at the time `now`. In the first half of the act the nodes are
 /// cut off one after the other, and in the second half they are reconnected in the same order.
 fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Iterator<Item = NodeId> {
-    let (begin, end) = (act.at.get(), plan.end_of(act));
+    let begin = act.at.get();
+    let end = plan.end_of(act);
     let parts = 2 * nodes.len() as u32;
     let begun = (0..parts).filter(|&part| begin + (end - begin) * part / parts <= now).count();
-    let (cut, healed) = (begun.min(nodes.len()), begun.saturating_sub(nodes.len()));
+    let cut = begun.min(nodes.len());
+    let healed = begun.saturating_sub(nodes.len());
     nodes[healed..cut].iter().copied()
 }
 

@@ -240,7 +240,9 @@ impl Acts<'_> {
         }
 
         for _ in 0..self.draw.between(2, 12) {
-            let (at, lasts, what) = (self.time(), self.duration(), self.fault());
+            let at = self.time();
+            let lasts = self.duration();
+            let what = self.fault();
             self.push(at, lasts, what);
         }
 
@@ -254,29 +256,36 @@ impl Acts<'_> {
         if self.draw.chance(10) {
             // The partition starts early and lasts until the faults end, which is long enough for each side to declare
             // the other dead.
-            let (at, half) = (self.time() / 8, (self.arrived / 2) as usize);
+            let at = self.time() / 8;
+            let half = (self.arrived / 2) as usize;
             let side = self.group(half);
             self.push(at, self.plan.span.get(), ActKind::Partition { side });
         }
 
         if self.draw.chance(8) {
-            let (at, lasts, node) = (self.time(), self.duration(), self.any_node());
+            let at = self.time();
+            let lasts = self.duration();
+            let node = self.any_node();
             self.push(at, lasts, ActKind::Twin { node });
         }
 
         if self.plan.key > 0 && self.draw.chance(50) {
-            let (at, key) = (self.time(), self.plan.key + 1);
+            let at = self.time();
+            let key = self.plan.key + 1;
             self.push(at, self.config.probe_interval * 6, ActKind::Rotate { key });
         }
         if self.plan.key == 0 && self.draw.chance(30) {
-            let (at, node, count) = (self.time(), self.any_node(), self.draw.between(1, 40) as u16);
+            let at = self.time();
+            let node = self.any_node();
+            let count = self.draw.between(1, 40) as u16;
             self.push(at, Duration::ZERO, ActKind::Forge { node, count });
         }
     }
 
     /// Adds the arrival of a new node.
     fn arrival(&mut self) {
-        let (at, node) = (self.time(), self.arrived);
+        let at = self.time();
+        let node = self.arrived;
         self.arrived += 1;
         self.push(at, Duration::ZERO, ActKind::Arrive { node });
     }
@@ -284,7 +293,9 @@ impl Acts<'_> {
     /// Adds crashes and departures at random times, after each of which the node soon returns.
     fn churn(&mut self) {
         for _ in 0..self.draw.between(4, 16) {
-            let (at, lasts, node) = (self.time(), self.duration() / 4, self.any_node());
+            let at = self.time();
+            let lasts = self.duration() / 4;
+            let node = self.any_node();
             let back = self.draw.pick(&[AfterCrash::Fresh, AfterCrash::Snapshot]);
             let crash = self.draw.chance(70);
             let what = if crash { ActKind::Crash { node, back } } else { ActKind::Leave { node, back: true } };
@@ -362,7 +373,8 @@ impl Acts<'_> {
             0 => ActKind::Partition { side: self.group(half) },
             1 => ActKind::Partition { side: vec![self.any_node()] },
             _ => {
-                let (from, one_way) = (self.group(half), self.draw.chance(60));
+                let from = self.group(half);
+                let one_way = self.draw.chance(60);
                 let to: Vec<NodeId> = self.group(half).into_iter().filter(|node| !from.contains(node)).collect();
                 if to.is_empty() { ActKind::Partition { side: from } } else { ActKind::Block { from, to, one_way } }
             }
@@ -373,7 +385,9 @@ impl Acts<'_> {
     /// second helper reaches the node.
     fn detours(&mut self) {
         let all: Vec<NodeId> = (0..self.arrived).collect();
-        let (mut at, lasts, chosen) = (self.time() / 2, self.duration(), self.draw.some(3, &all));
+        let mut at = self.time() / 2;
+        let lasts = self.duration();
+        let chosen = self.draw.some(3, &all);
 
         for helper in &chosen[1..] {
             let from = all.iter().copied().filter(|node| node != &chosen[0] && node != helper).collect();
@@ -402,7 +416,9 @@ impl Acts<'_> {
     fn applications(&mut self, draw: &mut Draw) {
         core::mem::swap(&mut self.draw, draw);
         for _ in 0..self.draw.between(2, 12) {
-            let (at, lasts, what) = (self.time(), self.duration(), self.application());
+            let at = self.time();
+            let lasts = self.duration();
+            let what = self.application();
             self.push(at, lasts, what);
         }
     }
@@ -420,7 +436,8 @@ impl Acts<'_> {
         for node in self.group(4) {
             let lasts = if self.draw.chance(30) { Duration::ZERO } else { self.duration() };
             let count = OVERLOAD_MIN + self.draw.between(store.into(), 2 * u64::from(store)) as u32;
-            let (len, priority) = (self.draw.pick(&[10, 100, 100, 300]), self.draw.pick(&[1, 1, 1, 1, 0, 2]));
+            let len = self.draw.pick(&[10, 100, 100, 300]);
+            let priority = self.draw.pick(&[1, 1, 1, 1, 0, 2]);
             self.push(at, lasts, ActKind::Events { node, count, len, priority, lifetime: Span::default() });
         }
     }

@@ -305,7 +305,8 @@ impl<'a> Run<'a> {
 
         let node = draw.pick(&members);
         let bound = self.suite().world().bounds(node).map(|bounds| bounds.spreading()).unwrap_or_default();
-        let (deadline, options) = ((bound * 2).min(self.config.event_lifetime), QueryOptions::default());
+        let deadline = (bound * 2).min(self.config.event_lifetime);
+        let options = QueryOptions::default();
         let options = QueryOptions { receipts: draw.chance(50), ..options };
         let _ = self.command(node, &Command::StartQuery { payload: Bytes::from_static(b"calm?"), deadline, options });
 

@@ -146,7 +146,8 @@ mod tests {
         let bounds = Bounds { config: &config, members: 10, health: 0 };
         assert!((bounds.idle_datagrams() - 2.5).abs() < 0.01);
 
-        let (strategy, fanout) = (gossip_core::Strategy::PushPull, gossip_core::Fanout::Fixed(3));
+        let strategy = gossip_core::Strategy::PushPull;
+        let fanout = gossip_core::Fanout::Fixed(3);
         let calling = Config { idle_calls: true, strategy, fanout, ..Config::lan() };
         let bounds = Bounds { config: &calling, ..bounds };
         assert!((bounds.idle_datagrams() - 32.5).abs() < 0.01, "five rounds of three calls and answers");

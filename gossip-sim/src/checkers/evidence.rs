@@ -25,7 +25,8 @@ impl<A: Addresses> Checker<A> for Evidence {
         let (Some(a), Some(b)) = (world.healthy_since(node), world.healthy_since(member)) else { return Ok(()) };
         let Some(bounds) = world.bounds(node) else { return Ok(()) };
 
-        let (since, least) = (a.max(b), bounds.suspicion() + bounds.period() * 3);
+        let since = a.max(b);
+        let least = bounds.suspicion() + bounds.period() * 3;
         if world.now() <= since + least {
             return Ok(());
         }

@@ -97,7 +97,8 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 }
             }
             Event::Refuted { incarnation, claim, .. } => {
-                let (age, suspended) = (world.now() - *place(&mut self.started, node), world.suspended(node));
+                let age = world.now() - *place(&mut self.started, node);
+                let suspended = world.suspended(node);
                 let config = world.node(node).and_then(|host| host.config.as_ref());
                 // The additional period allows for the drift of the node's clock.
                 let youth = config.map(|it| it.probe_interval * (u32::from(it.suspicion_multiplier) + 1));

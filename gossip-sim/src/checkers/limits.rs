@@ -115,7 +115,8 @@ impl<A: Addresses> Checker<A> for Limits {
             let most = (periods + 1.0) * initiated(config, members as u32)
                 + factor(config, members) * (account.received as f64 + 1.0);
 
-            let (sent, received) = (account.sent, account.received);
+            let sent = account.sent;
+            let received = account.received;
             (account.since, account.sent, account.received) = (world.now(), 0, 0);
             if sent as f64 > most {
                 return Err(format!(

@@ -223,7 +223,8 @@ fn check<A: Addresses>(
 /// Returns the time since which two members have been healthy and have considered each other live, and the larger of
 /// their bounds E. Returns `None` if they are not connected in this way.
 pub(super) fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Duration, Duration)> {
-    let (there, back) = (world.observed(a, b)?, world.observed(b, a)?);
+    let there = world.observed(a, b)?;
+    let back = world.observed(b, a)?;
     let live = there.is_live() && back.is_live();
     let since = world.healthy_since(a)?.max(world.healthy_since(b)?).max(there.live_since).max(back.live_since);
     let bound = world.bounds(a)?.spreading().max(world.bounds(b)?.spreading());

@@ -60,7 +60,10 @@ impl Bench {
 
     /// Reports that `node` now sees the member `about` in this state.
     fn tell(&mut self, node: NodeId, about: NodeId, state: MemberState, incarnation: u32) {
-        let (addr, reported_by, accuser, confirmations) = (about as u16, None, None, 0);
+        let addr = about as u16;
+        let reported_by = None;
+        let accuser = None;
+        let confirmations = 0;
         self.event(node, &Event::MemberChanged { addr, state, incarnation, reported_by, accuser, confirmations });
     }
 
@@ -282,7 +285,8 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
     // Node 0 starts a query, and node 1 responds to it.
     let ask = || {
         let mut bench = Bench::new(Queries::new(false), 3);
-        let (deadline, options) = (S(50), gossip_core::QueryOptions::default());
+        let deadline = S(50);
+        let options = gossip_core::QueryOptions::default();
         let command = Command::StartQuery { payload: Bytes::from_static(b"?"), deadline, options };
         bench.suite.on_command(S(1), 0, &command, &Ok(Outcome::Started(id)));
         bench.suite.on_command(
@@ -411,7 +415,8 @@ fn a_member_table_must_agree_with_the_reported_events() {
 #[test]
 fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member() {
     let datagram = |message: Message<'_, u16>| {
-        let (mut buffer, sender) = ([0; 64], Sender { incarnation: 0, digest: 0 });
+        let mut buffer = [0; 64];
+        let sender = Sender { incarnation: 0, digest: 0 };
         let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap().finish();
         buffer[..len].to_vec()
     };

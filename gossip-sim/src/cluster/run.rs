@@ -70,7 +70,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         limit: Duration,
         done: impl Fn(&Self) -> bool,
     ) -> Option<Duration> {
-        let (start, end) = (self.now, self.after(limit));
+        let start = self.now;
+        let end = self.after(limit);
         loop {
             if done(self) {
                 return Some(Duration::from_nanos(self.now - start));

@@ -139,7 +139,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         taken_ago: Duration,
     ) -> Result<(), RestoreError> {
         self.crash(id);
-        let (now, snapshot) = (self.now, self.snapshot_for(id, how));
+        let now = self.now;
+        let snapshot = self.snapshot_for(id, how);
         self.host_mut(id).clock.set(now, uptime);
         let snapshot = snapshot.as_ref().map(|(bytes, _)| (&**bytes, taken_ago));
         self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
@@ -201,7 +202,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Creates the node for a host's next life. Reads only the options that concern this one life: `snapshot` and
     /// `members`.
     fn give_birth(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
-        let (now, master) = (self.now, self.seed);
+        let now = self.now;
+        let master = self.seed;
         let host = self.host_mut(id);
         let now = host.clock.at(now);
         let birth = &mut host.birth;

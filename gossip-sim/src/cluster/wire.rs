@@ -87,7 +87,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
         let to = host.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
-        let (address, occasion) = (sender.address, Occasion { from, to, at: self.now, number: sender.last_sent.1 });
+        let address = sender.address;
+        let occasion = Occasion { from, to, at: self.now, number: sender.last_sent.1 };
         let len = self.network.damage(&self.seeds, occasion, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy.is_some());
 
@@ -153,7 +154,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if let Some((twin, next)) = self.twins.get_mut(&to) {
             // A twin is a second process at this address. While both processes are up, they get the datagrams in turn.
             *next = !*next;
-            let (twin, next) = (*twin, *next);
+            let twin = *twin;
+            let next = *next;
             if (next || !self.is_up(to)) && self.is_up(twin) {
                 to = twin;
             }
@@ -190,7 +192,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Lets a process read a datagram.
     pub(super) fn deliver(&mut self, to: NodeId, datagram: &Datagram) {
-        let (from, bytes) = (A::of(datagram.from), &*datagram.bytes);
+        let from = A::of(datagram.from);
+        let bytes = &*datagram.bytes;
         self.stats.delivered += 1;
         let handled = self.handle(to, Input::Datagram { from, bytes });
         self.stats.refused += u64::from(handled.is_err());

@@ -55,7 +55,8 @@ pub(crate) fn t_95(freedom: usize) -> f64 {
     const FEW: [f64; 9] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262];
 
     // Beyond the table, two terms of the Cornish-Fisher expansion are accurate to within 0.003.
-    let (z, n) = (Z_95, freedom as f64);
+    let z = Z_95;
+    let n = freedom as f64;
     let expansion = z + (z.powi(3) + z) / (4.0 * n) + (5.0 * z.powi(5) + 16.0 * z.powi(3) + 3.0 * z) / (96.0 * n * n);
     FEW.get(freedom - 1).copied().unwrap_or(expansion)
 }

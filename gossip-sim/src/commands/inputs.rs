@@ -74,7 +74,8 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     let members_at = arguments.members.map(Span::get);
 
     if listing::is_version_1(&bytes) {
-        let (name, trace) = (path.display().to_string(), arguments.trace.then_some(between));
+        let name = path.display().to_string();
+        let trace = arguments.trace.then_some(between);
         listing::list(&name, &bytes, trace, members_at, out).map_err(|error| error.to_string())?;
         return Ok(None);
     }

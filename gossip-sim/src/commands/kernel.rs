@@ -202,7 +202,8 @@ impl Run {
 
     /// Formats a run as one human-readable line.
     fn text(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
-        let (reached, traffic) = (&outcome.reached, &outcome.traffic);
+        let reached = &outcome.reached;
+        let traffic = &outcome.traffic;
         let time = |time: Option<f64>| time.map_or("never".to_owned(), |time| format!("{time}"));
         let most = |most: Option<u64>| most.map_or("-".to_owned(), |most| most.to_string());
         let mut line = format!(
@@ -240,7 +241,8 @@ impl Run {
 
 /// Returns a run as a JSON object, for other programs.
 fn json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
-    let (reached, traffic) = (&outcome.reached, &outcome.traffic);
+    let reached = &outcome.reached;
+    let traffic = &outcome.traffic;
     serde_json::json!({
         "strategy": spec.strategy.to_string(), "nodes": spec.nodes, "loss": spec.loss, "seed": spec.seed, "run": run,
         "rounds_50": reached.half, "rounds_90": reached.ninety, "rounds_99": reached.ninety_nine,

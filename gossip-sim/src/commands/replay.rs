@@ -40,7 +40,8 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
 
     let plan = read(&args.plan)?;
     let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(|error| error.to_string());
-    let (from, to) = (seconds(args.from)?, seconds(args.to)?);
+    let from = seconds(args.from)?;
+    let to = seconds(args.to)?;
     let trace = (!args.quiet).then(|| {
         let mut out = std::io::BufWriter::new(std::io::stdout());
         Trace::new(from, to, args.node, move |line| {

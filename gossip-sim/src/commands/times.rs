@@ -69,7 +69,8 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
 
     let mut rows = vec![output::header("size,setting,cluster,informed,ms")];
     for (run, curve) in curves {
-        let (size, cluster) = (run.key.size.to_string(), (run.repetition + 1).to_string());
+        let size = run.key.size.to_string();
+        let cluster = (run.repetition + 1).to_string();
         rows.extend(curve.into_iter().map(|(informed, ms)| {
             vec![size.clone(), run.key.setting.clone(), cluster.clone(), informed.to_string(), format!("{ms:.3}")]
         }));

@@ -27,7 +27,9 @@ pub fn list(
     let _ = writeln!(out, "{name}: {}, seed {:#018x}", labels.join(", "), birth.seed);
 
     let [mut inputs, mut datagrams, mut sent, mut events] = [0_u64; 4];
-    let (mut now, mut end, mut members) = (Duration::ZERO, None, BTreeMap::new());
+    let mut now = Duration::ZERO;
+    let mut end = None;
+    let mut members = BTreeMap::new();
     while let Some(entry) = entries.next_entry()? {
         if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
             now = Duration::from_nanos(at_ns.saturating_sub(birth.at_ns));

@@ -132,7 +132,8 @@ impl World {
             Kind::Removed => server.request(base, Request::Remove { who: "ivan".to_owned(), host: host.name.clone() }),
             Kind::Reinstalled => host.reinstall(base, network),
             Kind::ClockJumps => {
-                let (Time(wall), jump) = (base.now.wall, base.draw.below(7_200_000));
+                let Time(wall) = base.now.wall;
+                let jump = base.draw.below(7_200_000);
                 base.now.wall = Time(if base.draw.chance(50) { wall + jump } else { wall - jump });
             }
             Kind::OldState if faults.is_database_old => return server.age(base, network),

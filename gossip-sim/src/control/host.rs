@@ -206,7 +206,8 @@ impl Host {
     /// Starts the agent. If the machine is not enrolled yet, this only requests the enrolment, and a later call starts
     /// the agent.
     fn start(&mut self, base: &mut Base, server: &mut Server) {
-        let (process, data) = (Process::new(&self.machine), Path::new(""));
+        let process = Process::new(&self.machine);
+        let data = Path::new("");
         if !self.is_enrolled {
             if self.cut_until <= base.now.steady
                 && server.is_up()

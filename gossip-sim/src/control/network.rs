@@ -63,9 +63,12 @@ impl Network {
     /// Opens a link with `hello` as its first message, and returns the link's number.
     pub(super) fn dial(&mut self, host: &str, key: &str, hello: FromHost) -> u64 {
         self.last += 1;
-        let (host, key) = (host.to_owned(), key.to_owned());
-        let (down, up) = (VecDeque::new(), [hello].into());
-        let (agent, server) = (Some(Duration::MAX), Some(Duration::MAX));
+        let host = host.to_owned();
+        let key = key.to_owned();
+        let down = VecDeque::new();
+        let up = [hello].into();
+        let agent = Some(Duration::MAX);
+        let server = Some(Duration::MAX);
         self.links.insert(self.last, Link { host, key, down, up, is_broken: false, agent, server });
         self.last
     }

@@ -242,7 +242,8 @@ mod tests {
                 let mut host = Host::open(process.clone(), Path::new("")).unwrap();
 
                 process.die_after(uses);
-                let (action, variables) = (String::new(), BTreeMap::new());
+                let action = String::new();
+                let variables = BTreeMap::new();
                 host.handle(ToHost::Order(Order {
                     number: 7,
                     action,

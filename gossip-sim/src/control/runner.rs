@@ -85,7 +85,8 @@ impl Runner {
                     machine.borrow_mut().commands.remove(&self.folder);
                     let exit_code = i32::from(base.draw.chance(10));
                     let outcome = if exit_code == 0 { Outcome::Successful } else { Outcome::Failed };
-                    let (reason, log_bytes) = (String::new(), self.written as u64);
+                    let reason = String::new();
+                    let log_bytes = self.written as u64;
                     return self.report(base, &TaskResult { order: number, outcome, exit_code, reason, log_bytes });
                 }
 
@@ -121,7 +122,8 @@ impl Runner {
         is_interruptible: bool,
         is_late: bool,
     ) -> Option<TaskResult> {
-        let (mark, number) = (self.folder.to_string_lossy(), self.order.number);
+        let mark = self.folder.to_string_lossy();
+        let number = self.order.number;
         if is_cancelled {
             machine.site.cancel(&mark);
         }

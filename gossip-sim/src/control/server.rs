@@ -180,7 +180,8 @@ impl Server {
             }
         };
 
-        let (mut former, mut logs) = (Vec::new(), Vec::new());
+        let mut former = Vec::new();
+        let mut logs = Vec::new();
         for &order in &hello.open_orders {
             let Some(row) = self.store.former(&host, order) else { continue };
             let end = self.store.log(&host, order).map_or(0, |log| log.bytes.len());
@@ -244,7 +245,8 @@ impl Server {
             return self.crash(base, network, Duration::from_secs(1));
         }
 
-        let (mut changes, mut said) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut said = Vec::new();
         for save in saves {
             match save {
                 Save::Engine(change) => changes.push(change),
@@ -268,7 +270,9 @@ impl Server {
     /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `said` has the
     /// changes of updates and batches.
     fn save(&mut self, base: &mut Base, changes: Vec<Change>, said: Vec<fleet::Change>) {
-        let (mut jobs, mut new_jobs, mut verdicts) = (Vec::new(), Vec::new(), Vec::new());
+        let mut jobs = Vec::new();
+        let mut new_jobs = Vec::new();
+        let mut verdicts = Vec::new();
         for change in changes {
             if let Change::Task(task @ Task { state: State::Successful, .. }) = &change {
                 verdicts.push(batches::check_success(&mut self.store, task, base.now.steady));

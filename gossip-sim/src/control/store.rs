@@ -150,7 +150,8 @@ impl Store {
     /// Returns a job with its stages and tasks.
     pub(super) fn job(&self, id: JobId) -> SavedJob {
         let stages = self.stages.range((id, 0)..(id + 1, 0)).map(|(_, stage)| stage.clone()).collect();
-        let (begin, end) = ((id, 0, String::new()), (id + 1, 0, String::new()));
+        let begin = (id, 0, String::new());
+        let end = (id + 1, 0, String::new());
         let tasks = self.tasks.range(begin..end).map(|(_, task)| task.clone()).collect();
         SavedJob { job: self.jobs[&id].clone(), stages, tasks }
     }

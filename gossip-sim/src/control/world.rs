@@ -154,7 +154,8 @@ impl World {
             }
             10..13 => self.server.request(&self.base, Request::Cancel { who, job }),
             13..15 if self.server.store.jobs.contains_key(&job) => {
-                let (options, job) = (self.server.store.options.get(&job).cloned(), self.server.store.job(job));
+                let options = self.server.store.options.get(&job).cloned();
+                let job = self.server.store.job(job);
                 match options {
                     Some(options) => self.server.call(&self.base, Call::Retry { who, job, options }),
                     None => self.server.request(&self.base, Request::Retry { who, job }),
@@ -166,7 +167,8 @@ impl World {
 
     /// Draws options for a job, and marks the job so that the checkers know them.
     fn add_options(&mut self, job: &mut NewJob) -> JobOptions {
-        let (draw, mut options) = (&mut self.base.draw, JobOptions::default());
+        let draw = &mut self.base.draw;
+        let mut options = JobOptions::default();
         if draw.chance(70) {
             (options.keep_going, job.name) = (true, KEEP_GOING.to_owned());
         }

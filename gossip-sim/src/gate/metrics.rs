@@ -94,7 +94,8 @@ impl Sample {
     /// the variance comes from the differences between clusters.
     fn mean(&self, of: impl Fn(f64) -> f64) -> (f64, f64) {
         let sum = |values: &Vec<f64>| values.iter().map(|&value| of(value)).sum::<f64>();
-        let (count, clusters) = (self.0.iter().map(Vec::len).sum::<usize>() as f64, self.0.len() as f64);
+        let count = self.0.iter().map(Vec::len).sum::<usize>() as f64;
+        let clusters = self.0.len() as f64;
         let mean = self.0.iter().map(sum).sum::<f64>() / count;
         let square = |residual: f64| residual * residual;
         let squares: f64 = self.0.iter().map(|values| square(sum(values) - mean * values.len() as f64)).sum();

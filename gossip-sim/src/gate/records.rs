@@ -104,7 +104,8 @@ impl Run {
 
     /// Processes the next line of the run's records.
     pub(super) fn read(&mut self, line: Line) {
-        let (at, node) = (line.record.at_ns, self.by_name.get(&line.node).copied());
+        let at = line.record.at_ns;
+        let node = self.by_name.get(&line.node).copied();
         match (line.record.what, node) {
             (RecordBody::RunStarted { .. }, _) => self.started = at,
             (RecordBody::RunEnded { .. }, _) => self.ended = at,
@@ -247,7 +248,8 @@ impl Run {
     /// the run and may never have known the node.
     pub(super) fn detections(&self) -> impl Iterator<Item = f64> {
         self.lives.iter().filter_map(|crashed| {
-            let (declared, end) = (crashed.declared.as_ref()?, crashed.replaced.min(self.ended));
+            let declared = crashed.declared.as_ref()?;
+            let end = crashed.replaced.min(self.ended);
             let time = |(observer, life): (usize, &Life)| {
                 let waits = life.born <= self.started && life.gone > end;
                 let at = declared.get(&observer).copied().or(waits.then_some(end))?;

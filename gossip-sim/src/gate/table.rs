@@ -138,14 +138,16 @@ impl Table {
         }
 
         let number = |column: usize, is_whole: bool| {
-            let (name, text) = (&header.cells[column], &row.cells[column]);
+            let name = &header.cells[column];
+            let text = &row.cells[column];
             match notation.read(text).map_err(|fault| format!("{name}: {fault}"))? {
                 number if !is_whole || (number.fract() == 0.0 && number <= f64::from(u32::MAX)) => Ok(number),
                 _ => Err(format!("{name}: {text:?} is not a whole number")),
             }
         };
 
-        let (nodes, setting) = (number(columns[0], true)? as u32, &row.cells[columns[1]]);
+        let nodes = number(columns[0], true)? as u32;
+        let setting = &row.cells[columns[1]];
         let mut values = [None; METRICS.len()];
         for (&at, &column) in self.columns.iter().zip(&columns[2..]) {
             if at != DETECTION || !row.cells[column].is_empty() {

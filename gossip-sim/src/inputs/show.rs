@@ -35,7 +35,8 @@ impl<O: Write> Trace<'_, O> {
 
 impl<O: Write> Watch for Trace<'_, O> {
     fn on_input(&mut self, node: &Node<SocketAddr>, number: u64, at: Instant, input: &Input<'_, SocketAddr>) {
-        let (keys, cluster) = (self.keys, node.config().cluster);
+        let keys = self.keys;
+        let cluster = node.config().cluster;
         self.line(at, || match input {
             Input::Datagram { from, bytes } => {
                 format!("> #{number} from {from}: {}", describe(bytes, cluster, (*from, node.local()), keys))
@@ -53,7 +54,8 @@ impl<O: Write> Watch for Trace<'_, O> {
     }
 
     fn on_transmit(&mut self, node: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
-        let (keys, cluster) = (self.keys, node.config().cluster);
+        let keys = self.keys;
+        let cluster = node.config().cluster;
         self.line(at, || format!("< to {to}: {}", describe(bytes, cluster, (node.local(), to), keys)));
     }
 

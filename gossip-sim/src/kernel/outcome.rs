@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn shares_are_whole_nodes_even_where_floats_would_round() {
-        let (mut reached, nodes) = (Reached::default(), 1_000_000_000_000_000_000);
+        let mut reached = Reached::default();
+        let nodes = 1_000_000_000_000_000_000;
         reached.note(1.0, nodes - 1, nodes);
         assert_eq!((reached.ninety_nine, reached.all), (Some(1.0), None));
     }

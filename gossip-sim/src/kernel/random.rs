@@ -102,7 +102,8 @@ impl Stream {
     /// needs no further state.
     pub(crate) fn normal(&mut self) -> f64 {
         loop {
-            let (x, y) = (2.0 * self.unit() - 1.0, 2.0 * self.unit() - 1.0);
+            let x = 2.0 * self.unit() - 1.0;
+            let y = 2.0 * self.unit() - 1.0;
             let square = x * x + y * y;
             if square > 0.0 && square < 1.0 {
                 return x * (-2.0 * libm::log(square) / square).sqrt();
@@ -149,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_draw_below_a_bound_is_uniform() {
-        let (mut stream, mut counts) = (Stream::new(1), [0_u32; 7]);
+        let mut stream = Stream::new(1);
+        let mut counts = [0_u32; 7];
         (0..70_000).for_each(|_| counts[stream.below(7) as usize] += 1);
         let chi: f64 = counts.iter().map(|&count| (f64::from(count) - 1e4).powi(2) / 1e4).sum();
         assert!(chi < 27.9, "χ² = {chi} on 6 degrees of freedom has p < 1e-4");
@@ -157,7 +159,8 @@ mod tests {
 
     #[test]
     fn nobody_calls_itself_and_everybody_else_is_called() {
-        let (mut stream, mut seen) = (Stream::new(2), [false; 5]);
+        let mut stream = Stream::new(2);
+        let mut seen = [false; 5];
         (0..1000).for_each(|_| seen[stream.other(3, 5) as usize] = true);
         assert_eq!(seen, [true, true, true, false, true]);
     }
@@ -165,8 +168,11 @@ mod tests {
     #[test]
     fn gaps_leave_out_as_many_as_trials_would() {
         for probability in [1e-4, 0.03, 0.5, 0.95] {
-            let (gaps, mut stream) = (Gaps::new(probability), Stream::new(3));
-            let (trials, mut at, mut successes) = (4_000_000_u64, 0_u64, 0_u64);
+            let gaps = Gaps::new(probability);
+            let mut stream = Stream::new(3);
+            let trials = 4_000_000_u64;
+            let mut at = 0_u64;
+            let mut successes = 0_u64;
             loop {
                 at = at.saturating_add(gaps.next(&mut stream));
                 if at >= trials {
@@ -175,7 +181,8 @@ mod tests {
                 (successes, at) = (successes + 1, at + 1);
             }
 
-            let (mean, sd) = (trials as f64 * probability, (trials as f64 * probability * (1.0 - probability)).sqrt());
+            let mean = trials as f64 * probability;
+            let sd = (trials as f64 * probability * (1.0 - probability)).sqrt();
             assert!((successes as f64 - mean).abs() < 4.0 * sd, "{successes} successes, not {mean} ± {sd}");
         }
     }

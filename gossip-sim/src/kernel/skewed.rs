@@ -74,7 +74,8 @@ impl Skewed {
                 break;
             }
 
-            let (knew, mut received) = (knows.clone(), vec![0_u32; knows.len()]);
+            let knew = knows.clone();
+            let mut received = vec![0_u32; knows.len()];
             for caller in 0..knows.len() {
                 let called = partner(self.nodes, &mut stream) as usize;
                 if called == caller || stream.happens(self.loss) {

@@ -183,7 +183,8 @@ impl HeavyTail {
     /// remaining probability.
     #[must_use]
     pub fn classes(&self, nodes: u64) -> Vec<(f64, u64)> {
-        let (ratio, cap) = (self.ratio(), self.cap(nodes));
+        let ratio = self.ratio();
+        let cap = self.cap(nodes);
         let mut classes = Vec::with_capacity(CLASS_LAST as usize + 1);
         let mut tail = 1.0;
 
@@ -236,7 +237,8 @@ pub fn aged_fanout(nodes: u64, age: u64) -> u32 {
     let most = u32::try_from(nodes.isqrt().min(64)).expect("at most 64").max(1);
     let at = |age: u64| if age < 6 { (1 << age).min(most) } else { most };
 
-    let (mut informed, mut rounds) = (1_u128, 0);
+    let mut informed = 1_u128;
+    let mut rounds = 0;
     while informed < nodes.into() {
         informed *= u128::from(1 + 2 * at(rounds));
         rounds += 1;

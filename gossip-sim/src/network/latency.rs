@@ -105,7 +105,8 @@ impl Latency {
             Self::Table(quantiles) => {
                 let Some(last) = quantiles.len().checked_sub(1) else { return Duration::ZERO };
                 let place = u * last as f64;
-                let (low, high) = (quantiles[place as usize], quantiles[(place as usize + 1).min(last)]);
+                let low = quantiles[place as usize];
+                let high = quantiles[(place as usize + 1).min(last)];
                 between(low, high, place - place.floor())
             }
             Self::Regions(regions) => {

@@ -276,7 +276,8 @@ mod tests {
         let seeds = Seeds::new(3);
         let fates = (0..100_000).map(|n| network.judge(&seeds, occasion(n % 7, n % 11, u64::from(n) / 3, n % 3), 100));
 
-        let (mut lost, mut twice) = (0, 0);
+        let mut lost = 0;
+        let mut twice = 0;
         for fate in fates {
             lost += u32::from(fate == Fate::Dropped(Cause::Lost));
             twice += u32::from(matches!(fate, Fate::Twice { .. }));

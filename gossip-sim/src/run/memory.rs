@@ -172,9 +172,11 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
             continue;
         };
 
-        let (available, limit) = (left(room), room.name);
+        let available = left(room);
+        let limit = room.name;
         if before == 0 {
-            let (size, remedy) = (run.key.size, Members::of(plan, run).remedy());
+            let size = run.key.size;
+            let remedy = Members::of(plan, run).remedy();
             return Err(MemoryError { size, needed, available, limit, remedy });
         }
 
@@ -206,7 +208,8 @@ mod tests {
     #[test]
     fn threads_are_lowered_before_a_plan_is_refused() {
         let plan = ExtendedPlan::parse("p", "name = 'p'\nrepeat = 4\ncluster.sizes = [2000]").expect("a plan");
-        let (runs, one) = (plan.runs(), estimate(&plan, &plan.runs()[0]));
+        let runs = plan.runs();
+        let one = estimate(&plan, &plan.runs()[0]);
         let fit = |bytes, per_thread| {
             let rooms =
                 [Room { name: "much", bytes: u64::MAX, per_thread: 0 }, Room { name: "little", bytes, per_thread }];

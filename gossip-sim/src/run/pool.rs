@@ -36,7 +36,10 @@ pub(super) fn conduct_all<R: Send, E>(
         // The channel has no buffer, so each thread holds at most one result that has not been saved yet.
         let (send, receive) = mpsc::sync_channel(0);
         for _ in 0..threads.clamp(1, runs.len().max(1)) {
-            let (send, next, runs, work) = (send.clone(), &next, &runs, &work);
+            let send = send.clone();
+            let next = &next;
+            let runs = &runs;
+            let work = &work;
             scope.spawn(move || {
                 while let Some((run, gauge)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let outcome = work(run, gauge);
@@ -52,7 +55,9 @@ pub(super) fn conduct_all<R: Send, E>(
         // With this sender dropped, the channel disconnects when the last worker ends.
         drop(send);
 
-        let (mut meter, mut drawn, mut count) = (Meter::new(show), Duration::ZERO, 0);
+        let mut meter = Meter::new(show);
+        let mut drawn = Duration::ZERO;
+        let mut count = 0;
         loop {
             match receive.recv_timeout(REFRESH) {
                 Ok((run, outcome)) => {

@@ -311,7 +311,8 @@ impl Known {
 
     /// Sets whether node `id` has the event.
     fn set(&mut self, id: NodeId, on: bool) {
-        let (index, bit) = (id as usize / 64, 1 << (id % 64));
+        let index = id as usize / 64;
+        let bit = 1 << (id % 64);
         if index >= self.informed.len() {
             self.informed.resize(index + 1, 0);
         }

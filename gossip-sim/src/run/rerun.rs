@@ -71,7 +71,9 @@ impl Rerun {
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
     let path = log_of(result);
     let whole = event_log::read::extended_manifest_of(&path)?;
-    let (plan, part, manifest) = (whole.plan(), whole.part, whole.manifest);
+    let plan = whole.plan();
+    let part = whole.part;
+    let manifest = whole.manifest;
 
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
@@ -132,10 +134,12 @@ fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
 /// Returns the first line after the manifest in which two logs differ, as (line number, text in `one`, text in `two`).
 fn first_difference(one: &Path, two: &Path) -> std::io::Result<Option<(usize, String, String)>> {
     let lines = |path: &Path| Ok::<_, std::io::Error>(BufReader::new(event_log::file::open(path)?).lines().skip(1));
-    let (mut one, mut two) = (lines(one)?, lines(two)?);
+    let mut one = lines(one)?;
+    let mut two = lines(two)?;
 
     for number in 2.. {
-        let (was, is) = (one.next().transpose()?, two.next().transpose()?);
+        let was = one.next().transpose()?;
+        let is = two.next().transpose()?;
         if was.is_none() && is.is_none() {
             break;
         }

@@ -76,10 +76,12 @@ impl Store {
         // The first line of the log is the manifest, and the records of the runs follow it.
         let mut end = BufReader::new(&log).skip_until(b'\n')? as u64;
 
-        let (mut text, mut confirmed) = (Vec::new(), 0);
+        let mut text = Vec::new();
+        let mut confirmed = 0;
         (&journal).read_to_end(&mut text)?;
 
-        let (mut saved, mut earlier_ns) = (BTreeMap::new(), 0);
+        let mut saved = BTreeMap::new();
+        let mut earlier_ns = 0;
         for line in text.split_inclusive(|&byte| byte == b'\n').filter(|line| line.ends_with(b"\n")) {
             let Ok(run) = serde_json::from_slice::<Saved>(line) else { break };
             if run.start != end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
@@ -105,7 +107,8 @@ impl Store {
         let start = self.log.metadata()?.len();
         let (len, crc32) = self.append(records)?;
 
-        let (virtual_ns, wall_ns) = (done.virtual_time.as_nanos() as u64, self.earlier_ns + wall_ns);
+        let virtual_ns = done.virtual_time.as_nanos() as u64;
+        let wall_ns = self.earlier_ns + wall_ns;
         let saved = Saved { run, start, len, crc32, virtual_ns, steps: done.steps, wall_ns };
         self.journal.write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
         self.saved.insert(run, saved);
@@ -173,7 +176,9 @@ fn records<'a>(mut log: &'a File, run: &Saved) -> io::Result<io::Take<&'a File>>
 
 /// Copies all bytes of `from` to `to`, and returns their length and CRC-32.
 fn copy(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
-    let (mut from, mut len, mut crc32) = (BufReader::with_capacity(1 << 18, from), 0, crc32fast::Hasher::new());
+    let mut from = BufReader::with_capacity(1 << 18, from);
+    let mut len = 0;
+    let mut crc32 = crc32fast::Hasher::new();
     loop {
         let bytes = from.fill_buf()?;
         if bytes.is_empty() {

@@ -104,7 +104,8 @@ impl<'a> Sweep<'a> {
     /// run does not stop the others.
     #[expect(clippy::disallowed_methods, reason = "the result has the date")]
     pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
-        let (stretch, started) = (self.stretch()?, SystemTime::now());
+        let stretch = self.stretch()?;
+        let started = SystemTime::now();
         let mut manifest = self.manifest(started);
         let folder = create_folder(out, &mut manifest, plan_text, started)?;
         let store = Store::create(&folder, &manifest).map_err(unwritable(&folder))?;

@@ -48,7 +48,8 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let records = tally.records + unknown;
     let whole = extended_manifest_of(&path)?;
     let runs = whole.runs();
-    let (complete, runs) = (runs.iter().filter(|run| tally.complete.contains(&run.index)).count(), runs.len());
+    let complete = runs.iter().filter(|run| tally.complete.contains(&run.index)).count();
+    let runs = runs.len();
 
     let mut findings = vec![
         Finding { good: true, text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema) },

@@ -18,11 +18,13 @@ fn rounds(strategy: Strategy, nodes: u64, loss: f64, full: u64) -> (f64, f64) {
 /// (the lattice effect).
 #[test]
 fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
-    let (small, large) = (100_000_000_u64, 1_000_000_000_000_000_000_u64);
+    let small = 100_000_000_u64;
+    let large = 1_000_000_000_000_000_000_u64;
     let ln = |n: u64| libm::log(n as f64);
     let log = |base: f64, n: u64| ln(n) / libm::log(base);
     // `p` is the loss, and `q` is the probability that a pull loses its request or its answer.
-    let (p, q) = (0.05, 1.0 - 0.95 * 0.95);
+    let p = 0.05;
+    let q = 1.0 - 0.95 * 0.95;
 
     type Law<'a> = Box<dyn Fn(u64) -> f64 + 'a>;
     // Each entry has a strategy, a loss, and the predicted rounds as a function of the number of nodes.
@@ -41,8 +43,10 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
     ];
 
     for (strategy, loss, law) in laws {
-        let ((low, e1), (high, e2)) = (rounds(strategy, small, loss, 2000), rounds(strategy, large, loss, 2000));
-        let (rise, error) = (high - low, (e1 * e1 + e2 * e2).sqrt());
+        let (low, e1) = rounds(strategy, small, loss, 2000);
+        let (high, e2) = rounds(strategy, large, loss, 2000);
+        let rise = high - low;
+        let error = (e1 * e1 + e2 * e2).sqrt();
         let theory = law(large) - law(small);
         println!("{strategy}, p = {loss}: rise {rise:.3} ± {error:.3}, theory {theory:.3}");
 

@@ -274,7 +274,8 @@ pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
         rings[me] -= (1.0 - stream.unit()).ln();
 
         let other = somebody_else(me, n, stream);
-        let (request, answer) = (stream.unit() >= loss, stream.unit() >= loss);
+        let request = stream.unit() >= loss;
+        let answer = stream.unit() >= loss;
         if knows[me] && request {
             knows[other] = true;
         } else if knows[other] && request && answer {
@@ -302,7 +303,8 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
     let mut tasks = vec![Task { node: root, members: (0..n).collect(), retry: false }];
 
     rumor.play(|rumor| {
-        let (mut told, mut later) = (Vec::new(), Vec::new());
+        let mut told = Vec::new();
+        let mut later = Vec::new();
         for task in std::mem::take(&mut tasks) {
             let m = task.members.len();
             let parts: Vec<Vec<usize>> = if task.retry {

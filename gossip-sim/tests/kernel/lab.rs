@@ -76,7 +76,8 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
 fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
     let mut knows = vec![false; size];
     knows[0] = true;
-    let (mut round, mut most) = (0, None);
+    let mut round = 0;
+    let mut most = None;
 
     loop {
         let informed = knows.iter().filter(|&&knows| knows).count();

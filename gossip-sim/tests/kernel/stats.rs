@@ -30,14 +30,17 @@ pub(crate) fn passes(name: &str, p: f64) {
 /// Returns P(χ² with `df` degrees of freedom ≥ `chi`). This is the regularised upper incomplete gamma function,
 /// computed from its series or from its continued fraction.
 pub(crate) fn chi_square_tail(chi: f64, df: f64) -> f64 {
-    let (a, x) = (df / 2.0, chi / 2.0);
+    let a = df / 2.0;
+    let x = chi / 2.0;
     if x <= 0.0 || df <= 0.0 {
         return 1.0;
     }
 
     let scale = libm::exp(a * libm::log(x) - x - libm::lgamma(a));
     if x < a + 1.0 {
-        let (mut term, mut sum, mut at) = (1.0 / a, 1.0 / a, a);
+        let mut term = 1.0 / a;
+        let mut sum = 1.0 / a;
+        let mut at = a;
         while term > sum * 1e-16 {
             at += 1.0;
             term *= x / at;
@@ -48,7 +51,8 @@ pub(crate) fn chi_square_tail(chi: f64, df: f64) -> f64 {
 
     // Evaluate the continued fraction by Lentz's method.
     let mut b = x + 1.0 - a;
-    let (mut c, mut d) = (1e300, 1.0 / b);
+    let mut c = 1e300;
+    let mut d = 1.0 / b;
     let mut fraction = d;
     for i in 1..10_000 {
         let an = -f64::from(i) * (f64::from(i) - a);
@@ -88,7 +92,8 @@ pub(crate) fn fits(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
 
 /// Returns the p-value of a χ² test of whether two samples have the same distribution.
 pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
-    let (total_a, total_b) = (a.values().sum::<u64>() as f64, b.values().sum::<u64>() as f64);
+    let total_a = a.values().sum::<u64>() as f64;
+    let total_b = b.values().sum::<u64>() as f64;
     let values: std::collections::BTreeSet<u64> = a.keys().chain(b.keys()).copied().collect();
     let of = |counts: &Counts, value| counts.get(&value).copied().unwrap_or(0) as f64;
     let cells = values.into_iter().map(|value| (of(a, value), of(b, value))).collect();
@@ -111,7 +116,8 @@ pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
 
 /// Adds up neighbouring cells until each sum satisfies `enough`. A remainder at the end is added to the last sum.
 fn join(cells: Vec<(f64, f64)>, enough: impl Fn(&(f64, f64)) -> bool) -> Vec<(f64, f64)> {
-    let (mut joined, mut open) = (Vec::new(), (0.0, 0.0));
+    let mut joined = Vec::new();
+    let mut open = (0.0, 0.0);
     for (a, b) in cells {
         open = (open.0 + a, open.1 + b);
         if enough(&open) {
@@ -132,7 +138,9 @@ pub(crate) fn kolmogorov(mut a: Vec<f64>, mut b: Vec<f64>) -> f64 {
     a.sort_by(f64::total_cmp);
     b.sort_by(f64::total_cmp);
 
-    let (mut i, mut j, mut distance) = (0, 0, 0.0_f64);
+    let mut i = 0;
+    let mut j = 0;
+    let mut distance = 0.0_f64;
     while i < a.len() && j < b.len() {
         let least = a[i].min(b[j]);
         i += a[i..].iter().take_while(|&&value| value <= least).count();
@@ -173,7 +181,9 @@ fn the_tests_see_a_difference_of_a_tenth_of_a_standard_deviation() {
         // The sum of twelve uniform numbers, less 6, is nearly normal with a standard deviation of 1.
         (0..20_000).map(|_| (0..12).map(|_| stream.unit()).sum::<f64>() - 6.0 + shift).collect()
     };
-    let (a, b, c) = (sample(0.0), sample(0.0), sample(0.1));
+    let a = sample(0.0);
+    let b = sample(0.0);
+    let c = sample(0.1);
 
     assert!(kolmogorov(a.clone(), b.clone()) > 1e-3 && kolmogorov(a.clone(), c.clone()) < 1e-6);
 

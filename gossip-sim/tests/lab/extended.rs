@@ -62,7 +62,8 @@ fn repetitions_differ_and_settings_keep_to_their_sizes() {
     let plan = "cluster.sizes = [4, 6]\nevents.count = 1\nsetting = [{ name = 'a' }, { name = 'b', sizes = [6] }]\n";
     let log = simulate(&format!("repeat = 2\n{plan}"));
 
-    let (mut keys, mut events) = (Vec::new(), BTreeSet::new());
+    let mut keys = Vec::new();
+    let mut events = BTreeSet::new();
     for line in &log.lines {
         match &line.record.what {
             RecordBody::RunStarted { key, .. } => keys.push(format!("{}:{}{}", line.run, key.size, key.setting)),

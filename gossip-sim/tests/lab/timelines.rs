@@ -20,7 +20,8 @@ fn simulate(size: u32, rest: &str) -> Log {
 /// Returns the events that each node received in a run. Each receipt has the microseconds since the event's start, and
 /// the kind of message that brought it.
 fn receipts(log: &Log, run: u32) -> BTreeMap<&str, Vec<(u64, Via)>> {
-    let (mut started, mut receipts) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut started = BTreeMap::new();
+    let mut receipts = BTreeMap::<_, Vec<_>>::new();
     for line in log.lines.iter().filter(|line| line.run == run) {
         match &line.record.what {
             RecordBody::EventStarted { event, .. } => drop(started.insert(event, line.record.at_ns)),

@@ -90,7 +90,8 @@ fn the_cost_is_that_of_the_records() {
     let desk = Desk::with_plan(&PLAN.replace("count = 21", "count = 1").replace("repeat = 5", "repeat = 3"));
     desk.run("run p.toml --out .", 0);
 
-    let (mut counts, mut events) = (Vec::new(), Vec::new());
+    let mut counts = Vec::new();
+    let mut events = Vec::new();
     for line in desk.log("latest").lines {
         match line.record.what {
             RecordBody::Traffic { bytes_sent, .. } => counts.push(bytes_sent as f64),

@@ -39,7 +39,8 @@ fn errors(cluster: &Cluster, latency: fn(NodeId, NodeId) -> Duration) -> Vec<f64
     let mut errors = Vec::new();
     for (i, (a, here)) in places.iter().enumerate() {
         for (b, there) in &places[..i] {
-            let (told, real) = (here.distance_to(there).as_secs_f64(), latency(*a, *b).as_secs_f64() * 2.0);
+            let told = here.distance_to(there).as_secs_f64();
+            let real = latency(*a, *b).as_secs_f64() * 2.0;
             errors.push((told - real).abs() / real);
         }
     }

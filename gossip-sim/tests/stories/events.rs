@@ -343,7 +343,8 @@ fn an_event_comes_once_although_a_clock_leapt_forward() {
 #[test]
 fn the_traffic_of_applications_alone_spreads_events() {
     let strategy = Strategy::PushPull;
-    let (rare, timeout) = (S(3_600), S(600));
+    let rare = S(3_600);
+    let timeout = S(600);
     let config = Config {
         strategy,
         fanout: Fanout::Fixed(3),
@@ -473,7 +474,9 @@ fn urgent_events_overtake_a_flood() {
             .map(|it| it.at)
             .max()
     };
-    let (urgent, normal, low) = (last(urgent), last(normal), last(low));
+    let urgent = last(urgent);
+    let normal = last(normal);
+    let low = last(low);
     assert!(urgent < normal && normal < low, "{urgent:?} {normal:?} {low:?}");
 }
 

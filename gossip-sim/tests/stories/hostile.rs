@@ -229,7 +229,8 @@ fn anti_entropy_answers_are_limited_per_round() {
     let flood = |cluster: &mut Cluster, message: &Message<'_, u16>| {
         cluster.run_for(S(1));
         let bytes = forge(message, &[]);
-        let (sent, refused) = (cluster.stats().bytes, cluster.node(2).counters().syncs_refused);
+        let sent = cluster.stats().bytes;
+        let refused = cluster.node(2).counters().syncs_refused;
         (0..1_000).for_each(|_| _ = cluster.inject(2, 3, &bytes));
         (cluster.stats().bytes - sent, cluster.node(2).counters().syncs_refused - refused)
     };

@@ -185,8 +185,10 @@ fn every_replayed_datagram_is_refused() {
 
     // The datagrams are also refused if they go to another receiver, or come from another address.
     for Captured { from, to, bytes, .. } in captured.iter().take(100) {
-        let (from, to) = (u16::of(*from), NodeId::from(*to));
-        let (other_to, other_from) = (to % 8 + 1, from % 8 + 1);
+        let from = u16::of(*from);
+        let to = NodeId::from(*to);
+        let other_to = to % 8 + 1;
+        let other_from = from % 8 + 1;
         let before = (counters(&cluster, other_to), counters(&cluster, to));
         _ = cluster.inject(other_to, from, bytes);
         let after = counters(&cluster, other_to);

@@ -84,7 +84,8 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
     for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10)].into_iter().chain(largest) {
         let mut cluster = converged(3, &Config::lan(), size);
         cluster.run_for(S(60));
-        let (ours, theirs): (Vec<NodeId>, Vec<NodeId>) = ((1..=group).collect(), (group + 1..=2 * group).collect());
+        let ours: Vec<NodeId> = (1..=group).collect();
+        let theirs: Vec<NodeId> = (group + 1..=2 * group).collect();
         cluster.block(&ours, &theirs);
 
         // Counts how often any node saw a member become a suspect, by its own probe or by gossip.

@@ -17,7 +17,8 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Lets each origin start `count` events of `len` bytes, as fast as it accepts them. Returns the time that this took.
 pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, len: usize) -> Duration {
-    let (began, mut left) = (cluster.now(), origins.map(|origin| (origin, count)).collect::<Vec<_>>());
+    let began = cluster.now();
+    let mut left = origins.map(|origin| (origin, count)).collect::<Vec<_>>();
 
     while !left.is_empty() {
         for (origin, left) in &mut left {

@@ -195,7 +195,8 @@ fn answers_are_spread_over_time() {
 
     let answers = &cluster.journal(7).answers;
     let in_tenth = |tenth: u64| {
-        let (from, to) = (start + MS(tenth * 100), start + MS((tenth + 1) * 100));
+        let from = start + MS(tenth * 100);
+        let to = start + MS((tenth + 1) * 100);
         answers.iter().filter(|(at, ..)| (from..to).contains(at)).count()
     };
     let busiest = (0..300).map(in_tenth).max().unwrap();

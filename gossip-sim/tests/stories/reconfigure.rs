@@ -16,7 +16,8 @@ fn reconfigure(cluster: &mut Cluster, addr: NodeId, config: &Config) {
 #[test]
 fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
     let mut cluster = converged(1, &Config::wan(), 32);
-    let (mut ids, mut addr) = (Vec::new(), 0);
+    let mut ids = Vec::new();
+    let mut addr = 0;
 
     for config in [Config::local(), Config::lan(), Config::wan(), Config::local()] {
         for _ in 0..32 {

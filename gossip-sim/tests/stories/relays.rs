@@ -217,7 +217,8 @@ fn only_live_members_send_relay_and_receive() {
     const RELAYED: u8 = 133;
 
     // The inner datagrams, from their kind byte on: a `Ping` that carries a call, and a `Join`.
-    let (call, join) = (&[1, 0, 0, 0, 0, 0, 9, 4, 1, b'x'][..], &[7, 0, 0, 0, 0, 0, 9][..]);
+    let call = &[1, 0, 0, 0, 0, 0, 9, 4, 1, b'x'][..];
+    let join = &[7, 0, 0, 0, 0, 0, 9][..];
 
     // Node 1 gets each message. Node 4 has left, and 9 is no member. `expected` has the numbers of relayed datagrams
     // and of delivered calls.

@@ -29,7 +29,8 @@ fn reaction(config: &Config) -> (Duration, Duration) {
     cluster.run_for(S(30));
     cluster.crash(2);
 
-    let (mut begun, mut asked) = (Duration::ZERO, None);
+    let mut begun = Duration::ZERO;
+    let mut asked = None;
     for _ in 0..10_000 {
         let before = cluster.node(1).counters();
         cluster.run_for(MS(1));
@@ -127,10 +128,12 @@ fn events_report_the_accusers_of_a_dead_member() {
     cluster.crash(2);
     cluster.run_for(S(30));
 
-    let (mut own, mut confirmed) = (0, 0);
+    let mut own = 0;
+    let mut confirmed = 0;
     for (id, host) in cluster.up() {
         let addr = u16::of(id);
-        let (mut accusers, mut failed) = (Vec::new(), false);
+        let mut accusers = Vec::new();
+        let mut failed = false;
         for event in &host.journal.events {
             match *event {
                 Event::ProbeFailed { addr: 2, helpers, nacks } => {

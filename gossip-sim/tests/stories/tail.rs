@@ -23,7 +23,8 @@ fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
 /// Spreads 40 events of 64 bytes in each of `clusters` clusters, one every 2 s, under 20 % loss. Returns the 99th
 /// percentile and the maximum of the milliseconds until all nodes had an event, and the bytes per node and event.
 fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
-    let (mut times, mut bytes) = (Vec::new(), 0);
+    let mut times = Vec::new();
+    let mut bytes = 0;
     for seed in 0..clusters {
         let mut cluster = cluster(seed, size, is_old);
         cluster.set_loss(0.2);

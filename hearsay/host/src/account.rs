@@ -70,7 +70,8 @@ impl Account {
     fn assume(&self) -> io::Result<()> {
         let groups = getgrouplist(&CString::new(self.name())?, self.0.gid)?;
         let groups: Vec<Gid> = groups.iter().map(|group| Gid::from_raw(group.as_raw())).collect();
-        let (uid, gid) = (Uid::from_raw(self.uid()), Gid::from_raw(self.0.gid.as_raw()));
+        let uid = Uid::from_raw(self.uid());
+        let gid = Gid::from_raw(self.0.gid.as_raw());
 
         // The user id changes last, because the other two calls need root's rights.
         set_thread_groups(&groups)?;

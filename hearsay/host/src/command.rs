@@ -272,7 +272,8 @@ impl Running {
 
     /// Stops all descendants of the runner with SIGTERM, and after `GRACE` with SIGKILL. Returns when none is left.
     fn end(&mut self, task: &mut Task<'_>) {
-        let (begin, mut look) = (Instant::now(), LOOK_ENDING);
+        let begin = Instant::now();
+        let mut look = LOOK_ENDING;
         signal_all(Signal::TERM);
 
         while self.has_children {

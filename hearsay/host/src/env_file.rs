@@ -48,7 +48,9 @@ struct Value {
 /// Parses a file with the quoting rules of sh.
 fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Note> {
     let text = decode(bytes)?;
-    let (mut rest, mut line, mut file) = (text.as_str(), 1, EnvFile::default());
+    let mut rest = text.as_str();
+    let mut line = 1;
+    let mut file = EnvFile::default();
 
     loop {
         let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == base::text::MARK);
@@ -117,7 +119,8 @@ fn read_value(text: &str) -> Result<Value, &'static str> {
 /// Reads one word as sh would, and an optional comment after it. Returns the word's value, and the number of bytes that
 /// word and comment occupy.
 fn read_word(text: &str) -> Result<(String, usize), &'static str> {
-    let (mut value, mut characters) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut characters = text.chars();
     loop {
         let rest = characters.as_str();
         match characters.next() {

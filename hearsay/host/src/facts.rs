@@ -13,7 +13,8 @@ use super::steps::{members, report};
 /// Returns the facts as a JSON object. `folder` is `orders/` in the agent's data folder, and the disk figures refer to
 /// its file system.
 pub(super) fn read(folder: &Path) -> Value {
-    let (machine, load) = (uname(), sysinfo());
+    let machine = uname();
+    let load = sysinfo();
     let disk = statvfs(folder).ok();
     let unit = u64::from(load.mem_unit);
 

@@ -117,7 +117,8 @@ impl Identity {
         let data = fs::create_dir_all(&data).and_then(|()| fs::canonicalize(&data)).map_err(failed)?;
         let lock = lock(&data)?;
 
-        let (file, new) = (data.join("server"), data.join("server.new"));
+        let file = data.join("server");
+        let new = data.join("server.new");
         let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
         let damaged = |error| {
             let file = file.display();
@@ -177,7 +178,8 @@ impl Identity {
 
     /// Sends the enrolment request, and repeats it until the server grants or refuses it.
     async fn ask(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
-        let (secret, key) = (self.token.secret_text(), self.key.clone());
+        let secret = self.token.secret_text();
+        let key = self.key.clone();
         let request = EnrolRequest { secret, name, machine, key, last_order };
 
         loop {

@@ -87,7 +87,8 @@ impl Mask {
 
     /// Removes the first `length` bytes from `held`, and returns them with their secrets replaced.
     fn release(&mut self, length: usize) -> Vec<u8> {
-        let (mut output, mut at) = (Vec::with_capacity(length), 0);
+        let mut output = Vec::with_capacity(length);
+        let mut at = 0;
         for secret in self.found.iter().take_while(|secret| secret.start < length) {
             output.extend(&self.held[at..secret.start]);
             if secret.start > 0 || !self.is_within {

@@ -40,7 +40,8 @@ pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), St
     let own = data.join("machine");
     let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
 
-    let (agent, machine) = (agent.as_deref().unwrap_or_default().trim(), machine.trim());
+    let agent = agent.as_deref().unwrap_or_default().trim();
+    let machine = machine.trim();
     if agent.is_empty() || machine.is_empty() || agent == machine {
         return Ok(());
     }

@@ -63,7 +63,8 @@ impl From<String> for Stop {
 
 impl<'a> Task<'a> {
     pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
-        let (begin, bell) = (Instant::now(), wake::create_for_runner(folder.path()).ok());
+        let begin = Instant::now();
+        let bell = wake::create_for_runner(folder.path()).ok();
         let log = Writer::new(folder.path());
         Self {
             order,
@@ -218,7 +219,8 @@ impl<'a> Task<'a> {
 
     /// Builds the task's result from its exit code, or from the reason why it has none.
     pub(super) fn result(&self, end: Result<i32, Stop>) -> TaskResult {
-        let (order, log_bytes) = (self.order.number, self.log.length());
+        let order = self.order.number;
+        let log_bytes = self.log.length();
         match end {
             Ok(exit_code) => {
                 let outcome = if exit_code == 0 { Outcome::Successful } else { Outcome::Failed };

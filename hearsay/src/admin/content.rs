@@ -117,7 +117,8 @@ impl Contents {
         }
 
         for Upload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
-            let (index, is_folder) = (stage as usize - 1, opened.metadata.is_dir());
+            let index = stage as usize - 1;
+            let is_folder = opened.metadata.is_dir();
             let Action::File(file) = &spec.job.stage[index].action else { continue };
 
             let packing = options.clone();

@@ -154,7 +154,8 @@ impl Launch {
         }
 
         if stdin {
-            let (name, remedy) = (Path::new("standard input"), "copy it to the hosts with `hearsay put - /PATH`");
+            let name = Path::new("standard input");
+            let remedy = "copy it to the hosts with `hearsay put - /PATH`";
             if options.stdin.insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?).is_empty() {
                 output::complain("warning: standard input is empty");
             }

@@ -31,7 +31,8 @@ impl PrivateFile {
     /// local mode, and returns the advice on how to keep it.
     pub(super) fn find(stage: u32, local: &Path, file: &File, remedy: impl FnOnce(u32) -> String) -> Option<Self> {
         let mode = local.metadata().ok().filter(std::fs::Metadata::is_file)?.mode() & 0o777;
-        let (local, is_dry_run) = (local.to_owned(), file.dry_run);
+        let local = local.to_owned();
+        let is_dry_run = file.dry_run;
         (file.mode.is_none() && mode & 0o004 == 0).then(|| Self {
             stage,
             local,
@@ -47,7 +48,9 @@ impl PrivateFile {
     }
 
     fn warn(&self, exposure: &str) {
-        let (local, mode, remedy) = (self.local.display(), self.mode, &self.remedy);
+        let local = self.local.display();
+        let mode = self.mode;
+        let remedy = &self.remedy;
         output::complain(format_args!("warning: {local} is private (mode {mode:o}), but {exposure}: {remedy}"));
     }
 

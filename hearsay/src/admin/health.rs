@@ -93,7 +93,8 @@ fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
 
 fn table(rows: &[HostComponent]) -> String {
     let row = |HostComponent { host, component, .. }: &HostComponent| {
-        let (version, reason) = (escape(&component.version), escape(component.reason.as_deref().unwrap_or_default()));
+        let version = escape(&component.version);
+        let reason = escape(component.reason.as_deref().unwrap_or_default());
         [host.clone(), component.name.clone(), version, component.state.name().to_owned(), reason]
     };
     let head = ["HOST", "NAME", "VERSION", "STATE", "REASON"].map(String::from);

@@ -104,7 +104,8 @@ impl Command {
                 let variable =
                     name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
                 let flag = name.map(|name| format!(" --name {name}"));
-                let (variable, flag) = (variable.unwrap_or_default(), flag.unwrap_or_default());
+                let variable = variable.unwrap_or_default();
+                let flag = flag.unwrap_or_default();
 
                 output::print(format_args!(
                     "# On the new host, as root. It works for {valid}.\n\

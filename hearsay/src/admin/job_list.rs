@@ -50,7 +50,7 @@ impl Arguments {
 
 fn row(job: Job) -> [String; 6] {
     let own = job.host_state.map(|state| format!(" ({})", state.name())).unwrap_or_default();
-    let (submitted, took) =
-        (job.created_at.to_string().replace(" UTC", ""), job.took().unwrap_or_else(|| "-".to_owned()));
+    let submitted = job.created_at.to_string().replace(" UTC", "");
+    let took = job.took().unwrap_or_else(|| "-".to_owned());
     [job.id.to_string(), job.state.name().to_owned() + &own, job.author, submitted, took, output::escape(&job.name)]
 }

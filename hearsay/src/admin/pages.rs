@@ -30,7 +30,8 @@ pub(super) async fn newest(
     limit: usize,
 ) -> Result<(Vec<Box<RawValue>>, bool), Error> {
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let (mut elements, mut position) = (Vec::new(), String::new());
+    let mut elements = Vec::new();
+    let mut position = String::new();
     loop {
         // One element beyond the limit is requested, to learn whether there are more.
         let wanted = (limit - elements.len()).saturating_add(1).min(PAGE);

@@ -207,7 +207,8 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
     for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
         let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
         let step = stage.action.view().into_step().map(|step| output::escape(&step.to_string()));
-        let (number, action) = (index + 1, step.as_deref().unwrap_or(stage.action.name()));
+        let number = index + 1;
+        let action = step.as_deref().unwrap_or(stage.action.name());
         output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
     }
 

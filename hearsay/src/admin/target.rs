@@ -54,7 +54,8 @@ impl Target {
         let on = Select::try_from(read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
 
         let usual = NewStage::new(on, action);
-        let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
+        let mut options = JobOptions::default();
+        let mut stage_options = StageOptions::default();
         let (parallel, percent) = parallel.split();
         (stage_options.parallel_percent, stage_options.host) = (percent, host);
         (options.keep_going, options.stages) = (keep_going, vec![stage_options]);
@@ -100,7 +101,9 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
 
 /// Reads the terms in a file. They are separated by line ends, spaces, commas or semicolons, and `#` begins a comment.
 fn read_list(path: &Path) -> Result<Vec<String>, Error> {
-    let (text, mut terms, mut commented) = (input::text(path, input::FILE_MAX)?, Vec::new(), None);
+    let text = input::text(path, input::FILE_MAX)?;
+    let mut terms = Vec::new();
+    let mut commented = None;
     if is_yaml(&text) || text.lines().any(is_of_inventory) {
         let path = path.display();
         return Err(Error::Usage(format!(

@@ -97,7 +97,8 @@ impl Settings {
 
         let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
         let events: Option<Vec<_>> = self.events.map(|events| events.iter().map(|it| it.to_lowercase()).collect());
-        let (secret, ca) = (read(self.secret_file)?, read(self.ca)?);
+        let secret = read(self.secret_file)?;
+        let ca = read(self.ca)?;
         Ok(json!({ "url": url, "events": events, "secret": secret, "ca": ca, "text_only": self.text_only }))
     }
 }
@@ -107,7 +108,8 @@ impl Command {
         let path = |name: &str| format!("/api/webhooks/{}", encode(name));
         match self {
             Self::Add { name, url, settings } => {
-                let (is_drawn, mut body) = (settings.secret_file.is_none(), settings.body(Some(url))?);
+                let is_drawn = settings.secret_file.is_none();
+                let mut body = settings.body(Some(url))?;
                 body["name"] = name.as_str().into();
                 let text = client.send("POST", "/api/webhooks", &body.to_string()).await?;
 

@@ -74,9 +74,11 @@ impl Handlers {
 
         if task.is_empty() && !handlers.is_empty() {
             let replay = self.replay.clone().filter(|_| is_agent_new);
-            let (marker, parallel) = (self.marker.clone(), self.parallel);
+            let marker = self.marker.clone();
+            let parallel = self.parallel;
             let start = Start { what: String::new(), with_members: true, is_agent_new, replay, marker, parallel };
-            let (client, has_left) = (Client::Agent(self.socket.clone()), self.has_left.subscribe());
+            let client = Client::Agent(self.socket.clone());
+            let has_left = self.has_left.subscribe();
             let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
             task.spawn(run(runner, has_left));

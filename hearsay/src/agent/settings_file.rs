@@ -59,8 +59,11 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
     let span = table.span();
 
     // The program's own keys are separated from the rest, because the library refuses keys that it does not know.
-    let (mut own, mut rest) = (DeTable::new(), DeTable::new());
-    let (mut given, mut texts, mut doubts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut own = DeTable::new();
+    let mut rest = DeTable::new();
+    let mut given = Vec::new();
+    let mut texts = Vec::new();
+    let mut doubts = Vec::new();
 
     for (key, mut value) in table.into_inner() {
         let at = Some(key.span().start);

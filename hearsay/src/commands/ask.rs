@@ -115,7 +115,8 @@ fn remove_nulls(value: &mut Value) {
 /// Saves a proposed job in a new file, with a comment that asks for a review.
 fn write(path: &Path, job: &str) -> Result<(), Error> {
     let text = format!("# A language model proposed this job. Review it before you submit it.\n{job}");
-    let (written, path) = (File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())), path.display());
+    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    let path = path.display();
     written.map_err(|error| Error::Failed(format!("cannot write {path}: {error}")))?;
     output::complain(format_args!("review {path}, then start it with: hearsay job submit {path}"));
     Ok(())

@@ -109,7 +109,8 @@ impl Integrations {
     /// Converts the flags and the variable `HEARSAY_LLM_KEY` into the server's options.
     fn options(self) -> Options {
         let source = |place: Option<String>, account| place.zip(account).map(|(it, name)| Source::new(it, name));
-        let (mut options, key) = (Options::default(), std::env::var("HEARSAY_LLM_KEY").ok());
+        let mut options = Options::default();
+        let key = std::env::var("HEARSAY_LLM_KEY").ok();
 
         options.drop = source(self.drop, self.drop_account);
         options.kafka = source(self.kafka, self.kafka_account);
@@ -150,7 +151,8 @@ impl Arguments {
         options.erase_unreadable = self.erase_unreadable;
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
 
-        let (http, agents) = (server.http(), server.agents());
+        let http = server.http();
+        let agents = server.agents();
         let version = env!("CARGO_PKG_VERSION");
         match server.fingerprint() {
             Some(fingerprint) => info!(api = %format!("https://{http}"), fingerprint, agents, version, "serving"),

@@ -48,7 +48,8 @@ impl Command {
             database_in(&String::from_utf8_lossy(&settings))
         });
 
-        let (file, folder) = (arguments.file.clone(), data.clone());
+        let file = arguments.file.clone();
+        let folder = data.clone();
         let work = move || match is_restore {
             true => server::restore(&file, &folder, database),
             false => server::back_up(&folder, database, &file),

@@ -179,7 +179,8 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
         let Some(line) = text.as_deref().ok().and_then(|text| text.trim_end().strip_prefix("data: ")) else { continue };
 
         let entry: Entry = parse(line)?;
-        let (who, key) = (escape(&entry.who), escape(&entry.key));
+        let who = escape(&entry.who);
+        let key = escape(&entry.key);
         match entry.bytes() {
             _ if json => output::print(line)?,
             Some(_) => output::print(format!("{who}  set  {key}  {}", entry.summary()))?,

@@ -48,7 +48,9 @@ impl Roster {
             _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
         };
 
-        let (name, tags, generation) = (event.who.clone(), event.tags.clone(), event.generation);
+        let name = event.who.clone();
+        let tags = event.tags.clone();
+        let generation = event.generation;
         let mut news = self.set(Member { name, address, state, tags, generation });
 
         // If a restart has changed the tags, the history has a separate entry for that, so it is not reported here.

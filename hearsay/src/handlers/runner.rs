@@ -257,7 +257,9 @@ impl Runner {
                 self.own = own;
             }
 
-            let (client, own, warn) = (self.client.clone(), self.own.clone(), self.warn);
+            let client = self.client.clone();
+            let own = self.own.clone();
+            let warn = self.warn;
             let reply = match (event.what.as_str(), event.request) {
                 // If any handler selects the request by its name, only such handlers respond.
                 ("query", true) if is_named && !handler.filter.names(event) => Reply::None,
@@ -266,7 +268,8 @@ impl Runner {
                 _ => Reply::None,
             };
 
-            let (handler, event) = (handler.clone(), event.clone());
+            let handler = handler.clone();
+            let event = event.clone();
             let task = async move {
                 if let Err(reason) = run(&client, &own, &handler, &event, reply).await {
                     warn(format_args!("{}: {reason}", handler.action));

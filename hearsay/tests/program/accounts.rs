@@ -19,7 +19,8 @@ impl Server {
     /// Starts a server, and reads the port of its API from its log. `network` is passed to `Place::new`.
     fn start(network: u8) -> Self {
         let place = Place::new(network);
-        let (data, log) = (place.path("server"), place.path("log"));
+        let data = place.path("server");
+        let log = place.path("log");
         let mut command = hearsay(&["server", "--http", "0.0.0.0:0", "--listen", "127.0.0.1:0"]);
         let process = command.arg("--data").arg(data).stderr(File::create(&log).unwrap()).spawn().unwrap();
 

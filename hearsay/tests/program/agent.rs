@@ -148,7 +148,8 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     assert_eq!(n2.process.end(), None, "it was killed");
 
     let api = place.path("again.sock");
-    let (log, api) = (place.path("again.log"), api.to_str().unwrap());
+    let log = place.path("again.log");
+    let api = api.to_str().unwrap();
     let mut command = hearsay(&["agent", "--name", "n2", "--bind", &place.address(2), "--data", data, "--api", api]);
     let mut again = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     wait_for(&log, "restored from a snapshot");

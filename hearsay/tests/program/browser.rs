@@ -45,7 +45,8 @@ impl Browser {
         command.arg(format!("--user-data-dir={}", folder.path().display()));
 
         let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-        let (orders, answers) = (process.0.stdin.take().unwrap(), BufReader::new(process.0.stdout.take().unwrap()));
+        let orders = process.0.stdin.take().unwrap();
+        let answers = BufReader::new(process.0.stdout.take().unwrap());
         let mut browser = Self { orders, answers, session: None, last: 0, _process: process, _folder: folder };
 
         let target = browser.order("Target.createTarget", &json!({ "url": address }))["targetId"].take();
@@ -152,7 +153,8 @@ impl Drop for Site {
 #[test]
 fn every_file_that_the_page_names_is_served() {
     let site = Site::start();
-    let (mut waiting, mut served) = (vec![String::new()], BTreeSet::new());
+    let mut waiting = vec![String::new()];
+    let mut served = BTreeSet::new();
 
     while let Some(file) = waiting.pop() {
         if !served.insert(file.clone()) {

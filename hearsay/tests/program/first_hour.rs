@@ -39,7 +39,8 @@ fn labels_are_merged_and_choose_hosts() {
 #[test]
 fn a_script_gets_input_and_variables_that_no_process_list_shows() {
     let demo = Demo::up("1");
-    let (ready, go) = (demo.0.path("ready"), demo.0.path("go"));
+    let ready = demo.0.path("ready");
+    let go = demo.0.path("go");
     let script =
         // The script creates the file `ready` and then waits for `go`, so that the process list can be read while it
         // runs.
@@ -73,7 +74,8 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
 #[test]
 fn put_warns_when_a_private_file_becomes_readable() {
     let demo = Demo::up("3");
-    let (key, copy) = (demo.0.write("key", "secret\n"), demo.0.path("copy").display().to_string());
+    let key = demo.0.write("key", "secret\n");
+    let copy = demo.0.path("copy").display().to_string();
     fs::set_permissions(&key, Permissions::from_mode(0o600)).unwrap();
     let put = ["put", &key, &copy, "--on", "h1"];
 

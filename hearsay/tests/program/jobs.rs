@@ -75,7 +75,8 @@ fn hosts_share_a_computation_and_get_files() {
     let plan = demo.print(&["job", "submit", "--dry-run", &format!("{EXAMPLES}/configure.toml")]);
     assert_eq!(plan, "1 file  h1 h2\n2 exec  h1 h2\n");
 
-    let (new, old) = (demo.0.write("new", "a\nB\n"), demo.0.write("old", "a\nb\n"));
+    let new = demo.0.write("new", "a\nB\n");
+    let old = demo.0.write("old", "a\nb\n");
     let put = ["put", &new, &old, "--on", "h1", "--check", "exit 4"];
     let change = demo.print(&[&put[..], &["--dry-run"]].concat());
     assert!(change.contains("\nh1  -b\nh1  +B\n") && fs::read_to_string(&old).unwrap() == "a\nb\n", "{change}");
@@ -196,7 +197,8 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
 
 #[test]
 fn a_demo_neither_uses_nor_deletes_a_later_login_to_another_server() {
-    let (demo, other) = (Demo::up("1"), Demo::up("1"));
+    let demo = Demo::up("1");
+    let other = Demo::up("1");
     fs::copy(other.0.path("login.toml"), demo.0.path("login.toml")).unwrap();
 
     assert!(demo.run(&["demo", "up", "2"]).error.contains("is a login to another server"));

@@ -192,7 +192,8 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
         ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
         ("other", "#!/no/shell\ntrue\n", "its interpreter \"/no/shell\" does not exist"),
     ] {
-        let (script, log) = (place.write(name, text), place.path("log"));
+        let script = place.write(name, text);
+        let log = place.path("log");
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
         let mut command = n1.command(&["on", "--current", "member-join", "--", &script]);
         let _child = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
@@ -206,7 +207,8 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     let n1 = place.start(1, &[]);
 
     let twins = [2, 3].map(|number| {
-        let (api, log) = (place.path(&format!("{number}.sock")), place.path(&format!("{number}.log")));
+        let api = place.path(&format!("{number}.sock"));
+        let log = place.path(&format!("{number}.log"));
         let mut command =
             hearsay(&["agent", "--name=db", "--bind", &place.address(number), "--join", &place.address(1)]);
         command.arg(format!("--tags=role=db,twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());

@@ -58,7 +58,8 @@ fn the_job_files_of_5318529_are_accepted() {
 /// `.ci/mixed-versions` tries the same with the real server.
 #[test]
 fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
-    let (place, listener) = (Place::new(0), TcpListener::bind("127.0.0.1:0").unwrap());
+    let place = Place::new(0);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let login =
         place.write("login", &format!("server = '{}'\naccount = 'a'\ntoken = 't'", listener.local_addr().unwrap()));
     let (sender, requests) = std::sync::mpsc::channel();

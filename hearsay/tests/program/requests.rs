@@ -46,7 +46,8 @@ fn an_observer_does_not_respond_to_a_request() {
     let place = Place::new(234);
     // An observer is a handler for all events or all queries. It runs beside the handler for the query `load`.
     let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
-        let (rpc, handler) = (place.address(number).replace(":7400", ""), format!("query:load=echo 0.{number}"));
+        let rpc = place.address(number).replace(":7400", "");
+        let handler = format!("query:load=echo 0.{number}");
         let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
         place.start(number, &["--serf-config", &place.write(&format!("{number}.json"), &text)])
     });

@@ -19,7 +19,8 @@ fn words(line: &str) -> Vec<&str> {
 #[test]
 fn saved_work_runs_on_request_and_keeps_its_files() {
     let demo = Demo::up("2");
-    let (big, copy) = (demo.0.write("big", &"x".repeat(200_000)), demo.0.path("copy"));
+    let big = demo.0.write("big", &"x".repeat(200_000));
+    let copy = demo.0.path("copy");
     let job = format!(
         "parameters.word = {{}}\n[[stage]]\non = 'h1'\nfile = {{ from = 'big', to = '{}' }}\n\
          [[stage]]\non = 'all'\nparallel = '50%'\n\

@@ -16,14 +16,16 @@ const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 /// The agent reads a configuration folder, in which `1.json` has its name and addresses, `2.json` has `config`, and a
 /// third file must be ignored.
 fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
-    let (name, ip) = (format!("n{number}"), |number| place.address(number).replace(":7400", ""));
+    let name = format!("n{number}");
+    let ip = |number| place.address(number).replace(":7400", "");
     let base = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
     fs::create_dir_all(place.path(&name)).unwrap();
     place.write(&format!("{name}/1.json"), &format!("\u{feff}{base}"));
     place.write(&format!("{name}/2.json"), &config.to_string());
     place.write(&format!("{name}/README"), "This is no JSON.");
 
-    let (api, log) = (place.path(&format!("{name}.sock")), place.path(&format!("{name}.log")));
+    let api = place.path(&format!("{name}.sock"));
+    let log = place.path(&format!("{name}.log"));
     let mut command = hearsay(&["agent", "--serf-config", &name]);
     command.args(flags).env("HEARSAY_API", &api).env("HEARSAY_TOKEN", "secret").current_dir(place.path(""));
     let agent = Agent { process: Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap()), api, log };
@@ -178,7 +180,8 @@ fn a_new_member_handles_old_events_only_on_request() {
     // The handler of each agent appends to a file that is named after its setting: `true` or `false`.
     let config =
         |replay: bool| json!({ "replay_on_join": replay, "event_handlers": [format!("user=cat >> {replay}")] });
-    let (n2, _n3) = (start(&place, 2, &config(false), &[]), start(&place, 3, &config(true), &[]));
+    let n2 = start(&place, 2, &config(false), &[]);
+    let _n3 = start(&place, 3, &config(true), &[]);
 
     n2.wait_for_log("handlers skip the event");
     wait_for(&place.path("true"), "old\n");

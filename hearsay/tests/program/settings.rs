@@ -66,7 +66,8 @@ fn settings_work_as_people_type_them() {
     let n1 = place.start(1, &["--config", &place.write("a.toml", text)]);
     n1.wait_for_log("a.toml:6: `keyring` is a tag here");
 
-    let (seed, nobody) = (place.address(1), place.address(9));
+    let seed = place.address(1);
+    let nobody = place.address(9);
     let n2 = place.start(2, &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"]);
     n2.print(&["members", "--wait", "2"]);
 

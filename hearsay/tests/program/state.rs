@@ -60,7 +60,8 @@ fn keys_are_set_read_watched_and_deleted() {
 #[test]
 fn a_long_message_reaches_a_pipe_or_fails() {
     let place = Place::new(242);
-    let (n1, n2) = (place.start(1, &[]), place.start(2, &["--long-messages"]));
+    let n1 = place.start(1, &[]);
+    let n2 = place.start(2, &["--long-messages"]);
     until("both have names", || [&n1, &n2].iter().all(|agent| agent.run(&["members"]).out.matches("\nn").count() == 2));
 
     let payload: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();

@@ -104,7 +104,9 @@ impl Place {
     pub(crate) fn start(&self, number: u8, flags: &[&str]) -> Agent {
         let api = self.path(&format!("n{number}.sock"));
         let log = self.path(&format!("n{number}.log"));
-        let (name, bind, join) = (format!("n{number}"), self.address(number), self.address(1));
+        let name = format!("n{number}");
+        let bind = self.address(number);
+        let join = self.address(1);
 
         let mut command = hearsay(&["agent", "--name", &name, "--bind", &bind]);
         if !flags.contains(&"--join") {

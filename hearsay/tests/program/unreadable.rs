@@ -12,7 +12,8 @@ fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() ->
     let former = fs::read(&file).unwrap();
 
     fs::write(&file, content).unwrap();
-    let (ended, kept) = (command(), fs::read(&file));
+    let ended = command();
+    let kept = fs::read(&file);
     fs::write(&file, former).unwrap();
 
     let expected = format!("hearsay: cannot read {}: ", file.display());
@@ -33,7 +34,8 @@ fn login_replaces_only_a_login_or_a_blank_file() {
         Ended::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
     };
 
-    let (newer, bad_certificate) = (format!("{sound}future = 1\n"), format!("{sound}certificate = '?'\n"));
+    let newer = format!("{sound}future = 1\n");
+    let bad_certificate = format!("{sound}certificate = '?'\n");
     for content in [b"\xff\xfe", newer.as_bytes(), bad_certificate.as_bytes()] {
         assert_refused(&demo, "login.toml", content, log_in);
     }

@@ -149,7 +149,10 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
 
     // The commands are submitted in a task of their own, so that a caller who disconnects does not leave half a scene.
     let run = tokio::spawn(async move {
-        let (mut commands, mut failed, mut is_new, mut first_problem) = (Vec::new(), Vec::new(), false, None);
+        let mut commands = Vec::new();
+        let mut failed = Vec::new();
+        let mut is_new = false;
+        let mut first_problem = None;
         for (index, Target { device, point, value }) in scene.set.into_iter().enumerate() {
             let order = Order { device: device.clone(), point: point.clone(), value, expires_at };
             match caller.clone().submit(format!("{id}-{}", index + 1), order).await {

@@ -73,7 +73,9 @@ impl From<DeviceList> for proto::DeviceList {
 
 impl From<Command> for proto::Command {
     fn from(Command { id, device, point, value, expires_at, state, by, reason, .. }: Command) -> Self {
-        let (value, expires_at, state) = (Some(value.into()), Some(expires_at), state.name().to_owned());
+        let value = Some(value.into());
+        let expires_at = Some(expires_at);
+        let state = state.name().to_owned();
         Self { id, device, point, value, expires_at, state, by, reason }
     }
 }

@@ -99,7 +99,8 @@ pub(crate) struct Client {
 impl Client {
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
         let path = |url| Path::new(url, &options.key, &options.trust);
-        let (direct, reserve) = (path(&options.direct)?, options.reserve.as_ref().map(path).transpose()?);
+        let direct = path(&options.direct)?;
+        let reserve = options.reserve.as_ref().map(path).transpose()?;
         Ok(Self { direct, reserve, output: Output::new(options.json) })
     }
 
@@ -140,7 +141,8 @@ impl Client {
     pub(crate) async fn set(&self, set: Set) -> Result<(), Error> {
         let id = set.id.clone().map_or_else(folder::random_text, Ok)?;
         let deadline = Instant::now() + Duration::from_millis(set.expires_in as u64);
-        let (submitted, confirm_within) = (Cell::new(false), Cell::new(0));
+        let submitted = Cell::new(false);
+        let confirm_within = Cell::new(0);
 
         let submit = async |path: &Path| {
             let list = path.devices().await?;

@@ -120,7 +120,8 @@ impl Path {
 
     /// Classifies a gRPC error, and words it for the user.
     fn failure(&self, status: &Status) -> Failure {
-        let (url, cause) = (&self.url, cause(status));
+        let url = &self.url;
+        let cause = cause(status);
         match status.code() {
             Code::Unauthenticated => Failure::Refused("the key is unknown, revoked or expired: check --key".to_owned()),
             Code::InvalidArgument

@@ -344,7 +344,8 @@ mod tests {
     /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
     /// Returns the changes that the decoder reports.
     fn exchange(house: &mut House, devices: &mut Devices, messages: Vec<Outgoing>) -> Vec<Change> {
-        let (mut queue, mut changes) = (VecDeque::from(messages), Vec::new());
+        let mut queue = VecDeque::from(messages);
+        let mut changes = Vec::new();
         while let Some(Outgoing { topic, payload, .. }) = queue.pop_front() {
             let known = changes.len();
             devices.receive(&topic, payload.as_bytes(), true, &mut changes);
@@ -361,11 +362,13 @@ mod tests {
 
     #[test]
     fn all_devices_report_and_all_but_the_pump_obey() {
-        let (mut house, mut devices) = (House::new(), Devices::default());
+        let mut house = House::new();
+        let mut devices = Devices::default();
         let mut messages = house.announce();
         messages.extend((1000..1100).flat_map(|seconds| house.tick(seconds)));
 
-        let (mut points, mut reported) = (BTreeMap::new(), BTreeSet::new());
+        let mut points = BTreeMap::new();
+        let mut reported = BTreeSet::new();
         for change in exchange(&mut house, &mut devices, messages) {
             match change {
                 Change::Described(handle, description) => drop(points.insert(handle, description)),

@@ -84,7 +84,8 @@ impl Space {
     /// because black has no hue and no coordinates.
     pub(super) fn write(self, color: Color) -> Option<Vec<f64>> {
         let rgb @ [red, green, blue] = color.0.map(f64::from);
-        let (top, white) = (peak(&rgb), red.min(green).min(blue));
+        let top = peak(&rgb);
+        let white = red.min(green).min(blue);
         let rounded = |numbers: [f64; 2], by: f64| numbers.map(|number| (number * by).round_ties_even() / by).into();
 
         Some(match self {

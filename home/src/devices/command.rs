@@ -97,7 +97,8 @@ impl Command {
     /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
     /// user.
     pub(super) fn encode(&self, value: &Value, meter: &mut Meter) -> Result<Encoded, String> {
-        let (mut topic, mut tolerance) = (&self.topic, 0);
+        let mut topic = &self.topic;
+        let mut tolerance = 0;
         let is_off = *value == Value::Bool(false);
         let template = self.off_template.as_ref().filter(|_| is_off).or(self.template.as_ref());
         let mut render = |plain: &str, variables: minijinja::Value| {

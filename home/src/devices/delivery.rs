@@ -236,7 +236,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
         }
 
         let extract = &spec.inputs[slot].extract;
-        let (memory, is_event) = (&mut point.memory, spec.description.kind == Kind::Event);
+        let memory = &mut point.memory;
+        let is_event = spec.description.kind == Kind::Event;
         let part = match extract.apply(self.message, meter) {
             Ok(part) => part,
             Err(Miss::Absent) => return,

@@ -83,7 +83,8 @@ impl Devices {
     /// Returns the problems of Tasmotas: two devices with the same `Topic`, and sensors that report without being
     /// described.
     fn tasmota_problems(&self) -> Vec<(&str, String)> {
-        let (mut problems, mut by_topic) = (Vec::new(), BTreeMap::new());
+        let mut problems = Vec::new();
+        let mut by_topic = BTreeMap::new();
         for (topic, source) in &self.sources {
             let (Some((mac, _)), [request]) = (tasmota::address(topic), &source.requests[..]) else { continue };
             // Two devices whose requests for state go to the same topic have the same `Topic`.
@@ -107,7 +108,8 @@ impl Devices {
     fn undescribed_sensor(&self, mac: &str, config: &[u8]) -> Option<(&str, String)> {
         let (topic, sensors) = self.sources.get_key_value(&*tasmota::sensors_topic(mac))?;
         let report = self.registry.last_message(&tasmota::report_topic(mac, &reading::object(config).ok()?)?)?;
-        let (report, described) = (reading::object(report).ok()?, reading::object(&sensors.payload).ok()?);
+        let report = reading::object(report).ok()?;
+        let described = reading::object(&sensors.payload).ok()?;
         let sample = described.get("sn")?;
 
         let (key, _) =

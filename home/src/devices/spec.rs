@@ -234,7 +234,8 @@ impl Device {
 /// Returns the id of a group, which joins the ids of one physical device. MAC addresses are normalised, because they
 /// are written in several ways.
 pub(super) fn connection(kind: &str, address: &str) -> String {
-    let (kind, address) = (cut(kind, 40), cut(address, 200));
+    let kind = cut(kind, 40);
+    let address = cut(address, 200);
     match kind {
         "mac" => format!("mac:{}", address.replace([':', '-', '.'], "").to_ascii_lowercase()),
         _ => format!("{kind}:{address}"),

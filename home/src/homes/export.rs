@@ -50,7 +50,8 @@ async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Re
     let response = operator.rest.open(&operator.key, Method::GET, path, &Value::Null).await?;
     let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
 
-    let (mut chunks, mut tail) = (response.into_body().into_data_stream(), Vec::new());
+    let mut chunks = response.into_body().into_data_stream();
+    let mut tail = Vec::new();
     while let Some(chunk) = timeout(TIMEOUT, chunks.next()).await.map_err(|_| incomplete())? {
         let chunk = chunk.map_err(|_| incomplete())?;
         let written = output.write_all(&chunk).and_then(|()| output.flush());

@@ -49,7 +49,8 @@ pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(),
         return Ok(());
     }
 
-    let (mut rows, now) = (vec![COLUMNS.map(str::to_owned)], clock::now().wall);
+    let mut rows = vec![COLUMNS.map(str::to_owned)];
+    let now = clock::now().wall;
     rows.extend(homes.iter().map(|home| row(home, now)));
     print(&table(&rows)).map(drop)
 }

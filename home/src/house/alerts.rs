@@ -50,7 +50,9 @@ impl House {
     /// ended.
     pub(super) fn check_alert(&mut self, handle: Handle, now: Now) {
         let Some(Point { description, series, .. }) = self.point(handle).filter(|it| it.can_alert) else { return };
-        let (device, point, value) = (description.device.clone(), description.point.clone(), series.value.clone());
+        let device = description.device.clone();
+        let point = description.point.clone();
+        let value = series.value.clone();
         let (concern, words) = match (description.alarm(), &value) {
             (Some(words), _) => ((Alert::Alarm, device.clone(), point.clone()), words.to_owned()),
             (None, level) => {

@@ -60,7 +60,8 @@ impl Causes {
 
     /// Records a fresh report. Returns the source of the change, or `None` if the value has not changed.
     pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<Source> {
-        let (was_current, is_change) = (std::mem::replace(&mut self.is_current, true), previous != Some(value));
+        let was_current = std::mem::replace(&mut self.is_current, true);
+        let is_change = previous != Some(value);
 
         // Devices carry out commands in order, so a change also settles the commands that were sent before its own.
         let index = self.awaited.iter().position(|it| it.command.is_reached_by(value));

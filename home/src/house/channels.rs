@@ -158,7 +158,8 @@ impl Queue {
             self.retry = None;
         }
 
-        let (waiting, subject) = (&mut self.stored.waiting, new.subject());
+        let waiting = &mut self.stored.waiting;
+        let subject = new.subject();
         let is_free = |it: &Notification| self.sending.as_ref() != Some(&it.id);
         // The merged notification moves to the end of the queue, so that "opened" and "closed" arrive in the order of
         // their last occurrences.
@@ -268,7 +269,8 @@ impl Channels {
     /// it.
     pub(super) fn post(&mut self, notification: &Notification, is_chosen: impl Fn(&str, &Channel) -> bool) -> bool {
         self.last_id += 1;
-        let (id, mut is_taken) = (format!("{:016x}-{}", self.boot, self.last_id), false);
+        let id = format!("{:016x}-{}", self.boot, self.last_id);
+        let mut is_taken = false;
 
         for (_, queue) in self.queues.iter_mut().filter(|(name, queue)| is_chosen(name, &queue.channel)) {
             let dropped = queue.push(Notification { id: id.clone(), ..notification.clone() });

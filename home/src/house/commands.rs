@@ -162,12 +162,14 @@ impl House {
         if let Some(absence) = absence {
             self.finish(command, origin, State::Refused, absence);
         } else {
-            let (command, turns_on) = (self.settings.timed(command), encoded.turns_on.clone());
+            let command = self.settings.timed(command);
+            let turns_on = encoded.turns_on.clone();
             let is_dark = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
             self.expect(&command, &encoded, origin.as_ref().map_or(&[], |origin| &origin.chain), now);
             self.unsaved.command(command.clone());
             self.events.push(Event::Issued { command: command.clone(), turns_on, origin: origin.clone() });
-            let (published, is_reached) = (None, false);
+            let published = None;
+            let is_reached = false;
             self.open.push(Open { command, origin, deadline, encoded, reports, published, is_reached, is_dark });
         }
         Ok(())

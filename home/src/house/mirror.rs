@@ -48,7 +48,8 @@ impl House {
                     items.push(Item::Described(Box::new(description)));
                 }
                 if point.changed > since {
-                    let (value, at) = (point.series.value.clone(), point.series.at);
+                    let value = point.series.value.clone();
+                    let at = point.series.at;
                     items.push(Item::Value((id.clone(), point_id, value, at, point.is_available(now))));
                 }
             }

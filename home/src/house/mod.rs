@@ -298,7 +298,8 @@ impl House {
 
     /// Passes the home's time zone and the owner's overrides of point types to the translator.
     fn configure_translator(&mut self, now: Now) {
-        let (extended, mut changes) = (&self.settings.extended, Vec::new());
+        let extended = &self.settings.extended;
+        let mut changes = Vec::new();
         self.translator.set_zone(extended.place.zone());
         self.translator.set_types(extended.types(), &mut changes);
         changes.into_iter().for_each(|change| self.apply(change, now));

@@ -141,7 +141,8 @@ impl House {
         };
 
         series.value = series.value.and_then(|value| description.kind.convert(value));
-        let (changed, causes) = (self.revision, Causes::default());
+        let changed = self.revision;
+        let causes = Causes::default();
         let can_alert = description.alarm().is_some() || description.is_battery();
         self.points[handle.0] =
             Some(Point { description, series, restored, heard, online, silent: false, changed, causes, can_alert });
@@ -182,7 +183,8 @@ impl House {
     pub(super) fn save_series(&mut self, handle: Handle) {
         let Some(Point { description, series, .. }) = self.point(handle) else { return };
         let Some(id) = series.id else { return };
-        let (device, point) = (description.device.clone(), description.point.clone());
+        let device = description.device.clone();
+        let point = description.point.clone();
         self.unsaved.points.insert(id, SavedPoint { device, point, series: series.clone() });
     }
 
@@ -242,7 +244,8 @@ impl House {
     fn turn_off(&mut self, now: Now) {
         for handle in (0..self.points.len()).map(Handle) {
             let Some(Point { description, series, .. }) = self.point(handle) else { continue };
-            let (at, is_on) = (series.at, series.value == Some(Value::Bool(true)));
+            let at = series.at;
+            let is_on = series.value == Some(Value::Bool(true));
             if is_on && description.off_delay.is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay)) {
                 // A value that only a replay has set must not cause a reading or run a rule.
                 if series.stored_value == series.value {

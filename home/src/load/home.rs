@@ -155,7 +155,8 @@ impl Source for Home {
 pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
     let (sender, mut events) = mpsc::channel(64);
     let drive = async {
-        let (mut uplink, mut link) = (Sender::new("load".to_owned(), "0".to_owned(), 0), None);
+        let mut uplink = Sender::new("load".to_owned(), "0".to_owned(), 0);
+        let mut link = None;
         loop {
             let now = clock::now().ticks;
             let mut wait = 1000;

@@ -128,7 +128,8 @@ impl Test {
         };
         let tokens: Vec<_> = stream::iter(0..count).map(create).buffered(PARALLEL).try_collect().await?;
 
-        let (mut homes, mut modules) = (Vec::new(), JoinSet::new());
+        let mut homes = Vec::new();
+        let mut modules = JoinSet::new();
         for token in tokens {
             let home = Arc::new(Mutex::new(Home::new(random_text()?, points - 1)));
             modules.spawn(home::run(Arc::clone(&home), token));
@@ -143,7 +144,8 @@ impl Test {
         }
 
         info!("{count} homes have joined: running for {seconds} s");
-        let (start, rate) = (Instant::now(), (rate > 0).then(|| f64::from(rate) / f64::from(count)));
+        let start = Instant::now();
+        let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
         homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
         let mut report = Report { homes: homes.len(), points, seconds: seconds as f64, ..Report::default() };
         let end = start + Duration::from_secs(seconds);
@@ -164,13 +166,15 @@ impl Test {
     /// Sends commands to the homes in turn, on a schedule that slow responses do not delay, and records their
     /// latencies.
     async fn command(&self, homes: &Homes, end: Instant, report: &mut Report) {
-        let (start, order) = (Instant::now(), json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true }));
+        let start = Instant::now();
+        let order = json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true });
         let interval = Duration::from_secs(1).checked_div(self.options.commands);
         let times = (0..).map_while(|index| Some(start + interval? * index)).take_while(|time| *time < end);
 
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
             sleep_until(time).await;
-            let (id, key) = (format!("c{index}"), lock(home).key.clone());
+            let id = format!("c{index}");
+            let key = lock(home).key.clone();
             self.rest
                 .call(&key, Method::PUT, &format!("/api/commands/{id}"), &order)
                 .await
@@ -200,7 +204,9 @@ impl Test {
             let key = lock(home).key.clone();
             let stored = lock(home).stored;
 
-            let ((device, point), mut from, mut found) = (sensor(index), json!(0), HashSet::new());
+            let (device, point) = sensor(index);
+            let mut from = json!(0);
+            let mut found = HashSet::new();
             while !from.is_null() {
                 let path = format!("/api/history?device={device}&point={point}&from={from}");
                 let page = self.rest.call(&key, Method::GET, &path, &Value::Null).await?;

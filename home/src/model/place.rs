@@ -294,8 +294,8 @@ mod tests {
 
     #[test]
     fn daylight_saving_neither_drops_nor_repeats_a_time() {
-        let (berlin, moment) =
-            (calendar("europe/berlin", 52.5, 13.4), Moment { at: time("2:30"), offset: 0, days: None });
+        let berlin = calendar("europe/berlin", 52.5, 13.4);
+        let moment = Moment { at: time("2:30"), offset: 0, days: None };
         let next = |after| berlin.next_moment(&moment, at(after)).unwrap();
 
         assert_eq!(next("2027-03-27T12:00Z"), at("2027-03-28T03:00+02"));
@@ -326,7 +326,8 @@ mod tests {
 
     #[test]
     fn the_polar_night_is_dark_and_has_no_sunset() {
-        let (north, dark) = (calendar("Arctic/Longyearbyen", 78.2, 15.6), window("sunset", "sunrise"));
+        let north = calendar("Arctic/Longyearbyen", 78.2, 15.6);
+        let dark = window("sunset", "sunrise");
 
         for hour in 0..24 {
             assert!(north.window_at(&dark, at(&format!("2027-12-21T{hour:02}:00Z"))).is_some());

@@ -65,7 +65,8 @@ impl Settings {
     /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
     /// level 1.
     fn keep_extended(&mut self, replaced: &Self) {
-        let (own, other) = (self.extended.origin, replaced.extended.origin);
+        let own = self.extended.origin;
+        let other = replaced.extended.origin;
         if other.is_none() || own == other || (own.is_some() && self.owner() != replaced.owner()) {
             return;
         }
@@ -137,7 +138,9 @@ impl Settings {
 
 impl Display for Replaced {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (labels, rules, keys) = (self.labels.len(), self.rules.len() + self.extended.rules.len(), self.keys.len());
+        let labels = self.labels.len();
+        let rules = self.rules.len() + self.extended.rules.len();
+        let keys = self.keys.len();
         write!(f, "names and rooms: {labels}, rules: {rules}, keys: {keys}")?;
         match self.extended.len() - self.extended.rules.len() {
             0 => Ok(()),
@@ -160,7 +163,8 @@ mod tests {
     #[test]
     fn unedited_settings_lose_on_either_side_and_the_result_is_stable() {
         for version in [1, 50, 99] {
-            let (edited, blank) = (settings("old", 50, Some("d")), settings("new", version, None));
+            let edited = settings("old", 50, Some("d"));
+            let blank = settings("new", version, None);
             for (module, provider) in [(&edited, &blank), (&blank, &edited)] {
                 let both = reconcile(module, provider, LEVEL);
 
@@ -173,7 +177,8 @@ mod tests {
 
     #[test]
     fn deleting_the_last_entry_is_an_edit_and_deleting_nothing_is_none() {
-        let (provider, mut module) = (settings("old", 50, Some("d")), settings("new", 50, Some("d")));
+        let provider = settings("old", 50, Some("d"));
+        let mut module = settings("new", 50, Some("d"));
 
         for now in [60, 70] {
             module.edit(now, |it| Ok(it.labels.remove("d"))).unwrap();

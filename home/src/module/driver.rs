@@ -155,7 +155,8 @@ impl Driver {
 
     /// Runs until [`Input::Stop`]. Fails if the last changes cannot be saved.
     pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Error> {
-        let (mut batch, mut is_steady) = (Vec::new(), false);
+        let mut batch = Vec::new();
+        let mut is_steady = false;
         loop {
             let due = Instant::now() + Duration::from_millis(self.advance(clock::now()).max(0) as u64);
             if is_steady && inputs.is_empty() {

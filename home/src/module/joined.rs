@@ -119,7 +119,9 @@ impl Driver {
 
         let version = if *agreement == Agreement::Unknown { 0 } else { self.house.settings().version };
         let status = Status { version, connected: self.house.is_connected(), writable };
-        let (house, store, level) = (&self.house, &self.store, level.unwrap_or_else(first_level));
+        let house = &self.house;
+        let store = &self.store;
+        let level = level.unwrap_or_else(first_level);
         let mut home = Home { house, store, mirror, reports, answers, level, status, now, failure: None };
 
         for up in sender.poll(&mut home, now.ticks) {

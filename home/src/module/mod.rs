@@ -206,7 +206,8 @@ fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoin
 
     options.apis.explain_certificate(http);
     if options.broker.is_none() {
-        let (urls, file) = (mqtt.public().join(" or "), options.data.join(MQTT_PASSWORD));
+        let urls = mqtt.public().join(" or ");
+        let file = options.data.join(MQTT_PASSWORD);
         info!("devices connect to {urls} as user `{}`, with the password in {}", embedded::USER, file.display());
     }
 }
@@ -220,14 +221,17 @@ async fn embed_broker(
     driver: &mpsc::Sender<Input>,
     tasks: &mut JoinSet<()>,
 ) -> Result<Endpoint, Error> {
-    let (address, password) = (options.mqtt.unwrap_or(([0, 0, 0, 0], 1883).into()), secrets.mqtt_password.clone());
+    let address = options.mqtt.unwrap_or(([0, 0, 0, 0], 1883).into());
+    let password = secrets.mqtt_password.clone();
     let (address, broker) =
         embedded::start(address, password.clone(), retained, driver.clone(), home.limits.clone()).await?;
     tasks.spawn(broker);
 
     if options.demo {
-        let (host, port) = (server::local(address).ip().to_string(), address.port());
-        let (user, password) = (Some(embedded::USER.to_owned()), Some(password.into()));
+        let host = server::local(address).ip().to_string();
+        let port = address.port();
+        let user = Some(embedded::USER.to_owned());
+        let password = Some(password.into());
         tasks.spawn(demo::run(BrokerUrl { tls: false, host, port, user, password }, true));
     }
 

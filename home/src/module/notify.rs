@@ -38,7 +38,8 @@ impl Driver {
     /// Starts a task for each delivery that is due. The task reports its result through the driver's queue.
     pub(super) fn send_notifications(&mut self, now: Now) {
         for delivery in self.house.channels.poll(now) {
-            let (at, driver) = (delivery.notification.at, self.notifier.driver.upgrade());
+            let at = delivery.notification.at;
+            let driver = self.notifier.driver.upgrade();
             let time = (now.wall - at >= LATE).then(|| self.house.show_time(at));
 
             self.notifier.runtime.spawn(async move {

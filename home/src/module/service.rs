@@ -85,7 +85,8 @@ impl Home {
     pub(crate) async fn metrics(&self) -> Result<String, Problem> {
         let streams = STREAMS_MAX - self.streams.available_permits();
         self.ask(move |driver| {
-            let (mut text, connected) = (String::new(), driver.house.is_connected());
+            let mut text = String::new();
+            let connected = driver.house.is_connected();
             gauge(&mut text, "home_points", "Described points.", [("", driver.house.point_count())]);
             gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
@@ -123,9 +124,12 @@ impl Caller {
 
     pub(crate) async fn session(&self) -> Result<Session, Problem> {
         self.ask(Role::Guest, |driver, key| {
-            let (connected, writable) = (driver.house.is_connected(), driver.writable().is_ok());
-            let (name, uplink) = (key.name.clone(), driver.joined.as_ref().map(Joined::is_heard));
-            let (now, outdated) = (clock::now().wall, driver.joined.as_ref().and_then(Joined::outdated));
+            let connected = driver.house.is_connected();
+            let writable = driver.writable().is_ok();
+            let name = key.name.clone();
+            let uplink = driver.joined.as_ref().map(Joined::is_heard);
+            let now = clock::now().wall;
+            let outdated = driver.joined.as_ref().and_then(Joined::outdated);
             Ok(Session { name, role: key.role, now, connected, writable, server: "module", uplink, outdated })
         })
         .await

@@ -45,10 +45,13 @@ impl Caller {
         let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| self.home.limits.exceed("streams", &problem.detail))?;
 
-        let (mut revision, commands) = (self.home.notices.revision.subscribe(), self.home.notices.commands.subscribe());
+        let mut revision = self.home.notices.revision.subscribe();
+        let commands = self.home.notices.commands.subscribe();
         // This makes the stream start with a fetch of all devices.
         revision.mark_changed();
-        let (cursor, ready, not_before) = (Cursor::default(), VecDeque::new(), Instant::now());
+        let cursor = Cursor::default();
+        let ready = VecDeque::new();
+        let not_before = Instant::now();
         let watcher = Watcher { caller: self, cursor, revision, commands, ready, not_before, _permit: permit };
 
         Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))

@@ -213,7 +213,8 @@ impl Shared {
     }
 
     async fn disconnected(&self, session: &Session, reason: &Reason) {
-        let (id, code) = (&session.id, session.disconnect().await.ok().flatten().and_then(|it| it.reason_code()));
+        let id = &session.id;
+        let code = session.disconnect().await.ok().flatten().and_then(|it| it.reason_code());
         // rmqtt discards the will after every DISCONNECT packet, but only a normal disconnection asks for that. For any
         // other reason code, the will is published here.
         if code.is_some_and(|code| code != DisconnectReasonCode::NormalDisconnection)
@@ -256,7 +257,8 @@ impl Shared {
         let size = size(publish);
         let waits = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
         let (committed, done) = waits.then(oneshot::channel).unzip();
-        let (retained, arrival) = (publish.retain.then(|| self.retain(publish)), clock::now());
+        let retained = publish.retain.then(|| self.retain(publish));
+        let arrival = clock::now();
         let message = Message { publish: publish.inner.clone(), fresh: true, arrival, retained, committed };
         slot.send(Input::Link(Event::Message(message)));
 

@@ -35,7 +35,8 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
     loop {
         let error = match Connection::open(&Target::new(&url, &client_id)).await {
             Ok(connection) => {
-                let (opened, mut link) = (Instant::now(), Link::new(connection, &driver, &limits));
+                let opened = Instant::now();
+                let mut link = Link::new(connection, &driver, &limits);
                 info!("connected to the broker {url}");
                 let Err(error) = link.serve().await;
 

@@ -61,7 +61,8 @@ pub(crate) struct Message {
 
 /// Returns a message with QoS 0.
 pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> {
-    let (topic, qos) = (topic.into(), QoS::AtMostOnce);
+    let topic = topic.into();
+    let qos = QoS::AtMostOnce;
     Box::new(Publish { dup: false, retain, qos, topic, packet_id: None, payload, properties: None })
 }
 

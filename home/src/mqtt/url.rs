@@ -49,7 +49,8 @@ impl FromStr for BrokerUrl {
 
 impl Display for BrokerUrl {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (scheme, Self { host, port, .. }) = (if self.tls { "mqtts" } else { "mqtt" }, self);
+        let scheme = if self.tls { "mqtts" } else { "mqtt" };
+        let Self { host, port, .. } = self;
         if host.contains(':') { write!(f, "{scheme}://[{host}]:{port}") } else { write!(f, "{scheme}://{host}:{port}") }
     }
 }

@@ -277,7 +277,8 @@ impl Bus {
         let Self::Nats(client, ..) = self else { return Ok(false) };
         self.check()?;
 
-        let (inbox, subject) = (client.new_inbox(), Subject::Probe.of(home));
+        let inbox = client.new_inbox();
+        let subject = Subject::Probe.of(home);
         let responses = client.subscribe(inbox.clone()).await.map_err(|error| self.failure(error))?;
         let sent = client.publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {})).await;
         sent.map_err(|error| self.failure(error))?;
@@ -353,7 +354,8 @@ where
     T: DeserializeOwned,
     F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
 {
-    let (room, mut tasks) = (Arc::new(Semaphore::new(REQUESTS_MAX)), JoinSet::new());
+    let room = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let mut tasks = JoinSet::new();
     while let Some(Message { home, payload, reply }) = requests.next().await {
         let permit = Arc::clone(&room).acquire_owned().await;
         let work = decode(&payload).map(|message| handle(home, message));

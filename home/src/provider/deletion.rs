@@ -191,8 +191,10 @@ pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<S
 /// Returns the reachable present and former stores of a region. The second element is an error if a further store is
 /// out of reach.
 pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keeper>, Result<(), Problem>), Problem> {
-    let (Context { database, displaced, shards, .. }, places) = (context, context.database.places().await?);
-    let (own, former) = (shards.get(region), former_places(context, region, &places));
+    let Context { database, displaced, shards, .. } = context;
+    let places = context.database.places().await?;
+    let own = shards.get(region);
+    let former = former_places(context, region, &places);
     let mut keepers = Vec::from_iter(own.map(|shard| shard.keeper.clone()));
     keepers.extend(displaced.iter().map(|store| Keeper::new(Arc::clone(store), database)));
 

@@ -107,7 +107,8 @@ async fn check_engines(context: &Context, is_commander: bool) -> Result<(), Prob
 /// Handles `/health`. The history stores are not checked, because the loss of one region's store must not take a whole
 /// site out of service.
 async fn health(State(gateway): State<Gateway>) -> Reply {
-    let (context, has) = (&gateway.context, |role| gateway.roles.contains(&role));
+    let context = &gateway.context;
+    let has = |role| gateway.roles.contains(&role);
     let response = describe(&gateway)?;
 
     check_broker(context)?;

@@ -18,7 +18,8 @@ pub(super) fn router(gateway: Gateway) -> Router {
 }
 
 async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -> Response {
-    let (totals, mut text) = (&context.totals, String::new());
+    let totals = &context.totals;
+    let mut text = String::new();
     gauge(
         &mut text,
         "home_modules",

@@ -123,7 +123,8 @@ struct Process {
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
-    let (roles, context) = (options.roles(), Arc::new(options.context().await));
+    let roles = options.roles();
+    let context = Arc::new(options.context().await);
     let signalled = server::prepare()?;
     let _lock = lock(&options.data)?;
     folder::refuse_other(&options.data, store::FILE, "module")?;
@@ -136,7 +137,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     activity::prepare(&context.database).await?;
     deletion::register(&context, &roles).await?;
 
-    let (share, certificate) = (format!("{:.32}", secret::hash(&identity.pem)), identity.certificate);
+    let share = format!("{:.32}", secret::hash(&identity.pem));
+    let certificate = identity.certificate;
     let (listeners, workers, tasks) = Default::default();
     let mut process = Process { options, roles, context, certificate, share, listeners, workers, tasks, agent: None };
     process.start(broker).await?;
@@ -207,11 +209,15 @@ impl Process {
         let internal = self.start_cluster(local.clone(), peers).await?;
 
         let tls = Trust::pinned(&self.certificate.der).connector().map_err(|error| Error(error.to_string()))?;
-        let (context, roles) = (Arc::clone(&self.context), self.roles.as_slice().into());
+        let context = Arc::clone(&self.context);
+        let roles = self.roles.as_slice().into();
         let gateway = Gateway { context, roles, local, peers: known, http: Http::new(Some(tls)), turn: Arc::default() };
 
-        let (apis, mut routes, mut grpc) = (&self.options.apis, health::router(gateway.clone()), None);
-        let (observed, mut metrics) = (routes.clone().merge(metrics::router(gateway.clone())), None);
+        let apis = &self.options.apis;
+        let mut routes = health::router(gateway.clone());
+        let mut grpc = None;
+        let observed = routes.clone().merge(metrics::router(gateway.clone()));
+        let mut metrics = None;
         if let Some(address) = self.options.metrics {
             let (socket, address) = server::bind(address, "--metrics").await?;
             self.tasks.spawn(listener::serve(socket, None, self.finish(observed)));
@@ -229,7 +235,8 @@ impl Process {
             routes = routes.route("/api/{*path}", any(refuse));
         }
 
-        let (routes, capacity) = (self.finish(routes), self.options.shares.connections());
+        let routes = self.finish(routes);
+        let capacity = self.options.shares.connections();
         let http = apis.serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners).await?;
 
         if grpc.is_some() {
@@ -298,7 +305,8 @@ impl Process {
     /// Starts those of the registry, the commander and telemetry that are roles of this process. Returns their routes.
     async fn start_services(&mut self, mqtt: Option<&Endpoint>) -> Result<Router, Error> {
         let shared = Arc::clone(&self.context);
-        let (mut routes, context) = (Router::new(), || Arc::clone(&shared));
+        let mut routes = Router::new();
+        let context = || Arc::clone(&shared);
 
         if self.roles.contains(&Role::Registry) {
             let uplinks = self.uplinks(mqtt);
@@ -310,12 +318,14 @@ impl Process {
         }
 
         if self.roles.contains(&Role::Commander) {
-            let (hub, group) = (Arc::clone(&self.context.hub), format!("commanders-{}", self.context.site));
+            let hub = Arc::clone(&self.context.hub);
+            let group = format!("commanders-{}", self.context.site);
             routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
             self.workers.spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
             if matches!(shared.bus, Bus::Nats(..)) {
                 // In a `Forget` message, the field `home` names the site that the request is for.
-                let (all, site) = (self.subscribe(Subject::Forget, Some(&group)).await?, shared.site.clone());
+                let all = self.subscribe(Subject::Forget, Some(&group)).await?;
+                let site = shared.site.clone();
                 let requests = all.filter(move |it| ready(it.home == site)).boxed();
                 self.respond(requests, |context, _, forget| deletion::forget(context, forget));
             }
@@ -346,7 +356,8 @@ impl Process {
         };
 
         let (socket, address) = server::bind(*address, "--internal").await?;
-        let (tls, capacity) = (Some(watch::channel(self.certificate.clone()).1), self.options.shares.connections());
+        let tls = Some(watch::channel(self.certificate.clone()).1);
+        let capacity = self.options.shares.connections();
         let closing = self.context.drain.reached(Phase::Closing);
         self.listeners.spawn(listener::serve_until(socket, tls, self.finish(routes), None, capacity, closing));
 

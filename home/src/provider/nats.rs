@@ -33,8 +33,10 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     let address = parse(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
 
-    let (trouble, is_tls) = (Arc::new(Mutex::new("no connection".to_owned())), address.is_tls);
-    let (counters, last) = (limits.clone(), Arc::clone(&trouble));
+    let trouble = Arc::new(Mutex::new("no connection".to_owned()));
+    let is_tls = address.is_tls;
+    let counters = limits.clone();
+    let last = Arc::clone(&trouble);
     let mut options = login(&address)?
         .name("hearsay-home")
         .retry_on_initial_connect()
@@ -65,7 +67,8 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
 pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
     let Some((mut delay, room)) = repeats else { return send().await };
 
-    let (mut copies, mut permit) = (FuturesUnordered::from_iter([send()]), None);
+    let mut copies = FuturesUnordered::from_iter([send()]);
+    let mut permit = None;
     loop {
         if let Ok(Some(response)) = timeout(delay, copies.next()).await {
             return response;
@@ -164,7 +167,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_lost_request_is_repeated_if_there_is_room() {
-        let (sent, interval) = (std::cell::Cell::new(0), Duration::from_millis(1));
+        let sent = std::cell::Cell::new(0);
+        let interval = Duration::from_millis(1);
         let send = || async {
             if sent.replace(sent.get() + 1) < 3 {
                 std::future::pending::<()>().await;
@@ -180,7 +184,8 @@ mod tests {
 
     #[test]
     fn credentials_sign_a_challenge() {
-        let (file, key) = (tempfile::NamedTempFile::new().unwrap(), KeyPair::new_user());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let key = KeyPair::new_user();
         let answer = |text: &str| {
             std::fs::write(&file, text).unwrap();
             sign(file.path().to_str().unwrap(), b"nonce")

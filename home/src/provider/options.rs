@@ -176,7 +176,9 @@ impl Options {
             None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
         };
 
-        let (mut shards, mut displaced, database) = (BTreeMap::new(), None, Database(sql));
+        let mut shards = BTreeMap::new();
+        let mut displaced = None;
+        let database = Database(sql);
         let own = || Arc::new(SqlStore::new(&database.0));
         for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
             let (region, store, address) = valid("--series", store(text, &limits));

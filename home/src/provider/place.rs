@@ -77,7 +77,8 @@ impl Place {
 /// Returns whether two addresses lead to the same database. A URL may gain and lose hosts over time, so the addresses
 /// may also be linked through a chain of `recorded` addresses.
 pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
-    let (mut reached, mut rest) = (vec![one], Vec::from_iter(recorded.iter().map(|place| place.address.as_str())));
+    let mut reached = vec![one];
+    let mut rest = Vec::from_iter(recorded.iter().map(|place| place.address.as_str()));
     while let Some(address) = reached.pop() {
         if overlap(address, other) {
             return true;

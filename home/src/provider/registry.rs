@@ -50,7 +50,8 @@ pub(super) async fn configure<T>(
     caller: &mut Caller,
     change: impl Fn(&mut Settings) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    let (context, end) = (Arc::clone(&caller.context), clock::now().ticks + CONFLICT_TIMEOUT);
+    let context = Arc::clone(&caller.context);
+    let end = clock::now().ticks + CONFLICT_TIMEOUT;
     loop {
         caller.key.require(Role::Owner)?;
         // A module of release 0.1.2 does not understand the extended settings, so they may change only for a newer
@@ -61,7 +62,8 @@ pub(super) async fn configure<T>(
             caller.require_level()?;
         }
 
-        let (home, settings) = (&caller.home, &caller.settings);
+        let home = &caller.home;
+        let settings = &caller.settings;
         match context.database.save_settings(home, settings, &settings.json()?, None).await {
             Ok(()) => {
                 let down = Down { settings: Some(settings.clone().for_level(home.level)), ..Down::default() };
@@ -82,7 +84,8 @@ pub(super) async fn configure<T>(
 /// after the caller's rights.
 async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
     caller.key.require_owner_of(&id)?;
-    let (change, context) = (change?.0, Arc::clone(&caller.context));
+    let change = change?.0;
+    let context = Arc::clone(&caller.context);
 
     let (_, catalog) = context.database.catalog(&caller.home.name).await?;
     let values = context.cache.values(&caller.home.name).await?;
@@ -104,7 +107,8 @@ async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
 
 async fn add_key(mut caller: Caller, rights: Later<Body<Key>>) -> Reply {
     caller.key.require(Role::Owner)?;
-    let (key, rights) = (random_text()?, rights?.0);
+    let key = random_text()?;
+    let rights = rights?.0;
     configure(&mut caller, |settings| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)).await?;
     Ok(created((NewKey { key, rights }, true)))
 }
@@ -144,7 +148,8 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
         return Ok(refusal);
     }
 
-    let (new, before) = (Marker::of(&live), serde_json::json!(catalog).to_string());
+    let new = Marker::of(&live);
+    let before = serde_json::json!(catalog).to_string();
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
     if json.len() > CATALOG_MAX {

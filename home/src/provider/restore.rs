@@ -159,7 +159,8 @@ async fn copy(source: &Connection, table: &'static str, target: &mut Transaction
 
 /// Reads about `BATCH` bytes of rows. `kinds` are the declared types of the columns. An empty batch marks the end.
 fn next_batch(rows: &mut rusqlite::Rows<'_>, kinds: &[String]) -> rusqlite::Result<Vec<Vec<Cell>>> {
-    let (mut batch, mut size) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut size = 0;
     while size < BATCH
         && let Some(row) = rows.next()?
     {

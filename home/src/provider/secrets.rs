@@ -33,9 +33,11 @@ const FORMER_FILE: &str = "provider.db.replaced";
 /// Deleting the key's file replaces the operator's key with a new one. An existing file overrides the database only in
 /// a new folder or if the database is not shared, because otherwise the file may be outdated.
 pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Result<Identity, Error> {
-    let (certificate, key_file) = (data.join(CERTIFICATE), data.join(OPERATOR_KEY));
-    let (is_new, has_sqlite, folder) =
-        (is_missing(&certificate), !is_missing(&data.join(PROVIDER_FILE)), data.display());
+    let certificate = data.join(CERTIFICATE);
+    let key_file = data.join(OPERATOR_KEY);
+    let is_new = is_missing(&certificate);
+    let has_sqlite = !is_missing(&data.join(PROVIDER_FILE));
+    let folder = data.display();
 
     if shares && has_sqlite {
         leave_sqlite(data, database).await.map_err(|reason| {
@@ -89,7 +91,8 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
 /// Renames the folder's SQLite database, provided that PostgreSQL has the same identity and the same homes. Without the
 /// rename, a later start or backup without `--database` would use outdated data.
 async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
-    let (file, former) = (data.join(PROVIDER_FILE), data.join(FORMER_FILE));
+    let file = data.join(PROVIDER_FILE);
+    let former = data.join(FORMER_FILE);
     if !database.exists_in_postgres().await? {
         return Err(Error("PostgreSQL is empty".to_owned()));
     }

@@ -37,8 +37,12 @@ pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
 /// home without new readings stays valid for `lifetime` milliseconds.
 async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duration, Problem> {
     let start = Instant::now();
-    let (database, store, now) = (&context.database, &context.shard(region)?.store, clock::now().wall);
-    let (mut homes, sizes, mut due) = (database.homes().await?, database.notes::<Size>().await?, Vec::new());
+    let database = &context.database;
+    let store = &context.shard(region)?.store;
+    let now = clock::now().wall;
+    let mut homes = database.homes().await?;
+    let sizes = database.notes::<Size>().await?;
+    let mut due = Vec::new();
     // An empty password hash marks a home that is being deleted.
     homes.retain(|home| home.region == region && !home.password_hash.is_empty());
 
@@ -53,7 +57,8 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
     }
     due.sort_by(|one, other| one.0.total_cmp(&other.0));
 
-    let (end, mut notes) = (Instant::now() + ROUND, Vec::new());
+    let end = Instant::now() + ROUND;
+    let mut notes = Vec::new();
     while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < end) {
         let at = clock::now().wall;
         if let Ok(count) = store.count(&home.id, 0..i64::MAX).await {

@@ -50,7 +50,8 @@ fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem
 }
 
 async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<History, Problem> {
-    let (period, name) = (query.period(clock::now().wall + 1)?, (query.device, query.point));
+    let period = query.period(clock::now().wall + 1)?;
+    let name = (query.device, query.point);
     let reader = Reader { store: &*context.shard(&home.region)?.store, home: &home.id, name: &name };
     let history = reader.history(period).await?;
 

@@ -23,7 +23,8 @@ use crate::{DATABASE_VARIABLE, Error};
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     let name = if is_missing(&data.join(PROVIDER_FILE)) { FILE } else { PROVIDER_FILE };
-    let (database, target) = (data.join(name), file.display());
+    let database = data.join(name);
+    let target = file.display();
     let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
     if !is_missing(file) {
         return Err(failed(&"the file exists. Name another, or delete it"));

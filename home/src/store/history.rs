@@ -40,7 +40,8 @@ impl Reader {
     /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
     /// summaries where possible, and from readings elsewhere.
     pub(crate) fn history(&self, Period { from, to, step }: Period) -> Result<History> {
-        let (connection, point) = (self.open()?, self.point);
+        let connection = self.open()?;
+        let point = self.point;
         let Some(step) = step else {
             let mut select = connection.prepare(SELECT)?;
             let readings = select.query_map((point, from, to), |row| Ok((row.get(0)?, row.get(1)?)))?;

@@ -239,7 +239,8 @@ fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
     let sql = "SELECT user_version, (SELECT count(*) FROM sqlite_schema),
         EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'readings') FROM pragma_user_version";
     let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?)));
-    let (found, path) = (found.map_err(|error| unusable(path, &error))?, path.display());
+    let found = found.map_err(|error| unusable(path, &error))?;
+    let path = path.display();
 
     match found {
         (0, 0, _) => Ok(0),

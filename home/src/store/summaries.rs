@@ -60,7 +60,9 @@ pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
     let mut select = connection.prepare_cached(
         "SELECT n, point, at, value FROM readings WHERE n > (SELECT n FROM summarised) ORDER BY n LIMIT ?1",
     )?;
-    let (mut rows, mut count, mut last) = (select.query([most as i64])?, 0, 0_i64);
+    let mut rows = select.query([most as i64])?;
+    let mut count = 0;
+    let mut last = 0_i64;
     let mut points: BTreeMap<i64, Vec<(i64, f64)>> = BTreeMap::new();
     while let Some(row) = rows.next()? {
         (count, last) = (count + 1, row.get(0)?);
@@ -142,7 +144,8 @@ pub(super) fn load(
     let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
     for (Range { start, end }, most) in first.into_iter().chain(ranges.into_iter().map(|range| (range, most))) {
         let rows = select.query((point, start, end))?.mapped(|row| {
-            let (day, hours) = (row.get(0)?, bytes(row.get_ref(1)?));
+            let day = row.get(0)?;
+            let hours = bytes(row.get_ref(1)?);
             if summaries.load(day, hours).is_err() {
                 summaries.rebuild(day, STANDARD.encode(hours), recompute(connection, point, day)?);
             }

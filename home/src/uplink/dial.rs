@@ -110,8 +110,11 @@ async fn serve<T: From<Event>>(
     reach_timeout: Option<Duration>,
     events: &mpsc::Sender<T>,
 ) -> io::Result<Infallible> {
-    let (home, pinned) = (token.home.as_str(), token.certificate.as_deref());
-    let (filters, address, write_timeout) = (vec![down_topic(home)], Some(address), WRITE_TIMEOUT);
+    let home = token.home.as_str();
+    let pinned = token.certificate.as_deref();
+    let filters = vec![down_topic(home)];
+    let address = Some(address);
+    let write_timeout = WRITE_TIMEOUT;
     let target = Target { url, client_id: home, filters, address, reach_timeout, pinned, write_timeout };
     let mut connection = Connection::open(&target).await?;
 

@@ -285,7 +285,8 @@ impl Sender {
 
         (self.live_sent, self.status) = (now, source.status());
         let Status { version, connected, writable } = self.status;
-        let (program, backlog) = (Some(env!("CARGO_PKG_VERSION").to_owned()), source.backlog(self.position));
+        let program = Some(env!("CARGO_PKG_VERSION").to_owned());
+        let backlog = source.backlog(self.position);
         Some(Live { ticks: now, level: LEVEL, program, backlog, version, connected, writable, ..self.unseen.clone()? })
     }
 
@@ -328,7 +329,8 @@ impl Sender {
             self.adapt(waited);
         }
 
-        let (journal, after) = (self.journal.clone(), self.position);
+        let journal = self.journal.clone();
+        let after = self.position;
         let mut batch =
             Batch { message: Readings { journal, after, last: after, readings: Vec::new() }, room: self.budget };
         source.fill(&mut batch);

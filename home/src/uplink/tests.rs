@@ -67,8 +67,12 @@ impl Provider {
 fn no_reading_is_lost_by_faults_restarts_and_restores() {
     for seed in 0..50 {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
-        let (mut module, mut provider, mut backup) = (Module(0), Provider::default(), Provider::default());
-        let (mut sender, mut ups, mut downs) = (Sender::new("b".into(), "1".into(), 0), Vec::new(), Vec::new());
+        let mut module = Module(0);
+        let mut provider = Provider::default();
+        let mut backup = Provider::default();
+        let mut sender = Sender::new("b".into(), "1".into(), 0);
+        let mut ups = Vec::new();
+        let mut downs = Vec::new();
 
         // Faults occur in the first 200 s: the provider is backed up or restored, and the module restarts or
         // reconnects. The remaining time lets the sender catch up.
@@ -109,7 +113,8 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
 
 #[test]
 fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
-    let (mut sender, mut module) = (Sender::new("b".into(), "1".into(), 0), Module(1));
+    let mut sender = Sender::new("b".into(), "1".into(), 0);
+    let mut module = Module(1);
     let stuck = (0..60_000).step_by(500).find(|&now| {
         sender.poll(&mut module, now);
         sender.is_stuck()

@@ -38,7 +38,8 @@ impl Token {
 
     /// Returns the provider's URLs, each with the home's login. URLs that cannot be parsed are skipped.
     pub(crate) fn urls(&self) -> Vec<BrokerUrl> {
-        let (user, password) = (Some(self.home.clone()), Some(self.password.clone().into_bytes()));
+        let user = Some(self.home.clone());
+        let password = Some(self.password.clone().into_bytes());
         let urls = self.uplinks.iter().filter_map(|url| url.parse().ok());
         urls.map(|url| BrokerUrl { user: user.clone(), password: password.clone(), ..url }).collect()
     }

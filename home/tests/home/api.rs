@@ -93,7 +93,8 @@ fn bad_settings_name_their_field() {
         api.refuses(field, "POST", "/api/keys", &key);
     }
 
-    let (point, then) = (json!({ "device": "meter", "point": LEVEL }), switch("lamp", true));
+    let point = json!({ "device": "meter", "point": LEVEL });
+    let then = switch("lamp", true);
     let when = with(&point, "above", json!(5));
     let rule = |when: &Value, then: &Value| json!({ "when": when, "then": then });
     let rules = [
@@ -236,7 +237,8 @@ fn the_descriptions_and_the_manifests_state_this_version() {
 #[test]
 fn openapi_lists_exactly_the_routes_that_respond() {
     let module = Module::start();
-    let (api, stranger) = (&module.api, module.api.with_key(None));
+    let api = &module.api;
+    let stranger = module.api.with_key(None);
     let document = stranger.get("/api/openapi.json");
     assert!(document["openapi"].as_str().unwrap().starts_with("3."));
 

@@ -59,7 +59,8 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     api.expect(201, "PUT", "/api/channels/phone", &json!({ "webhook": receiver.url("/hook?a=1"), "token": "t0" }));
     api.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("lamp", true)] }));
 
-    let (mut when, text) = (high(), "Voll \"ü\"\r\nX: 1");
+    let mut when = high();
+    let text = "Voll \"ü\"\r\nX: 1";
     when["for"] = json!(1000);
     let then = json!([{ "scene": "bright" }, { "notify": text }]);
     let rule = json!({ "name": "full", "when": when, "if": [{ "after": "00:00" }], "then": then, "keep": true });
@@ -127,8 +128,10 @@ fn an_automation_works_at_a_module() {
 #[test]
 fn an_automation_works_through_a_provider_and_stays_in_its_home() {
     let provider = Provider::start();
-    let (mut home, neighbour) = (provider.join("a"), provider.join("b"));
-    let (api, other) = (provider.api(&home.module), provider.api(&neighbour.module));
+    let mut home = provider.join("a");
+    let neighbour = provider.join("b");
+    let api = provider.api(&home.module);
+    let other = provider.api(&neighbour.module);
     other.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("b-lamp", false)] }));
 
     home.devices.lamp("lamp");
@@ -142,7 +145,8 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
 
 #[test]
 fn a_notification_and_a_timer_survive_a_kill() {
-    let ((mut module, mut devices), receiver) = (house(), Receiver::start());
+    let (mut module, mut devices) = house();
+    let receiver = Receiver::start();
     let url = receiver.url("/ntfy/secret-topic/").replace("//", "//me:p%40ss@");
     module.api.expect(201, "PUT", "/api/channels/phone", &json!({ "ntfy": url }));
     let when = json!({ "device": "meter", "point": LEVEL, "above": 5, "for": 3_600_000 });
@@ -193,14 +197,13 @@ fn the_client_waits_for_a_slow_device() {
 #[test]
 fn a_wrong_setting_is_refused_with_its_field() {
     let (module, mut devices) = house();
-    let (api, on) = (&module.api, switch("lamp", true));
+    let api = &module.api;
+    let on = switch("lamp", true);
     devices.button("bell");
     devices.describe("bell", "button.ring", json!({ "cmd_t": "bell/ring/set" }));
 
-    let (press, toggle) = (
-        json!({ "device": "bell", "point": PRESS, "is": true }),
-        json!({ "device": "lamp", "point": POWER, "toggle": true }),
-    );
+    let press = json!({ "device": "bell", "point": PRESS, "is": true });
+    let toggle = json!({ "device": "lamp", "point": POWER, "toggle": true });
     let ring = json!({ "device": "bell", "point": "button.ring", "value": "press" });
 
     for (path, field, body) in [
@@ -276,13 +279,15 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
 
 #[test]
 fn stored_settings_goals_timers_and_queues_open_whole() {
-    let (folder, receiver) = (tempfile::tempdir().unwrap(), Receiver::start());
+    let folder = tempfile::tempdir().unwrap();
+    let receiver = Receiver::start();
     let dump = include_str!("../samples/automations-3.sql").replace("RECEIVER", &receiver.url("/"));
     let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
     database.execute_batch(&dump).unwrap();
 
     let extended = || database.query_row("SELECT json ->> 'extended' FROM settings", [], |row| row.get::<_, String>(0));
-    let (stored, module) = (extended().unwrap(), Module::open(folder, &[]));
+    let stored = extended().unwrap();
+    let module = Module::open(folder, &[]);
     assert_eq!(extended().unwrap(), stored, "the settings, written again with a new key");
 
     assert_eq!([LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()), ["1", "2"]);
@@ -299,7 +304,8 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
 
 #[test]
 fn a_restored_rule_reaches_its_goal_again() {
-    let ((module, mut devices), folder) = (house(), tempfile::tempdir().unwrap());
+    let (module, mut devices) = house();
+    let folder = tempfile::tempdir().unwrap();
     module.api.expect(
         201,
         "PUT",

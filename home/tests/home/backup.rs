@@ -38,7 +38,8 @@ fn a_backup_under_load_restores_the_home() {
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
 
-    let (shelf, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shelf = tempfile::tempdir().unwrap();
+    let target = tempfile::tempdir().unwrap();
     let file = shelf.path().join("it's a backup");
 
     let counter = Counter::start(&module, "meter", QoS::AtLeastOnce, 1);
@@ -78,7 +79,8 @@ fn a_backup_under_load_restores_the_home() {
 fn backup_and_restore_overwrite_nothing() {
     let (mut module, mut devices) = house();
     let shelf = tempfile::tempdir().unwrap();
-    let (file, taken) = (shelf.path().join("backup"), shelf.path().join("taken"));
+    let file = shelf.path().join("backup");
+    let taken = shelf.path().join("taken");
 
     fs::write(&taken, "mine").unwrap();
     backup(&taken, module.data()).failure(1, "taken");
@@ -95,7 +97,8 @@ fn backup_and_restore_overwrite_nothing() {
     restore(&file, module.data()).failure(1, &folder);
 
     // After a kill, the newest readings are only in the write-ahead log.
-    let (later, target) = (shelf.path().join("later"), tempfile::tempdir().unwrap());
+    let later = shelf.path().join("later");
+    let target = tempfile::tempdir().unwrap();
     backup(&later, module.data()).success();
     restore(&later, target.path()).success();
     assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL), json!([1]));
@@ -106,8 +109,11 @@ fn backup_and_restore_overwrite_nothing() {
 
 #[test]
 fn restore_keeps_the_secrets_that_it_replaces() {
-    let (module, shelf, target) = (Module::start(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (file, path) = (shelf.path().join("backup"), |name: &str| target.path().join(name));
+    let module = Module::start();
+    let shelf = tempfile::tempdir().unwrap();
+    let target = tempfile::tempdir().unwrap();
+    let file = shelf.path().join("backup");
+    let path = |name: &str| target.path().join(name);
     backup(&file, module.data()).success();
 
     for password in ["newer", "newest"] {
@@ -148,7 +154,8 @@ fn restore_refuses_a_file_that_is_no_backup() {
 #[test]
 fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     let (mut module, _devices) = house();
-    let (shelf, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shelf = tempfile::tempdir().unwrap();
+    let target = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
     backup(&file, module.data()).success();
     module.stop();

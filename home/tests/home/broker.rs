@@ -84,7 +84,8 @@ fn commands_are_refused_while_the_broker_is_lost() {
 #[test]
 fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
     // Two brokers with the same password play one broker before and after a restart that loses its retained messages.
-    let (before, after) = (Module::start(), tempfile::tempdir().unwrap());
+    let before = Module::start();
+    let after = tempfile::tempdir().unwrap();
     std::fs::copy(before.file("mqtt-password"), after.path().join("mqtt-password")).unwrap();
     let after = Module::open(after, &[]);
     let relay = Relay::start(Route::To(before.address("mqtt").to_owned()));
@@ -126,7 +127,8 @@ fn a_wrong_password_for_the_broker_is_reported() {
 #[test]
 fn two_devices_with_one_client_id_are_reported() {
     let module = Module::start();
-    let (login, broker) = (module.login(), module.address("mqtt").parse::<SocketAddr>().unwrap());
+    let login = module.login();
+    let broker = module.address("mqtt").parse::<SocketAddr>().unwrap();
     let connect = |source: [u8; 4]| {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();

@@ -166,7 +166,8 @@ impl Player {
                 Some(_) => text.replace("$N", &n.to_string()),
                 None => text.to_owned(),
             };
-            let (topic, mut payload) = (fill(text(step, "publish")), fill(&payload));
+            let topic = fill(text(step, "publish"));
+            let mut payload = fill(&payload);
             payload += &" ".repeat(step.get("pad_to").map_or(0, count).saturating_sub(payload.len()));
             assert!(self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain), "the broker acknowledges");
             self.published.insert((topic, payload));

@@ -186,7 +186,8 @@ fn tls_needs_a_trusted_certificate() {
     run(&mut client(&module.api, &format!("http://{}", module.address("grpc")), &["devices"]))
         .failure(1, "cannot reach");
 
-    let (mut socket, mut response) = (connect(&module.api.address), Vec::new());
+    let mut socket = connect(&module.api.address);
+    let mut response = Vec::new();
     socket.write_all(&module.api.request("GET", "/api/devices").to_bytes()).unwrap();
     // The server may reset the connection, which is a refusal too.
     let _ = socket.read_to_end(&mut response);

@@ -70,7 +70,8 @@ fn a_reader_of_the_deleted_rows_leaves_it_unfinished() {
 
 #[test]
 fn an_unreachable_cache_leaves_it_unfinished() {
-    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    let mut provider = used();
+    let closed = Relay::start(Route::Close);
     provider.restart(&[&format!("--cache=redis://{}", closed.address)]);
     is_unfinished(&provider, "Valkey");
     is_unfinished(&provider, "Valkey");
@@ -81,7 +82,8 @@ fn an_unreachable_cache_leaves_it_unfinished() {
 
 #[test]
 fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() {
-    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    let mut provider = used();
+    let closed = Relay::start(Route::Close);
     // With another store for the region `default`, the readings in the provider's own database are hidden.
     provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
     provider.await_log("hides the readings in the database");
@@ -111,7 +113,8 @@ fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
 
 #[test]
 fn a_slip_neither_deletes_a_home_nor_passes_a_part_off_as_the_whole() {
-    let (mut provider, closed) = (used(), Relay::start(Route::Close));
+    let mut provider = used();
+    let closed = Relay::start(Route::Close);
     for query in ["device=smithers-meter", "dry_run=true"] {
         assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?{query}")), 400);
     }

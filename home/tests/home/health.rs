@@ -66,7 +66,8 @@ fn it_ends_streams_and_finishes_requests_before_it_exits() {
 
     // Holding back the last byte keeps this request open while the provider drains.
     let request = api.request("PUT", "/api/commands/c1").body(switch("a-lamp", true).to_string()).to_bytes();
-    let ((start, end), mut socket) = (request.split_at(request.len() - 1), connect(&api.address));
+    let (start, end) = request.split_at(request.len() - 1);
+    let mut socket = connect(&api.address);
     socket.write_all(start).unwrap();
     let stream = api.stream().unwrap();
 

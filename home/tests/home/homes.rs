@@ -77,7 +77,8 @@ fn only_the_operator_reaches_the_routes() {
 #[test]
 fn an_export_has_everything_but_secrets() {
     let (provider, home) = used();
-    let (api, closed) = (provider.api(&home.module), Relay::start(Route::Close));
+    let api = provider.api(&home.module);
+    let closed = Relay::start(Route::Close);
     let channel = json!({ "ntfy": format!("http://{}/secret", closed.address), "token": "secret" });
     api.expect(201, "PUT", "/api/channels/phone", &channel);
     switch_on(&api, "c1", "b-lamp");
@@ -100,7 +101,8 @@ fn an_export_has_everything_but_secrets() {
 
 #[test]
 fn a_truncated_export_leaves_no_file() {
-    let (folder, server) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("--url=http://{}", server.local_addr().unwrap());
     let command =
         Process::start(program().args(["homes", "export", "a", "file", "--key=k", &url]).current_dir(&folder));
@@ -146,7 +148,8 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
 
 #[test]
 fn a_home_leaves_a_retired_region_only_on_request() {
-    let ((mut provider, _home), closed) = (used(), Relay::start(Route::Close));
+    let (mut provider, _home) = used();
+    let closed = Relay::start(Route::Close);
     provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
 
     homes(&provider, "move b eu").failure(1, "InfluxDB");
@@ -166,7 +169,9 @@ fn a_home_leaves_a_retired_region_only_on_request() {
 
 #[test]
 fn restore_takes_postgres_only_from_its_flag() {
-    let ((provider, home), folder, closed) = (used(), tempfile::tempdir().unwrap(), Relay::start(Route::Close));
+    let (provider, home) = used();
+    let folder = tempfile::tempdir().unwrap();
+    let closed = Relay::start(Route::Close);
     let url = format!("postgres://u:secret@{}/d", closed.address);
     let call =
         |arguments: &[&str]| run(program().args(arguments).current_dir(&folder).env("HEARSAY_HOME_DATABASE", &url));

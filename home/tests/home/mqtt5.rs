@@ -159,7 +159,9 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
         user_properties: Vec::new(),
     };
     // DISCONNECT packets with the reason codes 0 (normal) and 4 (with will), and no packet at all.
-    let (normal, with_will, cut) = (&[0xe0, 1, 0][..], &[0xe0, 1, 4][..], &[][..]);
+    let normal = &[0xe0, 1, 0][..];
+    let with_will = &[0xe0, 1, 4][..];
+    let cut = &[][..];
 
     for (level, goodbye, expected) in
         [("1", normal, json!([])), ("2", with_will, json!([2])), ("3", cut, json!([2, 3]))]

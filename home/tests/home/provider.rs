@@ -24,7 +24,8 @@ use crate::support::{assert_fits, becomes, column};
 /// buckets.
 #[track_caller]
 fn await_history(provider: &Provider, home: &Household, count: usize) {
-    let (api, expected) = (provider.api(&home.module), home.module.api.readings("a-meter", LEVEL));
+    let api = provider.api(&home.module);
+    let expected = home.module.api.readings("a-meter", LEVEL);
     assert_eq!(expected.as_array().unwrap().len(), count);
     becomes(&expected, || api.readings("a-meter", LEVEL));
     let buckets = history_path("a-meter", LEVEL, &format!("&from={}&step=60000", api.now() - 3_600_000));
@@ -34,8 +35,10 @@ fn await_history(provider: &Provider, home: &Household, count: usize) {
 #[test]
 fn two_homes_neither_see_nor_command_each_other() {
     let provider = Provider::start();
-    let (mut a, mut b) = (provider.join("a"), provider.join("b"));
-    let (api, other) = (provider.api(&a.module), provider.api(&b.module));
+    let mut a = provider.join("a");
+    let mut b = provider.join("b");
+    let api = provider.api(&a.module);
+    let other = provider.api(&b.module);
     b.devices.levels("b-meter", [7]);
     switch_on(&other, "theirs", "b-lamp");
     becomes(&json!([7]), || other.history("b-meter", LEVEL));
@@ -73,7 +76,8 @@ fn two_homes_neither_see_nor_command_each_other() {
     mqtt.publish("hearsay/a/live", "not MessagePack");
     until_seen("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
 
-    let (replaced, mut mqtt) = (mqtt, log_in("a", "a").unwrap());
+    let replaced = mqtt;
+    let mut mqtt = log_in("a", "a").unwrap();
     until_seen(
         "a notice",
         || replaced.messages(),
@@ -88,7 +92,8 @@ fn two_homes_neither_see_nor_command_each_other() {
 fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     let provider = Provider::start();
     let mut home = provider.join("a");
-    let (api, direct) = (provider.api(&home.module), home.module.api.clone());
+    let api = provider.api(&home.module);
+    let direct = home.module.api.clone();
     direct.expect(409, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
     api.expect(409, "DELETE", "/api/devices/a-lamp", &Value::Null);
 
@@ -132,7 +137,8 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
         home.module.restart();
         let (first, second) = if is_revoked_at_home { (&home.module.api, &api) } else { (&api, &home.module.api) };
         first.expect(204, "DELETE", "/api/keys/tenant", &Value::Null);
-        let (revoked_at, room) = (first.now(), json!({ "room": is_revoked_at_home.to_string() }));
+        let revoked_at = first.now();
+        let room = json!({ "room": is_revoked_at_home.to_string() });
         // The side with the later edit wins, and that must be the side that still has the key.
         until_seen("a later time", || second.now(), |&now| now > revoked_at + 1);
         second.expect(200, "PATCH", "/api/devices/a-lamp", &room);
@@ -154,7 +160,8 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     home.devices.levels("a-meter", 0..5);
     await_history(&provider, &home, 5);
 
-    let (shelf, restored) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shelf = tempfile::tempdir().unwrap();
+    let restored = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
 
@@ -182,8 +189,9 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
 fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let provider = Provider::start();
     let mut home = provider.join("a");
-    let (api, shelf, restored) =
-        (provider.api(&home.module), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let api = provider.api(&home.module);
+    let shelf = tempfile::tempdir().unwrap();
+    let restored = tempfile::tempdir().unwrap();
 
     home.devices.levels("a-meter", [1, 2]);
     let file = shelf.path().join("backup");
@@ -341,7 +349,8 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
 
 #[test]
 fn a_provider_without_its_broker_is_not_healthy() {
-    let (folder, closed) = (tempfile::tempdir().unwrap(), Relay::start(Route::Close));
+    let folder = tempfile::tempdir().unwrap();
+    let closed = Relay::start(Route::Close);
     let mut command = program();
     command.arg("provider").arg("--data").arg(folder.path()).arg(format!("--broker=mqtt://{}", closed.address));
     command.args(["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]);
@@ -358,7 +367,8 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
     let mut provider = Provider::start();
     provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
 
-    let (used, shelf) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let used = tempfile::tempdir().unwrap();
+    let shelf = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
     // A certificate shows that this folder has been used, so its database should not be empty.

@@ -30,10 +30,12 @@ fn each_route_admits_its_roles() {
     let owner = &module.api;
     devices.lamp("safe");
     owner.await_point("safe", POWER, &json!({}));
-    let (guest, member) = (guest(owner), member(owner));
+    let guest = guest(owner);
+    let member = member(owner);
 
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", true) });
-    let (history, none) = (history_path("lamp", POWER, ""), Value::Null);
+    let history = history_path("lamp", POWER, "");
+    let none = Value::Null;
     // The statuses for a guest, a member and the owner, who ask in this order.
     let routes = [
         ("GET", "/api/session", &none, [200, 200, 200]),
@@ -84,7 +86,8 @@ fn each_route_admits_its_roles() {
 #[test]
 fn a_guest_learns_nothing_of_other_devices() {
     let (module, mut devices) = house();
-    let (owner, guest) = (&module.api, guest(&module.api));
+    let owner = &module.api;
+    let guest = guest(&module.api);
     let mut stream = guest.stream().unwrap();
 
     devices.lamp("safe");
@@ -123,7 +126,8 @@ fn revoked_and_expired_keys_end_their_streams() {
     let (module, mut devices) = house();
     let owner = &module.api;
     let revoked = member(owner);
-    let (mut kept, revoked_stream) = (owner.stream().unwrap(), revoked.stream().unwrap());
+    let mut kept = owner.stream().unwrap();
+    let revoked_stream = revoked.stream().unwrap();
 
     // On a slow machine the key may expire before its stream is open, so each further attempt doubles its lifetime.
     let (expiring, expires_at, expiring_stream) = (0..6)
@@ -178,7 +182,9 @@ fn grpc_checks_the_same_rights() {
     let owner = &module.api;
     devices.lamp("safe");
     owner.await_point("safe", POWER, &json!({}));
-    let (guest, member, stranger) = (guest(owner), member(owner), owner.with_key(Some("wrong")));
+    let guest = guest(owner);
+    let member = member(owner);
+    let stranger = owner.with_key(Some("wrong"));
     let ask = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
 
     for arguments in [&["devices"][..], &["set", "lamp", POWER, "true"], &["history", "lamp", POWER]] {
@@ -218,7 +224,8 @@ fn log_in(module: &Module, login: Option<(&str, &str)>) -> Result<(), ConnectRet
 #[test]
 fn the_broker_admits_only_its_user_with_its_password() {
     let module = Module::start();
-    let (password, key) = (module.mqtt_password(), module.api.key.as_deref().unwrap());
+    let password = module.mqtt_password();
+    let key = module.api.key.as_deref().unwrap();
     let logins =
         [("devices", ""), ("devices", &password[1..]), ("devices", key), ("other", &password), ("", &password)];
 
@@ -234,7 +241,9 @@ fn the_broker_admits_only_its_user_with_its_password() {
 #[test]
 fn deleting_the_file_of_a_secret_replaces_only_that_secret() {
     let mut module = Module::start();
-    let (old_key, old_password, member_key) = (module.api.key.clone(), module.mqtt_password(), member(&module.api).key);
+    let old_key = module.api.key.clone();
+    let old_password = module.mqtt_password();
+    let member_key = member(&module.api).key;
     let status =
         |module: &Module, key: &Option<String>| module.api.with_key(key.as_deref()).status("GET", "/api/devices");
 

@@ -62,7 +62,8 @@ fn a_rule_runs_at_most_once_a_second() {
     put(api, "ring", &json!({ "device": "bell", "point": PRESS, "is": true }), &switch("lamp", true));
     put(api, "flap", &json!({ "device": "meter", "point": LEVEL, "above": 0 }), &switch("lamp", false));
 
-    let (start, mut presses) = (api.now(), 0);
+    let start = api.now();
+    let mut presses = 0;
     while runs(api, "ring").len() < 2 || runs(api, "flap").len() < 2 {
         assert!(api.now() < start + 30_000, "the rules do not run again");
         devices.0.publish("bell/press", "single");

@@ -53,7 +53,8 @@ fn assert_history_and_guest(api: &Api, shown: &Value) {
 
 /// Restores a sample into a new data folder. Returns the folder, and what the sample's module showed.
 fn restore(name: &str) -> (TempDir, Value) {
-    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shelf = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
     let shown = load(name, &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
@@ -106,7 +107,8 @@ fn a_backup_of_a_provider_of_version_1_restores_whole() {
 #[test]
 fn a_suspended_home_in_an_unfinished_move_opens_whole() {
     // The times of this sample are not shifted, because each row of summaries belongs to a calendar day.
-    let (folder, dump) = (tempfile::tempdir().unwrap(), include_str!("../samples/provider-activity-1.sql"));
+    let folder = tempfile::tempdir().unwrap();
+    let dump = include_str!("../samples/provider-activity-1.sql");
     Connection::open(folder.path().join("provider.db")).unwrap().execute_batch(dump).unwrap();
     let provider = Provider::with(folder, &["--keep=100y"]);
 
@@ -121,14 +123,16 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
 
 #[test]
 fn stored_summaries_and_properties_restore_whole() {
-    let (flags, (folder, _)) = (["--keep-summaries=100y"], restore("version-3"));
+    let flags = ["--keep-summaries=100y"];
+    let (folder, _) = restore("version-3");
     let module = Module::open(folder, &flags);
     let (folder, shown) = restore("provider-summaries-1");
     let provider = Provider::with(folder, &flags);
     assert_history_and_guest(&provider.api(&module), &shown);
 
     // The readings were 100, 102 and 101.5 in the last hour of 2024, and 104, 2 and 5 in the next.
-    let (start, range) = (1_735_686_000_000_i64, "&from=1735686000000&to=1735693200000");
+    let start = 1_735_686_000_000_i64;
+    let range = "&from=1735686000000&to=1735693200000";
     for api in [&module.api, &provider.api(&module)] {
         let chart = api.get(&history_path("former", LEVEL, &format!("{range}&step=3600000")));
         assert_fits(&chart["buckets"], &json!([[start, 100, 303.5 / 3.0, 102], [start + 3_600_000, 2, 37, 104]]));
@@ -180,7 +184,8 @@ fn the_module_of_a4a1164_opens_whole() {
 
 #[test]
 fn the_backup_of_a4a1164_restores_whole() {
-    let (shelf, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shelf = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
     let stored = RELEASE_0_1_2.load("home/backup.sql", &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
@@ -204,7 +209,8 @@ fn commands_flags_and_variables_are_still_offered() {
 
 #[test]
 fn stored_replaced_settings_are_listed_whole() {
-    let (folder, sample) = (tempfile::tempdir().unwrap(), include_str!("../samples/settings.replaced-1"));
+    let folder = tempfile::tempdir().unwrap();
+    let sample = include_str!("../samples/settings.replaced-1");
     fs::write(folder.path().join("settings.replaced-1"), sample).unwrap();
     let listed = Module::open(folder, &[]).api.get("/api/settings/replaced");
     assert_fits(&listed[0], &serde_json::from_str(sample).unwrap());

@@ -66,7 +66,8 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
     let mut module = provider.join("a").module;
 
     for (rules, keys) in [(&[][..], &["owner"][..]), (&["full"], &["mia", "owner"])] {
-        let (former, flags) = (provider.api(&module), mem::take(&mut module.flags));
+        let former = provider.api(&module);
+        let flags = mem::take(&mut module.flags);
         module.stop();
         if !rules.is_empty() {
             furnish(&former);
@@ -120,7 +121,8 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     let provider = Provider::start();
     let mut module = provider.join("a").module;
     // Without its flags, the module runs without the provider and accepts edits of its own.
-    let (api, flags) = (provider.api(&module), mem::take(&mut module.flags));
+    let api = provider.api(&module);
+    let flags = mem::take(&mut module.flags);
 
     module.restart();
     furnish(&module.api);

@@ -41,7 +41,10 @@ type Readings = Vec<(i64, f64)>;
 /// multiples of 1/8, so that their sums are exact in floating point.
 fn counter(seed: u64) -> Readings {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
-    let (mut readings, mut taken, mut at, mut level) = (Vec::new(), BTreeSet::new(), START, 500.0);
+    let mut readings = Vec::new();
+    let mut taken = BTreeSet::new();
+    let mut at = START;
+    let mut level = 500.0;
     while at < END {
         if taken.insert(at) {
             readings.push((at, if random.random_ratio(1, 200) && at % 2 == 1 { -1.0 } else { level }));
@@ -120,7 +123,8 @@ fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Valu
 /// Returns the consumption in each period of `zone`, by its date in `format`. A negative value is ignored, and a fall
 /// of over 10 % is a reset to 0.
 fn plain_consumption(readings: &Readings, zone: &str, format: &str) -> BTreeMap<String, f64> {
-    let (mut amounts, mut previous) = (BTreeMap::new(), None);
+    let mut amounts = BTreeMap::new();
+    let mut previous = None;
     for &(at, level) in readings {
         let date = Timestamp::from_millisecond(at).unwrap().in_tz(zone).unwrap().strftime(format).to_string();
         let amount = amounts.entry(date).or_default();
@@ -166,7 +170,8 @@ fn assert_buckets(api: &Api, meter: &str, readings: &Readings, from: i64) {
 #[test]
 fn summaries_agree_with_seeded_readings_and_outlive_them() {
     for seed in 1..=2 {
-        let ((mut module, _), readings) = (house(), counter(seed));
+        let (mut module, _) = house();
+        let readings = counter(seed);
         assert!(!readings.is_sorted_by_key(|(at, _)| at), "the clock steps back");
         set_flags(&mut module, &KEEP_ALL);
         readings.chunks(3000).for_each(|part| insert(&mut module, "meter", part));
@@ -190,8 +195,10 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
 
 #[test]
 fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_home() {
-    let (mut provider, readings) = (Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL), counter(3));
-    let (mut module, database) = (provider.join("a").module, provider.folder.path().join("provider.db"));
+    let mut provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL);
+    let readings = counter(3);
+    let mut module = provider.join("a").module;
+    let database = provider.folder.path().join("provider.db");
     let await_upload =
         |it: &Module| until_seen("the upload", || it.api.metric("hearsay_home_uplink_backlog"), |&n| n == 0.0);
 
@@ -227,7 +234,8 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
     set_flags(&mut module, &KEEP_SUMMARIES);
     insert(&mut module, "meter", &readings);
 
-    let (day, query) = (path("meter", &format!("&from={START}&to={}", START + 1)), (START, END, HOUR));
+    let day = path("meter", &format!("&from={START}&to={}", START + 1));
+    let query = (START, END, HOUR);
     let expected = plain_buckets(&readings, query);
     let observe = || {
         let left = count(&module.file("home.db"), "readings");
@@ -242,7 +250,8 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 #[test]
 fn an_explicit_keep_deletes_summaries_too() {
     let mut provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
-    let (mut home, database) = (provider.join("a"), provider.folder.path().join("provider.db"));
+    let mut home = provider.join("a");
+    let database = provider.folder.path().join("provider.db");
 
     home.devices.levels("a-meter", [10, 12, 3]);
     // From 10 to 12, and then 3 after a reset.
@@ -310,7 +319,8 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
         assert_fits(&get("&by=month"), &json!({ "zone": "UTC", "periods": vec![json!({}); 12] }));
 
         // Daylight saving ends in Havana on this day, which has 25 hours.
-        let (noon, midnight) = (START + 60 * HOUR, START + 52 * HOUR);
+        let noon = START + 60 * HOUR;
+        let midnight = START + 52 * HOUR;
         let long = json!({ "date": "2025-11-02", "from": midnight, "to": midnight + 25 * HOUR });
         let shown = get(&format!("&zone=america/havana&from={noon}&to={}", noon + 1));
         assert_fits(&shown, &json!({ "zone": "America/Havana", "periods": [long] }));
@@ -350,7 +360,8 @@ fn by_default_summaries_stay_for_years() {
 fn a_retyped_meter_counts_in_the_zone_of_its_home() {
     let provider = Provider::start();
     let mut home = provider.join("a");
-    let (local, remote) = (&home.module.api, &provider.api(&home.module));
+    let local = &home.module.api;
+    let remote = &provider.api(&home.module);
 
     home.devices.describe("gas", LEVEL, json!({}));
     remote.await_point("gas", LEVEL, &json!({ "type": "text" }));

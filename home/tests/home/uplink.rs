@@ -43,7 +43,8 @@ fn mutate(part: &mut Value, random: &mut Random) {
     let numbers = [json!(i64::MIN), json!(-1), json!(0), json!(i64::MAX), json!(u64::MAX), json!(f64::MAX)];
     let texts = ["", "\0", "a'\"\\\n%", "../..", &"\u{ffff}".repeat(85), &"x".repeat(5000)].map(Value::from);
     let others = [Value::Null, json!(false), json!(0.5), json!("x"), json!([]), json!({})];
-    let (choice, index) = (random.random_range(0..6), random.random_range(0..1 << 16));
+    let choice = random.random_range(0..6);
+    let index = random.random_range(0..1 << 16);
     let is_replaced = random.random_range(0..12) == 0;
 
     match part {
@@ -86,20 +87,24 @@ fn exchange(mqtt: &mut Mqtt, topic: &str, payload: Vec<u8>) -> bool {
 fn damaged_messages_get_a_response_and_break_no_route() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
     let provider = Provider::start();
-    let (mut neighbour, mut taken) = (provider.join("a"), 0);
+    let mut neighbour = provider.join("a");
+    let mut taken = 0;
 
     let history = |query| history_path("d", "p", query);
     let paths = ["/api/devices", "/api/commands", "/api/rules", "/api/keys", "/api/session"].map(str::to_owned);
     let paths = [&paths[..], &[history("&from=0"), history("&from=0&to=5000&step=1000")]].concat();
 
     for seed in 0..seeds {
-        let (mut random, name, key) = (Random::seed_from_u64(seed), format!("h{seed}"), format!("key-of-{seed:032}"));
+        let mut random = Random::seed_from_u64(seed);
+        let name = format!("h{seed}");
+        let key = format!("key-of-{seed:032}");
         let created = provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let mut connect = Connect::new(&name);
         connect.set_login(&name, created["password"].as_str().unwrap());
         let mut mqtt = Mqtt::connect(address(provider.url("mqtt")), connect).unwrap();
         mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
-        let (api, topic) = (provider.operator.with_key(Some(&key)), |kind| format!("hearsay/{name}/{kind}"));
+        let api = provider.operator.with_key(Some(&key));
+        let topic = |kind| format!("hearsay/{name}/{kind}");
 
         assert!(exchange(&mut mqtt, &topic("live"), rmp_serde::to_vec(&live(&key, 0)).unwrap()));
         paths.iter().for_each(|path| drop(api.get(path)));

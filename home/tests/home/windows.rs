@@ -34,7 +34,8 @@ struct Service {
 
 impl Issued {
     fn new() -> Self {
-        let (folder, identity) = (tempfile::tempdir().unwrap(), Identity::generate(Some("127.0.0.1")).unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let identity = Identity::generate(Some("127.0.0.1")).unwrap();
         let (key, certificate) = identity.pem.split_at(identity.pem.find("-----BEGIN CERTIFICATE").unwrap());
         fs::write(folder.path().join("certificate.pem"), as_windows(certificate)).unwrap();
         fs::write(folder.path().join("key.pem"), as_windows(key)).unwrap();
@@ -49,7 +50,8 @@ impl Issued {
     /// before TLS.
     fn serve(&self, begin: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, (report, handshake)) = (listener.local_addr().unwrap().to_string(), mpsc::channel());
+        let address = listener.local_addr().unwrap().to_string();
+        let (report, handshake) = mpsc::channel();
         let mut tls = ServerConnection::new(Arc::clone(self.identity.certificate.acceptor().config())).unwrap();
 
         std::thread::spawn(move || {

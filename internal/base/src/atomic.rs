@@ -130,7 +130,8 @@ mod tests {
     #[test]
     fn a_failed_commit_leaves_no_draft_and_a_failed_rename_keeps_its_file() {
         let folder = tempfile::tempdir().unwrap();
-        let (occupied, complete) = (folder.path().join("a"), folder.path().join("b"));
+        let occupied = folder.path().join("a");
+        let complete = folder.path().join("b");
         fs::create_dir(&occupied).unwrap();
 
         assert!(write(&occupied, b"new").is_err());

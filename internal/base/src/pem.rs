@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn the_authorities_of_the_environment_are_those_that_can_be_read() {
-        let (folder, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, as_windows(&section("CERTIFICATE", "AQ=="))).unwrap();
         fs::write(folder.path().join("a"), section("CERTIFICATE", "?") + &section("CERTIFICATE", "Ag==")).unwrap();
         fs::write(folder.path().join("b"), as_windows(&section("CERTIFICATE", "Aw=="))).unwrap();

@@ -95,7 +95,8 @@ pub fn split(list: &str) -> Vec<&str> {
     let is_scheme =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'+');
 
-    let (mut urls, mut start) = (Vec::new(), 0);
+    let mut urls = Vec::new();
+    let mut start = 0;
     for (comma, _) in list.match_indices(',') {
         if list[comma + 1..].trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme)) {
             urls.push(list[start..comma].trim());

@@ -61,7 +61,8 @@ impl Certificate {
     pub fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
         let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
         let chain = base::pem::certificates(certificates).map_err(|error| wrong(&error))?;
-        let (der, key) = (chain[0].clone(), base::pem::key(key).map_err(|error| wrong(&error))?);
+        let der = chain[0].clone();
+        let key = base::pem::key(key).map_err(|error| wrong(&error))?;
 
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));

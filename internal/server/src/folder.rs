@@ -34,7 +34,8 @@ pub fn lock(data: &Path) -> Result<Lock, Error> {
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         let mut owner = String::new();
         let _ = file.read_to_string(&mut owner);
-        let (data, owner) = (data.display(), owner.trim());
+        let data = data.display();
+        let owner = owner.trim();
         return Err(Error(format!(
             "another server uses {data}, with process number {owner}: stop it, or name another folder with --data"
         )));

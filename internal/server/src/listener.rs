@@ -94,9 +94,12 @@ pub async fn serve_until(
     capacity: usize,
     stop: impl Future<Output = ()>,
 ) {
-    let (room, mut connections) = (Arc::new(Semaphore::new(capacity)), JoinSet::new());
+    let room = Arc::new(Semaphore::new(capacity));
+    let mut connections = JoinSet::new();
     // Nothing is ever sent on `open`. Dropping it tells all connections to close.
-    let (open, mut stop, mut warned) = (watch::Sender::new(()), pin!(stop), None::<Instant>);
+    let open = watch::Sender::new(());
+    let mut stop = pin!(stop);
+    let mut warned = None::<Instant>;
 
     loop {
         if room.available_permits() == 0 && warned.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
@@ -121,8 +124,10 @@ pub async fn serve_until(
         let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
         let _ = socket.set_tcp_nodelay(true);
 
-        let (tls, router) = (tls.as_ref().map(|current| current.borrow().acceptor.clone()), router.clone());
-        let (plain, open) = (plain.clone().filter(|_| tls.is_some()), open.subscribe());
+        let tls = tls.as_ref().map(|current| current.borrow().acceptor.clone());
+        let router = router.clone();
+        let plain = plain.clone().filter(|_| tls.is_some());
+        let open = open.subscribe();
         connections.spawn(async move {
             let _place = place;
             if let Some(plain) = plain {
@@ -212,7 +217,8 @@ mod tests {
 
         for (path, ends) in [("/", true), ("/silent", false)] {
             let (mut client, server) = duplex(1024);
-            let ((_listener, open), idle) = (watch::channel(()), Duration::from_millis(100));
+            let (_listener, open) = watch::channel(());
+            let idle = Duration::from_millis(100);
             let server = tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), idle, open));
 
             client.write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes()).await.unwrap();

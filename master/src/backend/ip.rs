@@ -108,7 +108,8 @@ mod tests {
             return;
         }
 
-        let (one, other) = (format!("hst{}a", std::process::id()), format!("hst{}b", std::process::id()));
+        let one = format!("hst{}a", std::process::id());
+        let other = format!("hst{}b", std::process::id());
         ip(&["link", "add", &one, "type", "veth", "peer", "name", &other]).await.unwrap();
 
         assert!(!remove_link(&one).await.unwrap(), "it is not ours");

@@ -378,7 +378,8 @@ mod tests {
         let with = |token: &Token| sleeper().env(token::VARIABLE, token.secret()).spawn().expect("sleep is there");
         let token = Token::random();
         state.note(&token).expect("written");
-        let (mut left, mut stranger) = (with(&token), with(&Token::random()));
+        let mut left = with(&token);
+        let mut stranger = with(&Token::random());
 
         assert_eq!(state.sweep().expect("the folder can be read"), 1);
         assert!(!left.wait().await.expect("it was ours").success());

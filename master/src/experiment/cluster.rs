@@ -34,7 +34,8 @@ impl<B: Backend> Conductor<B> {
         }
         let present = u32::try_from(self.fleet.len()).expect("the plan bounds the size");
         for index in present..size {
-            let (name, addr) = (node_name(index), self.backend.gossip_addr(index)?);
+            let name = node_name(index);
+            let addr = self.backend.gossip_addr(index)?;
             self.roster.expect(&name, addr);
             self.fleet.add(name, addr);
         }
@@ -126,7 +127,8 @@ impl<B: Backend> Conductor<B> {
             arguments.extend_from_slice(&self.plan().application);
         }
 
-        let (folder, token) = (self.options.folder.clone(), self.collector.token().clone());
+        let folder = self.options.folder.clone();
+        let token = self.collector.token().clone();
         NodeSpec { name: name.to_owned(), addr, arguments, folder, token }
     }
 

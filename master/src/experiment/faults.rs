@@ -139,7 +139,8 @@ impl<B: Backend> Conductor<B> {
 
     /// Writes the record that the fault was ordered for the node `target`.
     fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
-        let (fault, text) = (strike.fault, strike.text.clone());
+        let fault = strike.fault;
+        let text = strike.text.clone();
         self.store.tell(RecordBody::FaultOrdered { fault, text, target: target.to_owned() })?;
         Ok(())
     }

@@ -40,7 +40,8 @@ impl<B: Backend> Conductor<B> {
     /// Resets the reflector's counters and random seed for a run, and records counts of zero for each node. Does
     /// nothing if there is no reflector.
     pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        let (judge, nodes) = (self.extended().extensions.judge, Some(self.network_names().into_keys().collect()));
+        let judge = self.extended().extensions.judge;
+        let nodes = Some(self.network_names().into_keys().collect());
         let Some(network) = &mut self.network else { return Ok(()) };
 
         let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
@@ -72,7 +73,9 @@ impl<B: Backend> Conductor<B> {
         outage: Outage,
     ) -> Result<(), BackendError> {
         let node = self.fleet.get(name).expect("victims are nodes");
-        let (to, life, token) = (node.addr, node.life.unwrap_or_default(), self.collector.token().clone());
+        let to = node.addr;
+        let life = node.life.unwrap_or_default();
+        let token = self.collector.token().clone();
 
         let network = self.network()?;
         network.orders += 1;
@@ -88,7 +91,8 @@ impl<B: Backend> Conductor<B> {
         let tally = network.client.call(&Instruction::Collect).await?.unwrap_or_default();
         let Tally { changes, counts, bandwidth, frames_dropped, .. } = tally;
 
-        let (names, now_ns) = (self.network_names(), clock::now_ns());
+        let names = self.network_names();
+        let now_ns = clock::now_ns();
         for change in changes {
             let Some(name) = names.get(&change.host) else { continue };
             let applied = RecordBody::FaultApplied { fault: change.fault, active: change.active };

@@ -44,7 +44,8 @@ struct Started {
 impl<B: Backend> Conductor<B> {
     /// Conducts one run on a cluster that has converged.
     pub(super) async fn run_one(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        let (key, names) = (&run.key, owned(&self.fleet.names(|_| true)));
+        let key = &run.key;
+        let names = owned(&self.fleet.names(|_| true));
         self.strikes = self.extended().strikes(run, &names)?;
         self.all_strikes = self.strikes.clone();
         self.knowledge.next_run();

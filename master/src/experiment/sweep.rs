@@ -111,7 +111,8 @@ impl<B: Backend> Conductor<B> {
     /// [`ExperimentError`] if a run fails. Call [`Self::break_off`] after an error, and [`Self::shut_down`] in any
     /// case.
     pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
-        let (runs, count) = (self.sweep.runs.clone(), self.extended().runs().len());
+        let runs = self.sweep.runs.clone();
+        let count = self.extended().runs().len();
         for (position, run) in runs.iter().enumerate() {
             let before = position.checked_sub(1);
             let left = before.and_then(|before| self.sweep.pace.left(self.extended(), &runs[before..]));
@@ -121,7 +122,8 @@ impl<B: Backend> Conductor<B> {
             } else {
                 String::new()
             };
-            let (number, key) = (run.index + 1, &run.key);
+            let number = run.index + 1;
+            let key = &run.key;
             self.display.note(&format!("run {number} of {count}: {} nodes, {}{cluster}{left}", key.size, key.setting));
 
             let began = tokio::time::Instant::now();

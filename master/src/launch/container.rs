@@ -19,7 +19,8 @@ use crate::signals::Signals;
 /// Runs the host's half: passes the request on as the command line of the master's container, and waits for that
 /// container to exit.
 pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
-    let (request, plan) = (job.request, &job.plan.plan);
+    let request = job.request;
+    let plan = &job.plan.plan;
     let system = |what| move |error| LaunchError::System(what, error);
 
     let resume = job.extras.resume.as_deref().map(Path::canonicalize).transpose().map_err(system("find the result"))?;
@@ -31,7 +32,8 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
 
     let build = built(request);
     let text = |path: &Path| path.to_string_lossy().into_owned();
-    let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
     let arguments = [
         ("--backend", "docker".to_owned()),
         ("--out", text(&out)),

@@ -82,7 +82,8 @@ impl Folder {
 pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
     let stored = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
-    let (request, old) = (job.request, &stored.manifest);
+    let request = job.request;
+    let old = &stored.manifest;
 
     job.plan.plan.seed = request.seed.unwrap_or(old.seed);
     job.plan.plan.record.inputs |= old.plan.record.inputs;

@@ -287,7 +287,8 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     job.plan.check_backend(&job.request.plan, Kind::Local)?;
 
     let token = standby::shared_token(job.extras.token_file.as_deref())?;
-    let (limit, mut display) = (job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get(), Display::new());
+    let limit = job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get();
+    let mut display = Display::new();
     let gathered = tokio::select! {
         backend = Awaited::gather(listen, token.clone(), job.size_max(), limit, &mut display) => backend.map_err(Into::into),
         name = signals.next() => Err(LaunchError::Interrupted(name)),

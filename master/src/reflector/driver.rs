@@ -143,7 +143,8 @@ struct Driver {
 
 impl Driver {
     fn new(socket: PacketSocket, seed: u64) -> Self {
-        let (switch, held) = (Switch::new(socket.mac, seed), Shaper::new(HELD_MAX));
+        let switch = Switch::new(socket.mac, seed);
+        let held = Shaper::new(HELD_MAX);
         Self { socket, switch, held, lateness: Lateness::default(), frames: 0, unsent: 0, overflows_before: 0 }
     }
 
@@ -183,7 +184,8 @@ impl Driver {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         for _ in 0..BATCH {
             let Some(received) = self.socket.receive(buffer)? else { break };
-            let (now, frame) = (now(), &buffer[..received.len]);
+            let now = now();
+            let frame = &buffer[..received.len];
             let arrival = now.saturating_sub(received.age);
             self.frames += 1;
 

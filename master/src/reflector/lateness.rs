@@ -27,7 +27,8 @@ impl Lateness {
     /// Returns the duration in nanoseconds that `percent` per cent of all durations do not exceed. Returns 0 if there
     /// are no durations.
     pub(super) fn quantile_ns(&self, percent: u64) -> u64 {
-        let (rank, mut seen) = ((self.count * percent).div_ceil(100), 0);
+        let rank = (self.count * percent).div_ceil(100);
+        let mut seen = 0;
         let reached = self.buckets.iter().find(|(_, count)| {
             seen += **count;
             seen >= rank

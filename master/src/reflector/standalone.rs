@@ -67,7 +67,8 @@ impl Options {
             burst.check(loss).map_err(|why| BackendError::new("--burst", why))?;
         }
 
-        let (direction, jitter) = (Direction::Out, self.jitter.unwrap_or_default());
+        let direction = Direction::Out;
+        let jitter = self.jitter.unwrap_or_default();
         let distribution = if jitter.get().is_zero() { Distribution::Fixed } else { Distribution::Normal };
         let loss = self.loss.map(|probability| Effect::Loss(Loss { probability, direction }, self.burst));
         let delay = self.delay.map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
@@ -87,7 +88,8 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
     let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
     let _lock = StateFolder::open(instance)?;
 
-    let (parent, outside) = (instance.interface(PARENT), instance.interface(OUTSIDE));
+    let parent = instance.interface(PARENT);
+    let outside = instance.interface(OUTSIDE);
     // A reflector that was killed may have left its interface behind.
     ip::remove_link(&parent).await?;
 
@@ -129,7 +131,8 @@ fn advice(parent: &str) -> String {
 /// Returns the text that compares the requested faults with what the reflector did.
 fn summary(options: &Options, tally: &Tally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
-    let (datagrams, lost) = (sum(|it| it.judged_out as f64), sum(|it| it.loss_dropped as f64));
+    let datagrams = sum(|it| it.judged_out as f64);
+    let lost = sum(|it| it.loss_dropped as f64);
 
     let mut text = format!("frames: {}, of which the reflector itself lost {}\n", tally.frames, tally.frames_dropped);
     if tally.unjudged > 0 {

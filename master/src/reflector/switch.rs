@@ -153,7 +153,8 @@ impl Switch {
 
     /// Passes a datagram through the faults of its hosts, beginning on the side `first`, and adds up the delays.
     fn judge_datagram(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
-        let (mut total, mut cause) = (Duration::ZERO, None);
+        let mut total = Duration::ZERO;
+        let mut cause = None;
         let sides = [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)];
         for (host, direction, peer) in sides.into_iter().skip_while(|(_, direction, _)| *direction != first) {
             let host = self.admit(now, host);

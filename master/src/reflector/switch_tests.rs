@@ -33,7 +33,8 @@ fn loss(probability: f64) -> Fault {
 
 /// Returns a fault that delays datagrams by a fixed time.
 fn delay(millis: u32, direction: Direction) -> Fault {
-    let (jitter, distribution) = (Span::default(), Distribution::Fixed);
+    let jitter = Span::default();
+    let distribution = Distribution::Fixed;
     fault(Effect::Delay(Delay { mean: Span::from_millis(millis), jitter, distribution, direction }))
 }
 
@@ -47,7 +48,8 @@ fn only_udp_suffers_and_frames_for_the_interface_stay() {
     tcp[23] = 6;
     let mut arp = datagram(1, 2);
     arp[12..14].copy_from_slice(&[8, 6]);
-    let (from, to) = ("[fd00::1]:1".parse().unwrap(), "[fd00::2]:1".parse().unwrap());
+    let from = "[fd00::1]:1".parse().unwrap();
+    let to = "[fd00::2]:1".parse().unwrap();
     let ipv6 = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
     let mut own = tcp.clone();
     own[..6].copy_from_slice(&OWN);
@@ -130,7 +132,8 @@ fn ipv4_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
 
 /// Returns an IPv6 fragment, with the same parameters as `ipv4_fragment`.
 fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
-    let (from, to) = ("[fd00::1]:1".parse().unwrap(), "[fd00::2]:1".parse().unwrap());
+    let from = "[fd00::1]:1".parse().unwrap();
+    let to = "[fd00::2]:1".parse().unwrap();
     let mut frame = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
 
     // The payload grows by a fragment header (type 44) of 8 bytes, which follows the IPv6 header and announces UDP

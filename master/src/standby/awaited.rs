@@ -90,7 +90,9 @@ impl Awaited {
         let accepting = Task(tokio::spawn(accept(listener, token, arrived)));
 
         display.phase(&format!("waiting at {listen} for {count} standbys"), count.into());
-        let (deadline, mut standbys, mut warned) = (Instant::now() + limit, Vec::new(), BTreeSet::new());
+        let deadline = Instant::now() + limit;
+        let mut standbys = Vec::new();
+        let mut warned = BTreeSet::new();
         while standbys.len() < count as usize {
             let Ok(Some(arrival)) = timeout_at(deadline, arrivals.recv()).await else {
                 let advice = "start `gossip-master standby --master HOST` once for each node, or raise --await-timeout";
@@ -194,7 +196,8 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
             continue;
         };
 
-        let (token, arrived) = (token.clone(), arrived.clone());
+        let token = token.clone();
+        let arrived = arrived.clone();
         greetings.spawn(async move {
             let greeted =
                 timeout(RESPONSE_TIMEOUT, greet(stream, &token)).await.unwrap_or_else(|late| Err(late.into()));

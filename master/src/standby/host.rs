@@ -110,7 +110,8 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
 /// proof is an error of the kind `PermissionDenied`.
 async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
     let stream = TcpStream::connect(master).await?;
-    let (local, master) = (stream.local_addr()?, stream.peer_addr()?);
+    let local = stream.local_addr()?;
+    let master = stream.peer_addr()?;
     let addr = options.bind.unwrap_or(SocketAddr::new(local.ip(), options.port));
     let mut connection = Connection::new(stream)?;
 

@@ -387,7 +387,9 @@ fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload
         }
 
         let wake = inner.nodes[&other].asleep_until.unwrap_or_else(Instant::now);
-        let (world, event, life) = (world.clone(), event.clone(), inner.nodes[&other].life);
+        let world = world.clone();
+        let event = event.clone();
+        let life = inner.nodes[&other].life;
         tokio::spawn(async move {
             tokio::time::sleep_until(wake.max(Instant::now()) + SPREAD).await;
             let mut inner = world.lock();
@@ -409,7 +411,8 @@ fn impair(world: &World, inner: &mut Inner, name: &str, fault: u32, impairment: 
 
     let until = Instant::now() + duration.get();
     inner.nodes.get_mut(name).expect("it runs").asleep_until = Some(until);
-    let (world, name) = (world.clone(), name.to_owned());
+    let world = world.clone();
+    let name = name.to_owned();
     tokio::spawn(async move {
         tokio::time::sleep_until(until).await;
         world.lock().record(&name, RecordBody::FaultApplied { fault, active: false });
@@ -443,8 +446,8 @@ fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
     inner.record(name, RecordBody::Faults(FaultCounts::default()));
     inner.record(name, RecordBody::Counters { counts: BTreeMap::new() });
 
-    let (drop_at, die_at) =
-        (inner.quirks.drop_at_collect.get(name).copied(), inner.quirks.die_at_collect.get(name).copied());
+    let drop_at = inner.quirks.drop_at_collect.get(name).copied();
+    let die_at = inner.quirks.die_at_collect.get(name).copied();
     let node = inner.nodes.get_mut(name).expect("it runs");
     node.collects += 1;
     node.records.retain(|record| record.number >= acknowledged);

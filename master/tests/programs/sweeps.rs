@@ -101,7 +101,8 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
         threads: 1,
         show: gossip_sim::run::Show::No,
     };
-    let (real, simulated) = (place.log(), support::read(&gossip_sim::run::run(&request).unwrap().folder));
+    let real = place.log();
+    let simulated = support::read(&gossip_sim::run::run(&request).unwrap().folder);
 
     let choices = |log: &Log| -> BTreeSet<String> {
         let each = log.lines.iter().filter_map(|line| match &line.record.what {
@@ -117,7 +118,8 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     assert_eq!(choices(&real), choices(&simulated));
 
     // After the previous event has completed, each event waits for its own fraction of a gossip round.
-    let (key, round) = (&plan.runs()[0].key, plan.plan.protocol.config().unwrap().gossip_interval);
+    let key = &plan.runs()[0].key;
+    let round = plan.plan.protocol.config().unwrap().gossip_interval;
     let mut completed_ns = 0;
     for line in &real.lines {
         match line.record.what {

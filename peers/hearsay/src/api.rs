@@ -122,7 +122,8 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
 
     let direction = Direction::Out;
     let loss = faults.loss.map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
-    let (jitter, distribution) = (Span::default(), Distribution::Fixed);
+    let jitter = Span::default();
+    let distribution = Distribution::Fixed;
     let delay = |mean| (DELAY, Impairment::Delay(Delay { mean, jitter, distribution, direction }));
     let impairments: Vec<_> = loss.into_iter().chain(faults.delay.map(delay)).collect();
     if impairments.is_empty() {
@@ -132,7 +133,8 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
     }
 
     let start = move |_: &mut _| {
-        let (mut inside, now) = (laboratory.lock(), now());
+        let mut inside = laboratory.lock();
+        let now = now();
         for (fault, impairment) in impairments {
             inside.impair(now, fault, impairment);
             if let Some(duration) = faults.duration {

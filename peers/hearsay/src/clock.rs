@@ -38,7 +38,8 @@ mod tests {
 
     #[test]
     fn a_held_clock_stands_still_and_then_goes_on_without_a_jump() {
-        let (at, seconds) = (Instant::from_millis, Duration::from_secs);
+        let at = Instant::from_millis;
+        let seconds = Duration::from_secs;
         let mut clock = CoreClock::default();
         assert_eq!(clock.at(at(7_000)), at(7_000));
 

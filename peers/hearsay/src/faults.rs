@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_delayed_datagram_comes_back_when_its_time_has_come() {
         let mut faults = Faults::new(2, "127.0.0.1:7400".parse().unwrap());
-        let (mean, jitter) = (Span::from_millis(20), Span::default());
+        let mean = Span::from_millis(20);
+        let jitter = Span::default();
         let delay = Delay { mean, jitter, distribution: Distribution::Fixed, direction: Direction::Out };
         let at = Instant::from_millis;
         faults.impair(at(1), 0, Impairment::Delay(delay));

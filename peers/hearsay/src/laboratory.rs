@@ -68,8 +68,11 @@ impl Laboratory {
     pub fn new(faults: Faults, recording: Option<RecordingFile>) -> Self {
         let records = Recorder::default();
         let is_recorded = recording.is_some();
-        let (clock, now, active) = (CoreClock::default(), Instant::ZERO, BTreeSet::new());
-        let (obedience, leave) = (None, Arc::default());
+        let clock = CoreClock::default();
+        let now = Instant::ZERO;
+        let active = BTreeSet::new();
+        let obedience = None;
+        let leave = Arc::default();
 
         let inside = Inside {
             records,

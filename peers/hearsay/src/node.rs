@@ -118,7 +118,9 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     let ordered_to_leave = laboratory.lock().leave.clone();
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
 
-    let (pid, boot_id, life) = (std::process::id(), boot_id(), laboratory.lock().life);
+    let pid = std::process::id();
+    let boot_id = boot_id();
+    let life = laboratory.lock().life;
     let hello = Report::Hello { schema: event_log::SCHEMA, name: name.clone(), addr: bind, pid, boot_id, life };
     let patience = options.orphan_timeout.get();
     let (mut messages, extended) = options.master.map(|master| link::connect_extended(master, hello)).unzip();
@@ -298,7 +300,8 @@ impl Node {
 /// Starts event `index` with a payload of `payload_bytes` bytes. The first of these bytes is the length of the event's
 /// name, which is empty.
 fn start_event(driver: &mut Driver, laboratory: &Laboratory, index: u32, payload_bytes: u32) -> Result<(), Error> {
-    let (len, max) = (payload_bytes as usize, gossip_core::event_payload_max::<SocketAddr>(driver.node().config()));
+    let len = payload_bytes as usize;
+    let max = gossip_core::event_payload_max::<SocketAddr>(driver.node().config());
     if len > max {
         return Err(CommandError::PayloadTooLong { len, max }.into());
     }

@@ -182,7 +182,8 @@ fn options() -> OpenOptions {
 /// version, or is not a recording.
 fn check_readable(path: &Path) -> Option<()> {
     // The magic bytes are checked first, so that a large file of another kind is not loaded.
-    let (mut file, mut bytes) = (File::open(path).ok()?, vec![0; MAGIC.len()]);
+    let mut file = File::open(path).ok()?;
+    let mut bytes = vec![0; MAGIC.len()];
     file.read_exact(&mut bytes).ok().filter(|()| bytes == MAGIC)?;
 
     file.read_to_end(&mut bytes).ok()?;

@@ -99,7 +99,8 @@ impl Rpc {
 
         let (said, receiver) = mpsc::unbounded_channel();
         let asked = Arc::new(Mutex::new(HashMap::new()));
-        let (input, theirs) = (BufReader::new(stream.try_clone()?), asked.clone());
+        let input = BufReader::new(stream.try_clone()?);
+        let theirs = asked.clone();
         thread::spawn(move || read(input, &theirs, &said));
 
         Ok((Self { output: BufWriter::new(stream), next: 0, asked }, receiver))
@@ -148,7 +149,8 @@ fn read(mut input: BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>, sai
 fn read_next(input: &mut BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
     let header = read_value(input)?;
     let at_ns = now_ns();
-    let (number, error) = (number(&header, "Seq"), text(&header, "Error"));
+    let number = number(&header, "Seq");
+    let error = text(&header, "Error");
     let number = number.ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
 
     let mut asked = asked.lock().expect("nobody panics with it");

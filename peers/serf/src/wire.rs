@@ -91,7 +91,8 @@ fn read_counts(json: &[u8]) -> Option<Counts> {
     let count = |name: &str| {
         let counters = list["nftables"].as_array()?.iter().filter_map(|item| item.get("counter"));
         let counter = counters.into_iter().find(|counter| counter["name"] == name)?;
-        let (packets, bytes) = (counter["packets"].as_u64()?, counter["bytes"].as_u64()?);
+        let packets = counter["packets"].as_u64()?;
+        let bytes = counter["bytes"].as_u64()?;
         Some((packets, bytes.saturating_sub(packets * HEADERS)))
     };
     Some(Counts { sent: count("sent")?, received: count("received")? })

@@ -85,7 +85,8 @@ impl Account {
             return Ok(());
         }
 
-        let (name, role) = (&self.name, role.name());
+        let name = &self.name;
+        let role = role.name();
         let (place, flag) = match cluster {
             ALL => ("all clusters".to_owned(), String::new()),
             cluster => (format!("the cluster {cluster}"), format!(" --cluster {cluster}")),

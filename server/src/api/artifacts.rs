@@ -58,7 +58,9 @@ impl App {
     /// Returns the size of an artifact, or `None` if the account cannot use it. The file is checked as well as the row,
     /// because a database may have been restored without the files.
     pub(super) async fn usable(self: &Arc<Self>, account: &Account, sha256: &Digest) -> Result<Option<u64>, Problem> {
-        let (name, uploader, path) = (sha256.clone(), uploader(account), self.artifacts.path(sha256));
+        let name = sha256.clone();
+        let uploader = uploader(account);
+        let path = self.artifacts.path(sha256);
         let row = self.read(move |store| store.artifact(&name, uploader.as_deref())).await?;
         let length = tokio::fs::metadata(path).await.ok().map(|file| file.len());
         Ok(row.map(|row| row.size).filter(|&size| length == Some(size)))
@@ -97,7 +99,8 @@ pub(super) async fn list(
 ) -> Result<Json<Vec<Artifact>>, Problem> {
     account.need_somewhere(Role::Operator)?;
 
-    let (uploader, limit) = (uploader(&account), limit(page.limit));
+    let uploader = uploader(&account);
+    let limit = limit(page.limit);
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
@@ -155,7 +158,8 @@ pub(super) async fn remove(
     let discard = move || Ok((claim.extent().is_some(), claim.discard()?).0);
     let had_part = blocking(discard).await.map_err(|error| disk_problem(&error))?;
 
-    let (name, owner) = (sha256.clone(), uploader(&account));
+    let name = sha256.clone();
+    let owner = uploader(&account);
     if app.read(move |store| store.artifact(&name, owner.as_deref())).await?.is_some() {
         app.remove_artifact(sha256.clone(), uploader(&account)).await?;
         info!(account = account.name, %sha256, "removed an artifact");

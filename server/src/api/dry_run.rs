@@ -12,7 +12,8 @@ use super::openapi;
 
 /// The method and path of each route that has the parameter `dry_run`, according to the OpenAPI document.
 static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
-    let (document, mut routes) = (openapi::document(), Vec::new());
+    let document = openapi::document();
+    let mut routes = Vec::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in methods.as_object().into_iter().flatten() {
             if operation["parameters"].as_array().into_iter().flatten().any(|it| it["name"] == "dry_run") {
@@ -25,12 +26,14 @@ static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
 
 /// Responds with status 400 if a request that may change something asks for a dry run that its route lacks.
 pub(super) async fn check(request: Request, next: Next) -> Response {
-    let (method, uri) = (request.method(), request.uri());
+    let method = request.method();
+    let uri = request.uri();
     let mut parameters = uri.query().unwrap_or_default().split('&');
     let is_wanted = parameters.any(|parameter| parameter.starts_with("dry_run") && parameter != "dry_run=false");
 
     let is_it = |(known, path): &(String, String)| {
-        let (wanted, given) = (path.split('/'), uri.path().split('/'));
+        let wanted = path.split('/');
+        let given = uri.path().split('/');
         // A segment in braces, such as `{id}`, matches anything.
         let fits = |(wanted, given): (&str, &str)| wanted == given || wanted.starts_with('{');
         known == method.as_str() && wanted.clone().count() == given.clone().count() && wanted.zip(given).all(fits)

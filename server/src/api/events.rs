@@ -45,7 +45,8 @@ pub(super) async fn list(
     Parameters(mut filter): Parameters<EventFilter>,
 ) -> Result<Response, Problem> {
     let limit = limit(filter.limit);
-    let (wanted, name) = (filter.clone(), account.name.clone());
+    let wanted = filter.clone();
+    let name = account.name.clone();
     let unsent = app.read_in(Lane::List, move |store| store.events(&wanted, limit, &name)).await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
@@ -93,7 +94,8 @@ impl Reader {
 
     /// Reads the next events into `unsent`, and moves the filter past them.
     async fn read(&mut self) -> Result<(), Problem> {
-        let (wanted, name) = (self.filter.clone(), self.account.name.clone());
+        let wanted = self.filter.clone();
+        let name = self.account.name.clone();
         let read = move |store: &Store| Ok((store.last_event()?, store.events(&wanted, LIST_MAX, &name)?));
         let newest;
         (newest, self.unsent) = self.app.read_in(Lane::List, read).await?;

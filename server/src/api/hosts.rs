@@ -101,7 +101,8 @@ pub(super) async fn label(
 ) -> Result<Json<View>, Problem> {
     app.host(&account, &host, Role::Operator).await?;
 
-    let (who, name) = (account.name.clone(), host.clone());
+    let who = account.name.clone();
+    let name = host.clone();
     match (labels, merge) {
         (Some(labels), None) => app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply)).await?,
         (None, Some(changes)) => app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply)).await?,
@@ -225,7 +226,8 @@ pub(super) async fn add_token(
     }
 
     let bytes = secret::draw().map_err(broken)?;
-    let (hash, expires_at) = (secret::hash(&secret::text(&bytes)), wall().after(valid));
+    let hash = secret::hash(&secret::text(&bytes));
+    let expires_at = wall().after(valid);
     let token = Token { hash, purpose: Purpose::Join { cluster, host, uses_left: uses }, expires_at };
     app.ask(|reply| Message::Access(account.name, Change::AddToken(token), reply)).await?;
     Ok((StatusCode::CREATED, Json(NewToken { token: app.join_token(&bytes).to_string(), expires_at: expires_at.0 })))
@@ -239,7 +241,8 @@ impl App {
     }
 
     fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {
-        let (server, certificate) = (self.agents.clone(), self.certificate.clone());
+        let server = self.agents.clone();
+        let certificate = self.certificate.clone();
         JoinToken { server, secret: secret.to_vec(), certificate, gossip_port: Some(self.gossip_port) }
     }
 }

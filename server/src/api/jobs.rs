@@ -44,7 +44,8 @@ impl App {
     pub(crate) async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
-            let (options, update) = (store.options(id)?, store.update_of(&saved)?);
+            let options = store.options(id)?;
+            let update = store.update_of(&saved)?;
             Ok(Some((saved, options, update)))
         };
 

@@ -132,7 +132,8 @@ pub(super) async fn stream(
     Segment(id): Segment,
     Parameters(filter): Parameters<StreamFilter>,
 ) -> Result<Response, Problem> {
-    let (job, StreamFilter { host, stage, from_stage, max_bytes, follow }) = (job_id(&id)?, filter);
+    let job = job_id(&id)?;
+    let StreamFilter { host, stage, from_stage, max_bytes, follow } = filter;
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
 
     let (saved, options) = reader.app.read(move |store| Ok((store.job(job)?, store.options(job)?))).await?;
@@ -164,7 +165,8 @@ pub(super) async fn log(
     Segment(id): Segment,
     Parameters(filter): Parameters<LogFilter>,
 ) -> Result<Response, Problem> {
-    let (job, LogFilter { host, stage, offset, follow }) = (job_id(&id)?, filter);
+    let job = job_id(&id)?;
+    let LogFilter { host, stage, offset, follow } = filter;
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
 
     let named = host.clone();
@@ -203,7 +205,8 @@ impl Reader {
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
         let subscriber = app.shared.feed.subscribe(job, host);
         let sight = app.check_job(&account, job, Role::Viewer).await?;
-        let (_permit, checked_at) = (app.admit_stream()?, Instant::now());
+        let _permit = app.admit_stream()?;
+        let checked_at = Instant::now();
         Ok(Self { app, account, sight, job, subscriber, follower: None, format: Format::Plain, checked_at, _permit })
     }
 
@@ -231,7 +234,8 @@ impl Reader {
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
         let Some(mut follower) = self.follower.take() else { return Ok(None) };
 
-        let (mut bytes, mut heartbeat) = (Vec::new(), Instant::now() + HEARTBEAT);
+        let mut bytes = Vec::new();
+        let mut heartbeat = Instant::now() + HEARTBEAT;
         while bytes.is_empty() {
             let changes = self.subscriber.take();
             if changes.access || self.checked_at.elapsed() >= HEARTBEAT {
@@ -243,7 +247,8 @@ impl Reader {
             (items, follower) = spawn_blocking(move || (follower.poll(Instant::now()), follower)).await?;
             let items = items?;
 
-            let (is_idle, has_ended) = (items.is_empty(), matches!(items.last(), Some(Item::End)));
+            let is_idle = items.is_empty();
+            let has_ended = matches!(items.last(), Some(Item::End));
             items.into_iter().try_for_each(|item| self.write(item, &mut bytes))?;
             if has_ended {
                 // The follower is not put back, so the next call ends the response.

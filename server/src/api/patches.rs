@@ -144,7 +144,8 @@ async fn pending(
     let chosen = choose(&account, &rows, on.as_ref())?;
     let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
 
-    let (mut hosts, mut packages) = (Vec::new(), BTreeMap::<Upgrade, Vec<String>>::new());
+    let mut hosts = Vec::new();
+    let mut packages = BTreeMap::<Upgrade, Vec<String>>::new();
     for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
         let found = serde_json::from_str::<Facts>(&row.facts).ok().and_then(|facts| facts.pending);
         let checked_at = found.as_ref().map(|found| found.checked_at);
@@ -188,7 +189,8 @@ async fn scan(
     headers: HeaderMap,
     Body(Search { on, no_refresh, manager }): Body<Search>,
 ) -> Result<Response, Problem> {
-    let (mut scan, mut job_options) = (Scan::default(), JobOptions::default());
+    let mut scan = Scan::default();
+    let mut job_options = JobOptions::default();
     (scan.no_refresh, scan.manager, job_options.keep_going) = (no_refresh, manager, true);
 
     let usual = NewStage::new(on, Step::Scan(scan).to_action());

@@ -135,7 +135,8 @@ impl App {
             return Ok(Synced { plan: None, update: Some(Started::Update(Box::new(view))) });
         }
 
-        let (component, reader) = (name.clone(), account.name.clone());
+        let component = name.clone();
+        let reader = account.name.clone();
         let read = move |store: &Store| {
             let updates = store.standing_updates(&component, &reader)?;
             let history = store.rollback_history(&component, &reader)?;
@@ -187,7 +188,8 @@ impl App {
         account: &Account,
         update: &NewUpdate,
     ) -> Result<Inherited, Problem> {
-        let (name, reader) = (update.release.name.clone(), account.name.clone());
+        let name = update.release.name.clone();
+        let reader = account.name.clone();
         let (hosts, updates) =
             self.read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?))).await?;
 

@@ -148,7 +148,8 @@ impl App {
         self.narrow(&account, vec![&mut update.on]).await?;
         update.release.check().map_err(|detail| invalid(&detail))?;
 
-        let (earlier, release) = (self.earlier(&account, key.as_ref()).await?, &update.release);
+        let earlier = self.earlier(&account, key.as_ref()).await?;
+        let release = &update.release;
         let files = release.artifact.iter().map(|it| ("artifact", it));
         // A repeated request skips this check, so that it gets its update even if the artifact has been deleted since.
         for (field, artifact) in files.chain(release.previous_files().map(|it| ("previous", it))) {

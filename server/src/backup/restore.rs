@@ -37,7 +37,8 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
     let mut entries = archive.entries().map_err(unreadable)?;
     let manifest = read_manifest(&mut entries).map_err(unreadable)?;
     if manifest.format != FORMAT {
-        let (file, format) = (file.display(), manifest.format);
+        let file = file.display();
+        let format = manifest.format;
         return Err(Error(format!("{file} has the format {format} of a newer release: install that release")));
     }
 
@@ -138,7 +139,8 @@ fn verify(archive: Archive<Input>) -> io::Result<()> {
 /// Migrates the unpacked database to the current version, and copies it into `target` if there is one. Open batches are
 /// cancelled, so that their items do not run twice.
 fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64) -> Result<Backup, Error> {
-    let (data, own) = (&place.data, Place::sqlite(&place.data));
+    let data = &place.data;
+    let own = Place::sqlite(&place.data);
     let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
 
     preflight::check(&own, true)?;
@@ -161,7 +163,8 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
     let warnings = cancelled.iter().map(warning).chain(open_jobs_warning(&open_jobs)).collect();
 
     let database = place.to_string();
-    let (hosts, last_job) = (contents.hosts, contents.last_job);
+    let hosts = contents.hosts;
+    let last_job = contents.last_job;
     Ok(Backup { created_at: manifest.created_at, database, hosts, last_job, files, warnings })
 }
 

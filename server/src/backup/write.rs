@@ -33,7 +33,8 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let unwritten = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
     let scratch = Scratch::beside(file).map_err(unwritten)?;
 
-    let (created_at, unreadable) = (wall(), |error| Error(format!("cannot copy the database {place}: {error}")));
+    let created_at = wall();
+    let unreadable = |error| Error(format!("cannot copy the database {place}: {error}"));
     let source = Store::open_source(&place).map_err(unreadable)?;
     if let Some(lost) = source.unreadable().map_err(unreadable)? {
         return Err(Error(format!("a backup would be incomplete, so none is written: {}", opening::describe(&lost))));
@@ -66,7 +67,9 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let files = archive.files;
     archive.finish(&scratch.folder.join(OWN_DATABASE)).and_then(|()| draft.commit()).map_err(unwritten)?;
 
-    let (database, hosts, last_job) = (place.to_string(), contents.hosts, contents.last_job);
+    let database = place.to_string();
+    let hosts = contents.hosts;
+    let last_job = contents.last_job;
     Ok(Backup { created_at, database, hosts, last_job, files, warnings })
 }
 
@@ -244,7 +247,8 @@ mod tests {
     fn a_database_whose_log_was_not_merged_is_refused() {
         let folder = tempfile::tempdir().unwrap();
         let finish = || {
-            let (tar, data) = (Builder::new(GzEncoder::new(io::sink(), Compression::fast())), folder.path());
+            let tar = Builder::new(GzEncoder::new(io::sink(), Compression::fast()));
+            let data = folder.path();
             Archive { tar, data, last_job: 0, files: 0, artifacts: BTreeSet::new() }.finish(&data.join(OWN_DATABASE))
         };
 

@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn a_host_is_lost_once_for_each_absence() {
-        let (at, names) = (Duration::from_secs, ["back", "dead", "removed", "silent"].map(str::to_owned));
+        let at = Duration::from_secs;
+        let names = ["back", "dead", "removed", "silent"].map(str::to_owned);
         let mut absences = Absences::new(at(0), names.to_vec());
         let alive = BTreeMap::from([("back".to_owned(), false), ("dead".to_owned(), false)]);
 

@@ -12,7 +12,8 @@ impl Driver {
     /// the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
-        let (hash, key_hash) = (secret::hash(&secret), secret::hash(&key));
+        let hash = secret::hash(&secret);
+        let key_hash = secret::hash(&key);
         if key.len() < secret::LENGTH {
             let detail = format!("the key of {name} is too short: reinstall its agent");
             let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
@@ -40,7 +41,8 @@ impl Driver {
         }
 
         // A token that names a host replaces any existing host of that name.
-        let (used_order, replaces) = (self.store.used_order(&name)?, host.is_some());
+        let used_order = self.store.used_order(&name)?;
+        let replaces = host.is_some();
         let enrolment = Enrolment { host: name, cluster, machine, key_hash, last_order, used_order, replaces };
         self.ask(Request::Enrol(enrolment), Waiting::Enrol(hash, reply));
         Ok(())

@@ -42,7 +42,9 @@ mod tests {
 
     #[test]
     fn a_flood_is_counted_in_few_events() {
-        let (mut logins, mut single, mut rests) = (FailedLogins::default(), 0, Vec::new());
+        let mut logins = FailedLogins::default();
+        let mut single = 0;
+        let mut rests = Vec::new();
 
         for now in (0..130).map(Duration::from_secs) {
             rests.extend(Some(logins.take_rest(now, false)).filter(|&rest| rest > 0));

@@ -31,7 +31,8 @@ impl Driver {
         let (change, reply) = match message {
             Message::Submit(job, position, reply) => {
                 let (mut submission, options) = *job;
-                let (author, (key, hash)) = (submission.author.clone(), submission.key.clone().unwrap_or_default());
+                let author = submission.author.clone();
+                let (key, hash) = submission.key.clone().unwrap_or_default();
                 submission.former = self.store.request(&author, &key)?;
                 self.call(Call::Submit(submission, options), reply);
 

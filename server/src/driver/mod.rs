@@ -118,7 +118,8 @@ impl Driver {
     ) -> Self {
         let absences = Absences::new(Duration::ZERO, std::mem::take(&mut saved.expected));
         let fleet = saved.into_fleet(Now { wall: wall(), steady: Duration::ZERO });
-        let (sessions, waiting) = (HashMap::new(), HashMap::new());
+        let sessions = HashMap::new();
+        let waiting = HashMap::new();
         let start = Instant::now();
         let writes = Vec::new();
 

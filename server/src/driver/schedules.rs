@@ -10,7 +10,8 @@ use crate::store::schedules::Change;
 
 impl Driver {
     pub(super) fn change_schedule(&mut self, change: Box<(Schedule, Change)>, notes: Vec<Note>, reply: Reply<Answer>) {
-        let (now, name) = (self.now(), &change.0.name);
+        let now = self.now();
+        let name = &change.0.name;
         let record =
             |Note { who, what, job, detail }| self.fleet.note(now, &who, what, job, format!("{name}: {detail}"));
         let events = notes.into_iter().map(record).collect();

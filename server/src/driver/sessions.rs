@@ -65,7 +65,8 @@ impl Driver {
             return Ok(());
         };
 
-        let (mut former, mut logs) = (Vec::new(), Vec::new());
+        let mut former = Vec::new();
+        let mut logs = Vec::new();
         // The engine refuses a host with more open orders than this, so further ones need not be read.
         for &order in hello.open_orders.iter().take(OPEN_TASKS_MAX).collect::<BTreeSet<_>>() {
             let Some(row) = self.store.former(&host, order)? else { continue };
@@ -113,8 +114,10 @@ impl Driver {
         }
 
         self.last += 1;
-        let (number, name) = (self.last, host.to_string());
-        let ((outgoing, receiver), (end, ended)) = (mpsc::channel(OUTGOING_MAX), oneshot::channel());
+        let number = self.last;
+        let name = host.to_string();
+        let (outgoing, receiver) = mpsc::channel(OUTGOING_MAX);
+        let (end, ended) = oneshot::channel();
         let session = Session { number, outgoing, logs: HashMap::new(), newest_order: last_order, end: Some(end) };
         self.sessions.insert(name.clone(), session);
         self.connected().insert(name.clone());

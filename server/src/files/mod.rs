@@ -76,7 +76,8 @@ impl App {
         let app = Arc::clone(self);
         to_the_end(async move {
             let _held = app.artifacts.catalogue.lock().await;
-            let (size, path) = (part.sink.length(), app.artifacts.path(&sha256));
+            let size = part.sink.length();
+            let path = app.artifacts.path(&sha256);
             blocking(move || part.keep_as(&path)).await.map_err(|error| disk_problem(&error))?;
             app.change_artifact(Change::Add { sha256, size, account, at: wall() }).await.map(drop)
         })
@@ -89,7 +90,8 @@ impl App {
         let app = Arc::clone(self);
         to_the_end(async move {
             let _held = app.artifacts.catalogue.lock().await;
-            let (size, path) = (content.len() as u64, app.artifacts.path(&sha256));
+            let size = content.len() as u64;
+            let path = app.artifacts.path(&sha256);
             let folder = app.artifacts.folder.clone();
 
             let write = move || {

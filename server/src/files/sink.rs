@@ -64,7 +64,9 @@ impl Sink {
             return Ok(());
         }
 
-        let (needed, reserve, free) = (bytes.div_ceil(1 << 20), RESERVE >> 20, free >> 20);
+        let needed = bytes.div_ceil(1 << 20);
+        let reserve = RESERVE >> 20;
+        let free = free >> 20;
         let detail = format!("{needed} MiB and a reserve of {reserve} MiB are needed, and {free} MiB are free");
         Err(io::Error::new(io::ErrorKind::StorageFull, detail))
     }

@@ -110,7 +110,9 @@ impl Outbox {
             return Ok(Vec::new());
         }
 
-        let (source, account, after) = (self.source, self.account.clone(), self.after);
+        let source = self.source;
+        let account = self.account.clone();
+        let after = self.after;
         let read = self.app.read_in(Lane::List, move |store| store.outgoing(source, account.as_deref(), after, BATCH));
         let (events, last) = read.await?;
 

@@ -66,7 +66,8 @@ impl Part {
 
     /// Repeats `work` until it succeeds, and reports each failure.
     pub(super) async fn retry<T, F: Future<Output = Result<T, Trouble>>>(&self, mut work: impl FnMut() -> F) -> T {
-        let (Self { inbox, what }, mut warned_at) = (self, None::<Instant>);
+        let Self { inbox, what } = self;
+        let mut warned_at = None::<Instant>;
         loop {
             let mut attempt = pin!(work());
             let result = match timeout(STEADY, &mut attempt).await {

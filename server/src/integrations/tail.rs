@@ -36,7 +36,8 @@ impl Tail {
     /// Like [`poll`](Self::poll), this fails with status 503 for a temporary problem. Any other status means that the
     /// job is gone, or that the account may not see it.
     pub(super) async fn open(inbox: &Arc<Inbox>, job: JobId) -> Result<Self, Problem> {
-        let (app, data) = (&inbox.app, inbox.app.data.clone());
+        let app = &inbox.app;
+        let data = inbox.app.data.clone();
         let subscriber = app.shared.feed.subscribe(job, None);
         let sight = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app.read(move |store| store.job(job)).await?.ok_or_else(|| problem(no_job(job)))?;
@@ -54,7 +55,8 @@ impl Tail {
 
     /// Returns the items that are available now. This is very cheap if nothing has changed.
     pub(super) async fn poll(&mut self) -> Result<Vec<Item>, Problem> {
-        let (changes, now) = (self.subscriber.take(), Instant::now());
+        let changes = self.subscriber.take();
+        let now = Instant::now();
         if changes.access {
             let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
             self.inbox.app.check_job(&self.inbox.account().await?, self.job, role).await?;

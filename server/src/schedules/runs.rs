@@ -170,7 +170,8 @@ impl App {
             return Err(Problem::new(409, "conflict", detail));
         }
 
-        let (owner, work) = (self.account_named(schedule.owner.clone()).await?, self.work(schedule).await?);
+        let owner = self.account_named(schedule.owner.clone()).await?;
+        let work = self.work(schedule).await?;
         // Check this first, because an owner without any role would get the misleading error that there is no host.
         owner.need_somewhere(Role::Operator)?;
 
@@ -202,7 +203,8 @@ impl App {
 
     /// Returns the job that `author` submitted with the idempotency key `key`, if there is one.
     async fn job_of_key(self: &Arc<Self>, author: &str, key: &str) -> Result<Option<JobId>, Problem> {
-        let (author, key) = (author.to_owned(), key.to_owned());
+        let author = author.to_owned();
+        let key = key.to_owned();
         self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job))).await
     }
 

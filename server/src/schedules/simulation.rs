@@ -194,7 +194,8 @@ impl World {
     /// Advances to the next due time and polls. Unless the server crashes, that time must then be in `taken`.
     fn run_to_next(&mut self) {
         let due = self.calendar.after(Time(self.wall)).unwrap().0;
-        let (delay, booted) = (self.length(MINUTE - 1), self.booted);
+        let delay = self.length(MINUTE - 1);
+        let booted = self.booted;
         self.pass(due - self.wall + delay);
         self.poll();
         assert!(self.booted != booted || self.taken.contains(&due), "{} had no turn", Time(due));

@@ -119,7 +119,8 @@ pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
 }
 
 fn unpack(archive: impl BufRead) -> io::Result<Files> {
-    let (bytes, mut files) = (expand(archive)?, BTreeMap::new());
+    let bytes = expand(archive)?;
+    let mut files = BTreeMap::new();
     let foreign = |_| io::Error::other("it is no tar archive. Pack it with `tar -czf FILE -C FOLDER .`");
     for entry in Archive::new(bytes.as_slice()).entries()? {
         let mut entry = entry.map_err(foreign)?;

@@ -105,10 +105,12 @@ impl Templates {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
         }
 
-        let (mut bundle, mut bytes) = (Bundle::default(), 0);
+        let mut bundle = Bundle::default();
+        let mut bytes = 0;
         bundle.format = FORMAT;
         for (member, host) in draft.member_variables() {
-            let (context, mut files) = (Value::from(Serde(&serde_json::json!({ "host": host }))), BTreeMap::new());
+            let context = Value::from(Serde(&serde_json::json!({ "host": host })));
+            let mut files = BTreeMap::new();
             for (path, target) in self.roles.get(&member.role).into_iter().flatten() {
                 let mut output = Output::default();
                 let template = self.environment.get_template(path).map_err(|error| explain(&error))?;
@@ -155,7 +157,8 @@ pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
     let olds: BTreeMap<_, _> = old.members.iter().map(|old| ((&old.host, &old.role), &old.files)).collect();
     let mut diffs: Vec<Diff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
-        let (before, role) = (olds.get(&(host, folder)), release.role.as_ref().unwrap_or(folder));
+        let before = olds.get(&(host, folder));
+        let role = release.role.as_ref().unwrap_or(folder);
         let gone = before.into_iter().flat_map(|files| files.keys()).filter(|file| !files.contains_key(*file));
 
         for file in files.keys().chain(gone) {

@@ -276,7 +276,8 @@ fn an_archive_from_macos_gives_the_same_result() {
 #[test]
 fn each_mistake_is_named_with_its_place() {
     let endless = "{% for a in range(9999) %}{% for b in range(9999) %}{% endfor %}{% endfor %}";
-    let (typo, list) = (MANIFEST.replace("[[role]]", "[[roles]]"), MANIFEST.replace("'hi'", "[1]"));
+    let typo = MANIFEST.replace("[[role]]", "[[roles]]");
+    let list = MANIFEST.replace("'hi'", "[1]");
 
     for (files, expected) in [
         (&[("front/run.sh", "MISSING")][..], "has no front/run.sh"),

@@ -85,7 +85,8 @@ pub(super) fn sees_host(account: &str, host: &str) -> String {
 
 /// Returns an SQL condition that holds if the account sees all hosts of a job.
 pub(super) fn sees_job(account: &str, job: &str) -> String {
-    let (sees_all, sees_host) = (sees_all(account), sees_host(account, "task.host"));
+    let sees_all = sees_all(account);
+    let sees_host = sees_host(account, "task.host");
     format!(
         "({sees_all} OR EXISTS (SELECT 1 FROM task WHERE job_id = {job})
            AND NOT EXISTS (SELECT 1 FROM task WHERE job_id = {job} AND NOT {sees_host}))"
@@ -95,8 +96,10 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
 /// Returns an SQL condition that holds if the account sees the current row of `event`. It must see the event's host or,
 /// for an event without a host, its job, batch or schedule.
 pub(super) fn sees_event(account: &str) -> String {
-    let (sees_all, sees_host) = (sees_all(account), sees_host(account, "event.host"));
-    let (job, batch) = (sees_job(account, "event.job_id"), super::batches::sees_batch_event(account));
+    let sees_all = sees_all(account);
+    let sees_host = sees_host(account, "event.host");
+    let job = sees_job(account, "event.job_id");
+    let batch = super::batches::sees_batch_event(account);
     let subject = format!("{job} OR {batch} OR {}", super::schedules::sees_schedule_event(account));
     format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND ({subject}))")
 }

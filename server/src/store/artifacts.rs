@@ -48,7 +48,8 @@ pub(crate) struct Artifact {
 }
 
 fn artifact(row: &Row) -> Result<Artifact> {
-    let (uploaded_at, used_at) = (Time(number(row, 2)?), some_number(row, 3)?.map(Time));
+    let uploaded_at = Time(number(row, 2)?);
+    let used_at = some_number(row, 3)?.map(Time);
     Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at, release: None })
 }
 

@@ -54,9 +54,10 @@ pub(crate) struct ItemFilter {
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Add(saved, key) => {
-            let (SavedBatch { batch, progress, .. }, (key, hash)) = (&**saved, key.clone().unzip());
-            let (hash, content) =
-                (hash.map(|hash| database.encrypt_hash(&hash)).transpose()?, database.protect(batch)?);
+            let SavedBatch { batch, progress, .. } = &**saved;
+            let (key, hash) = key.clone().unzip();
+            let hash = hash.map(|hash| database.encrypt_hash(&hash)).transpose()?;
+            let content = database.protect(batch)?;
             let values = params![word(batch.id), batch.author, key, hash, batch.list, content, json(progress)];
             database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
 

@@ -65,10 +65,12 @@ fn is_ours(table: &str) -> bool {
 /// Copies the rows of one table, page by page. The first `keys` of `columns` are the primary key.
 fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], keys: usize) -> Result<()> {
     let marks = |count| (1..=count).map(|number| format!("?{number}")).collect::<Vec<_>>().join(", ");
-    let (key, names) = (columns[..keys].join(", "), columns.join(", "));
+    let key = columns[..keys].join(", ");
+    let names = columns.join(", ");
     let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", marks(columns.len()));
     let select = |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE}");
-    let (next, read) = (select(&format!("WHERE ({key}) > ({})", marks(keys))), |row: &Row| Ok(row.0.clone()));
+    let next = select(&format!("WHERE ({key}) > ({})", marks(keys)));
+    let read = |row: &Row| Ok(row.0.clone());
 
     let mut rows = from.all(&select(""), &[], read)?;
     while let Some(last) = rows.last() {
@@ -97,7 +99,8 @@ impl Store {
     /// Writes a consistent snapshot of this database to a new SQLite file in `folder`, and opens that file. It does not
     /// block a running server.
     pub(crate) fn snapshot(self, place: &Place, folder: &Path) -> Result<Self> {
-        let (from, target) = (self.0, Place::sqlite(folder));
+        let from = self.0;
+        let target = Place::sqlite(folder);
         if place.is_sqlite() {
             from.execute("VACUUM INTO ?1", params![target.to_string()])?;
             return Database::open(&target).map(Self);

@@ -228,7 +228,8 @@ impl Database {
 impl Store {
     /// Returns the rows that cannot be decrypted because their key is missing, or `None` if there are none.
     pub(crate) fn unreadable(&self) -> Result<Option<Unreadable>> {
-        let (mut found, mut seen) = (Unreadable::default(), BTreeSet::new());
+        let mut found = Unreadable::default();
+        let mut seen = BTreeSet::new();
         for (column, id, key) in self.0.unreadable_rows()? {
             let name = match id {
                 Value::Text(name) => name.unwrap_or_default(),
@@ -249,7 +250,8 @@ impl Store {
     /// The engine, the state machine that numbers the events, must not be running, because this function takes the next
     /// event number itself.
     pub(crate) fn erase_unreadable(&mut self, now: Time, detail: &str) -> Result<()> {
-        let (rows, event) = (self.0.unreadable_rows()?, self.last_event()? + 1);
+        let rows = self.0.unreadable_rows()?;
+        let event = self.last_event()? + 1;
         self.0.transaction(|| {
             let sql = "INSERT INTO event (id, at, who, what, detail) VALUES (?1, ?2, 'server', 'server.erased', ?3)";
             self.0.execute(sql, params![word(event), word(now.0), detail])?;

@@ -69,7 +69,8 @@ impl Store {
             accounts::sees_event("?6")
         );
 
-        let (first, last) = (word(after.unwrap_or(0)), before.map_or(i64::MAX, word));
+        let first = word(after.unwrap_or(0));
+        let last = before.map_or(i64::MAX, word);
         let params =
             params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
         let mut events = self.all(&sql, params, rows::event)?;

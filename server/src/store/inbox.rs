@@ -102,7 +102,9 @@ impl Store {
         let sql = "SELECT request_key, job_id, status, inbox_answer.detail
                    FROM inbox_answer JOIN event ON event.id = event_id WHERE source = ?1 AND message = ?2";
         self.one(sql, params![source, message], |row| {
-            let (key, job, detail) = (row.get(0)?, some_number(row, 1)?, row.get(3)?);
+            let key = row.get(0)?;
+            let job = some_number(row, 1)?;
+            let detail = row.get(3)?;
             let status = u16::try_from(number(row, 2)?).unwrap_or(400);
             Ok(Answer { source, message: message.to_owned(), key, job, status, detail })
         })

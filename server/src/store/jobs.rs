@@ -102,7 +102,8 @@ impl Store {
         );
 
         let JobFilter { state, host, author, batch, after, limit: _ } = filter;
-        let (after, batch) = (after.map_or(i64::MAX, word), batch.map(word));
+        let after = after.map_or(i64::MAX, word);
+        let batch = batch.map(word);
         self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
     }
 

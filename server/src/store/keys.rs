@@ -140,7 +140,8 @@ impl Keys {
         let current = self.current.as_ref().and_then(|id| self.keys.get_key_value(id));
         let (id, key) = current.ok_or_else(|| Failure("this connection has no key to encrypt with".to_owned()))?;
 
-        let (nonce, mut bytes) = (nonce(key)?, text.as_bytes().to_vec());
+        let nonce = nonce(key)?;
+        let mut bytes = text.as_bytes().to_vec();
         let sealed = key.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
         sealed.map_err(|_| Failure("a value is too long to encrypt".to_owned()))?;
 
@@ -179,7 +180,8 @@ mod tests {
 
     #[test]
     fn only_the_key_opens_an_unchanged_value() {
-        let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let data = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let mut keys = Keys::read(data.path()).unwrap();
         let id = keys.create().unwrap();
         keys.current = Some(id.clone());

@@ -290,7 +290,8 @@ impl Store {
         let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
 
         let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
-        let (last_job, last_event) = (last("SELECT max(id) FROM job")?, last("SELECT max(id) FROM event")?);
+        let last_job = last("SELECT max(id) FROM job")?;
+        let last_event = last("SELECT max(id) FROM event")?;
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
 
         let mut fleet = fleet::Saved::default();
@@ -431,7 +432,8 @@ mod tests {
     #[test]
     fn a_copy_stays_when_the_tables_change() {
         let folder = tempfile::tempdir().unwrap();
-        let (place, old) = (Place::new(None, folder.path()).unwrap(), MIGRATIONS.len());
+        let place = Place::new(None, folder.path()).unwrap();
+        let old = MIGRATIONS.len();
         let store = Store::open(&place).unwrap();
 
         store.migrate(old, &["ALTER TABLE host ADD COLUMN rack TEXT"]).unwrap();

@@ -80,7 +80,9 @@ mod tests {
         let (started, mut has_started) = tokio::sync::mpsc::unbounded_channel();
         let mut reports = tokio::task::JoinSet::new();
         for _ in 0..10 {
-            let (readers, released, started) = (Arc::clone(&readers), Arc::clone(&released), started.clone());
+            let readers = Arc::clone(&readers);
+            let released = Arc::clone(&released);
+            let started = started.clone();
             let hang = move |_: &Store| Ok((started.send(()), released.lock().unwrap().recv()));
             reports.spawn(async move { readers.read(Lane::Report, hang).await });
         }

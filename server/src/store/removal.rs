@@ -49,7 +49,8 @@ impl Store {
 
         let update = self.update_of_action(id, self.first_action(id)?.as_ref())?;
         let Some(update) = update else { return Ok(None) };
-        let (noun, number) = (update.release.noun(), update.id);
+        let noun = update.release.noun();
+        let number = update.id;
         if update.ended_at.is_none() {
             return conflict(format!("job {id} belongs to {noun} {number}, which is still open: wait for its end"));
         }

@@ -44,8 +44,11 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 
 fn write_host(database: &Database, row: &Host) -> Result<()> {
     let Host { name, cluster, machine, key_hash, facts, gossip_address, .. } = row;
-    let (labels, next, seen) = (json(&row.labels), word(row.next_order), word(row.seen_order));
-    let (enrolled_at, seen_at) = (word(row.enrolled_at.0), word(row.seen_at.0));
+    let labels = json(&row.labels);
+    let next = word(row.next_order);
+    let seen = word(row.seen_order);
+    let enrolled_at = word(row.enrolled_at.0);
+    let seen_at = word(row.seen_at.0);
     let values =
         params![name, cluster, machine, key_hash, labels, facts, next, seen, gossip_address, enrolled_at, seen_at];
     put(database, "host", 1, HOST, values)
@@ -155,7 +158,9 @@ pub(super) fn put(database: &Database, table: &str, keys: usize, columns: &str, 
     let names: Vec<&str> = columns.split(", ").collect();
     let marks: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
     let changes: Vec<String> = names[keys..].iter().map(|name| format!("{name} = excluded.{name}")).collect();
-    let (key, marks, changes) = (names[..keys].join(", "), marks.join(", "), changes.join(", "));
+    let key = names[..keys].join(", ");
+    let marks = marks.join(", ");
+    let changes = changes.join(", ");
 
     let sql = format!("INSERT INTO {table} ({columns}) VALUES ({marks}) ON CONFLICT ({key}) DO UPDATE SET {changes}");
     database.execute(&sql, values)

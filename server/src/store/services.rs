@@ -27,7 +27,8 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Stack(stack) => {
             let sql = "INSERT INTO stack VALUES (?1, ?2, (SELECT coalesce(max(number), 0) + 1 FROM stack), ?3, ?4)
                        ON CONFLICT (name, version) DO NOTHING";
-            let (name, version) = (&stack.manifest.name, &stack.manifest.version);
+            let name = &stack.manifest.name;
+            let version = &stack.manifest.version;
             database.execute(sql, params![name, version, stack.artifact.as_str(), json(stack)])
         }
         Change::Fleet(ServiceChange::Service(row)) => {
@@ -90,7 +91,8 @@ impl Store {
     pub(crate) fn operations(&self, service: &Service, after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3 AND id >= ?5
                    ORDER BY id DESC LIMIT ?4";
-        let (after, first) = (after.map_or(i64::MAX, word), word(service.first_operation));
+        let after = after.map_or(i64::MAX, word);
+        let first = word(service.first_operation);
         self.all(sql, params![service.cluster, service.name, after, word(limit), first], |row| from_json(row, 0))
     }
 

@@ -146,7 +146,8 @@ impl Store {
     /// Returns the updates of which an account sees all hosts, the newest first. Patches are included only if the
     /// filter asks for their name. Updates whose encryption key is missing are left out.
     pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
-        let (sees_all, sees_host) = (sees_all("?4"), sees_host("?4", "rollout_host.host"));
+        let sees_all = sees_all("?4");
+        let sees_host = sees_host("?4", "rollout_host.host");
         let sql = format!(
             "SELECT id, substr(content, 1, 64) FROM rollout WHERE id < ?1 AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
@@ -185,7 +186,8 @@ impl Store {
     /// Returns the updates that meet an SQL condition, and of which an account sees all hosts, the newest first. In the
     /// condition, `?1` stands for `name`.
     fn visible_updates(&self, condition: &str, name: &str, account: &str) -> Result<Vec<SavedUpdate>> {
-        let (sees_all, sees_host) = (sees_all("?2"), sees_host("?2", "rollout_host.host"));
+        let sees_all = sees_all("?2");
+        let sees_host = sees_host("?2", "rollout_host.host");
         let sql = format!(
             "SELECT id FROM rollout WHERE {condition} AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))

@@ -56,8 +56,8 @@ async fn host(admin: &Client, name: &str) -> Agent {
 /// Downloads the artifact with this content from `offset` on, as a host does.
 async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, Status> {
     let request = agent.with_key(FetchRequest { sha256: sha256(content), offset });
-    let (mut replies, mut bytes) =
-        (TransferClient::new(agent.channel().await).fetch(request).await?.into_inner(), vec![]);
+    let mut replies = TransferClient::new(agent.channel().await).fetch(request).await?.into_inner();
+    let mut bytes = vec![];
 
     while let Some(reply) = replies.message().await? {
         bytes.extend(reply.data);
@@ -78,7 +78,8 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let content: Vec<u8> = (0..3_000_000_u32).map(|i| (i % 251) as u8).collect();
-    let (path, size) = (route(&content), content.len());
+    let path = route(&content);
+    let size = content.len();
     let part = |offset: usize| format!("{path}?offset={offset}&size={size}");
 
     assert_eq!(status(&client, "GET", &path).await, 404);
@@ -88,7 +89,8 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     assert_eq!((code, &problem["field"]), (409, &json!("offset")));
 
     // This request promises the rest of the file, but stalls at byte 1,500,000.
-    let (mut interrupted, request) = (client.connect().await, client.request("PUT", &part(1000)));
+    let mut interrupted = client.connect().await;
+    let request = client.request("PUT", &part(1000));
     let request = request.body(&content[1000..]).to_bytes();
     interrupted.write_all(&request[..request.len() - (size - 1_500_000)]).await.unwrap();
     until_async("more bytes", async || client.get(&path).await["received"] != 1000).await;
@@ -151,10 +153,13 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let admin = Client::login(&server, data.path()).await;
-    let (olga, paul) = (account(&admin, "olga", "operator").await, account(&admin, "paul", "operator").await);
-    let (h1, h2) = (host(&admin, "h1").await, host(&admin, "h2").await);
+    let olga = account(&admin, "olga", "operator").await;
+    let paul = account(&admin, "paul", "operator").await;
+    let h1 = host(&admin, "h1").await;
+    let h2 = host(&admin, "h2").await;
 
-    let (content, path) = (b"\0secret", route(b"\0secret"));
+    let content = b"\0secret";
+    let path = route(b"\0secret");
     assert_eq!(put(&account(&admin, "vera", "viewer").await, &path, content).await.0, 403);
     assert_eq!(put(&olga, &path, content).await.0, 201);
 
@@ -196,7 +201,8 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let admin = Client::login(&server, data.path()).await;
-    let (h1, h2) = (host(&admin, "h1").await, host(&admin, "h2").await);
+    let h1 = host(&admin, "h1").await;
+    let h2 = host(&admin, "h2").await;
     let mut session = h1.session(0, &[]).await.unwrap();
 
     for action in
@@ -216,7 +222,8 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     admin.ended(1).await;
     assert_eq!(upload(&h1, 1, b"new", sha256(b"new")).await, Err(Code::PermissionDenied));
 
-    let (olga, vera) = (account(&admin, "olga", "operator").await, account(&admin, "vera", "viewer").await);
+    let olga = account(&admin, "olga", "operator").await;
+    let vera = account(&admin, "vera", "viewer").await;
     assert_eq!(olga.text("GET", "/api/jobs/1/file?host=h1&offset=1", &[], NONE).await, (200, "ey".to_owned()));
     assert_eq!(
         (status(&vera, "GET", "/api/jobs/1/file").await, status(&olga, "GET", "/api/jobs/2/file").await),

@@ -14,12 +14,14 @@ use crate::support::{Client, Session, database, sqlite_config, start};
 
 /// Backs up the data folder `data` into `file`. `url` names a PostgreSQL database, and `None` means SQLite.
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
-    let (data, file) = (data.to_owned(), file.to_owned());
+    let data = data.to_owned();
+    let file = file.to_owned();
     spawn_blocking(move || server::back_up(&data, url, &file)).await.unwrap()
 }
 
 async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
-    let (data, file) = (data.to_owned(), file.to_owned());
+    let data = data.to_owned();
+    let file = file.to_owned();
     spawn_blocking(move || server::restore(&file, &data, url)).await.unwrap()
 }
 
@@ -70,7 +72,8 @@ async fn back_up_twice(data: &Path, file: &Path) {
 
 #[tokio::test]
 async fn a_restored_server_has_everything_and_repeats_nothing() {
-    let (data, backups) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let mut agent = host(&client, "h1", "web").await;
@@ -138,8 +141,10 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
 
 #[tokio::test]
 async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
-    let (data, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (file, target) = (other.path().join("backup"), other.path().join("target"));
+    let data = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
+    let file = other.path().join("backup");
+    let target = other.path().join("target");
 
     assert_refused(back_up(data.path(), None, &file).await, "has no identity.pem");
 

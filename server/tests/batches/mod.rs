@@ -82,8 +82,8 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let mut agent = host(&client, "h1", "web").await;
     let mut session = agent.session(0, &[]).await.unwrap();
 
-    let (body, key) =
-        (json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]}), ["Idempotency-Key: k"]);
+    let body = json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]});
+    let key = ["Idempotency-Key: k"];
     let (status, batch) = client.send("POST", "/api/batches", &key, &body).await;
     assert_eq!((status, &batch["id"], &batch["pending"], &batch["running"]), (202, &json!(1), &json!(2), &json!(1)));
 

@@ -25,8 +25,10 @@ fn options(url: String) -> Options {
 ///
 /// Returns the options for a server that uses this model, and the list in which the model records its requests.
 async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
-    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::<Mutex<Vec<Value>>>::default());
-    let (url, seen) = (format!("http://{}/v1/", listener.local_addr().unwrap()), Arc::clone(&requests));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let requests = Arc::<Mutex<Vec<Value>>>::default();
+    let url = format!("http://{}/v1/", listener.local_addr().unwrap());
+    let seen = Arc::clone(&requests);
 
     let complete = async move |headers: HeaderMap, Json(request): Json<Value>| {
         assert_eq!(headers["authorization"], "Bearer the-key");
@@ -54,9 +56,11 @@ async fn ask(client: &Client, query: &str, question: Value) -> (u16, Value) {
 
 #[tokio::test]
 async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
-    let (data, (options, requests)) = (tempfile::tempdir().unwrap(), start_model().await);
+    let data = tempfile::tempdir().unwrap();
+    let (options, requests) = start_model().await;
     let site = Site::new(data.path(), options).await;
-    let (ci, mut session) = (site.admin.log_in("ci", "password of ci").await, site.h1.session(0, &[]).await.unwrap());
+    let ci = site.admin.log_in("ci", "password of ci").await;
+    let mut session = site.h1.session(0, &[]).await.unwrap();
 
     for host in ["h1", "d1"] {
         assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job(host)).await.0, 202);
@@ -68,7 +72,8 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 
     // A dry run returns the prompt, without sending it to the model.
     let told = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
-    let (plain, with_job) = (told(&ci, Value::Null).await.1.to_string(), told(&ci, json!(1)).await.1.to_string());
+    let plain = told(&ci, Value::Null).await.1.to_string();
+    let with_job = told(&ci, json!(1)).await.1.to_string();
     assert!(plain.contains("job.ended job 1") && !plain.contains("d1") && !plain.contains("disk full"), "{plain}");
     assert!(with_job.contains("disk full"), "{with_job}");
     assert!(told(&site.admin, Value::Null).await.1.to_string().contains("d1: not connected"));
@@ -130,7 +135,8 @@ async fn start_echo() -> String {
 
 #[tokio::test]
 async fn options_suit_servers_without_schemas_and_azure() {
-    let (data, address) = (tempfile::tempdir().unwrap(), start_echo().await);
+    let data = tempfile::tempdir().unwrap();
+    let address = start_echo().await;
     let mut site = Site::new(data.path(), options(format!("{address}/v1"))).await;
 
     let (status, problem) = ask(&site.admin, "", json!({ "question": "?" })).await;

@@ -39,8 +39,10 @@ async fn result(folder: &Path, name: &str) -> Value {
 
 #[tokio::test]
 async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (data, folder) = (data.path(), folder.path());
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let data = data.path();
+    let folder = folder.path();
     let site = Site::new(data, options(folder)).await;
     let mut session = site.h1.session(0, &[]).await.unwrap();
 
@@ -80,8 +82,10 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
 
 #[tokio::test]
 async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (data, folder) = (data.path(), folder.path());
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let data = data.path();
+    let folder = folder.path();
 
     fs::create_dir(folder.join("in")).unwrap();
     upload(folder, "early", &job("h1"));
@@ -131,7 +135,8 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
 
 #[tokio::test]
 async fn the_output_folder_of_another_program_is_refused() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
 
     let started = server::Server::start_with(crate::support::config(data.path()), options(folder.path())).await;
@@ -140,8 +145,10 @@ async fn the_output_folder_of_another_program_is_refused() {
 
 #[tokio::test]
 async fn a_folder_that_is_gone_shows_in_the_health() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (site, incoming) = (Site::new(data.path(), options(folder.path())).await, folder.path().join("in"));
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::new(data.path(), options(folder.path())).await;
+    let incoming = folder.path().join("in");
     site.until_source_is("drop", "healthy").await;
 
     fs::remove_dir(&incoming).unwrap();

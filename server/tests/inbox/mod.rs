@@ -88,7 +88,8 @@ async fn until_found<T: Debug>(what: &str, mut find: impl FnMut() -> Option<T>) 
 
 #[tokio::test]
 async fn a_wrong_setting_is_named_without_its_password() {
-    let (data, mut options) = (tempfile::tempdir().unwrap(), Options::default());
+    let data = tempfile::tempdir().unwrap();
+    let mut options = Options::default();
     options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
     assert!(!format!("{options:?}").contains("secret"));
 

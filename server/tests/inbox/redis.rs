@@ -58,7 +58,8 @@ async fn read_command(stream: &mut BufReader<TcpStream>) -> Option<Vec<String>> 
 impl Redis {
     /// Starts listening, and returns the options of a server that uses this mock.
     async fn start(&self) -> Options {
-        let (listener, redis) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let redis = self.clone();
         let mut options = Options::default();
         options.redis = Some(Source::new(format!("redis://{}", listener.local_addr().unwrap()), "ci".to_owned()));
 
@@ -142,7 +143,8 @@ impl Redis {
 
 #[tokio::test]
 async fn messages_are_answered_and_a_restart_reads_on() {
-    let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
+    let data = tempfile::tempdir().unwrap();
+    let redis = Redis::default();
     let options = redis.start().await;
     let site = Site::new(data.path(), options.clone()).await;
     let mut session = site.h1.session(0, &[]).await.unwrap();
@@ -182,7 +184,8 @@ async fn messages_are_answered_and_a_restart_reads_on() {
 
 #[tokio::test]
 async fn a_message_waits_while_the_server_cannot_save() {
-    let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
+    let data = tempfile::tempdir().unwrap();
+    let redis = Redis::default();
     let site = Site::new(data.path(), redis.start().await).await;
 
     let blocked = block_writes(data.path());
@@ -198,7 +201,8 @@ async fn a_message_waits_while_the_server_cannot_save() {
 
 #[tokio::test]
 async fn trimmed_entries_and_refused_writes_show_in_the_health() {
-    let (data, redis) = (tempfile::tempdir().unwrap(), Redis::default());
+    let data = tempfile::tempdir().unwrap();
+    let redis = Redis::default();
     let options = redis.start().await;
     let site = Site::new(data.path(), options.clone()).await;
 

@@ -96,7 +96,8 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
     session.succeed(second.number, 0).await;
     client.ended(2).await;
 
-    let (orders, stolen) = (first.action + &second.action, stolen(data.path(), database::url(data.path())));
+    let orders = first.action + &second.action;
+    let stolen = stolen(data.path(), database::url(data.path()));
     for secret in SECRETS {
         assert!(orders.contains(secret) && !stolen.contains(secret), "{secret}");
     }
@@ -142,7 +143,8 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
 #[tokio::test]
 async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let data = tempfile::tempdir().unwrap();
-    let (keys, aside) = (data.path().join("database-keys"), data.path().join("aside"));
+    let keys = data.path().join("database-keys");
+    let aside = data.path().join("aside");
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     let (_, mut session) = host(&client).await;
@@ -162,7 +164,9 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     assert_eq!(submit(&client, &job()).await.0, 409, "it must not run again");
     assert_eq!(client.get(&format!("/api/jobs/{plain}")).await["id"], plain);
 
-    let (folder, url, backups) = (data.path().to_owned(), database::url(data.path()), tempfile::tempdir().unwrap());
+    let folder = data.path().to_owned();
+    let url = database::url(data.path());
+    let backups = tempfile::tempdir().unwrap();
     let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
     assert!(backup.await.unwrap().unwrap_err().to_string().contains("a backup would be incomplete"));
 

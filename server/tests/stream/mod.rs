@@ -61,7 +61,8 @@ async fn cluster(data: &std::path::Path) -> (Server, Client, Session, Session) {
         agent.enrol().await.unwrap();
         agent.session(0, &[]).await.unwrap()
     };
-    let (h1, h2) = (connect("h1").await, connect("h2").await);
+    let h1 = connect("h1").await;
+    let h2 = connect("h2").await;
 
     (server, client, h1, h2)
 }

@@ -266,13 +266,15 @@ impl Session {
 
     /// Reports that an order has succeeded, and that its whole log has `log_bytes` bytes.
     pub(crate) async fn succeed(&self, order: u64, log_bytes: u64) {
-        let (outcome, reason) = (Outcome::Successful, String::new());
+        let outcome = Outcome::Successful;
+        let reason = String::new();
         self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes })).await;
     }
 
     /// Reports that an order has failed, with an empty log.
     pub(crate) async fn fail(&self, order: u64, reason: &str) {
-        let (outcome, reason) = (Outcome::Failed, reason.to_owned());
+        let outcome = Outcome::Failed;
+        let reason = reason.to_owned();
         self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes: 0 })).await;
     }
 }

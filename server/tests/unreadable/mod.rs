@@ -22,7 +22,8 @@ async fn start_and_log_in(data: &Path) {
 
 /// Returns a copy of the data folder of a server that has run once. The copied database has no write-ahead log.
 async fn used_folder() -> TempDir {
-    let (data, backup) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let data = TempDir::new().unwrap();
+    let backup = TempDir::new().unwrap();
     start_and_log_in(data.path()).await;
 
     for name in ["first-password", "identity.pem", "keyring"] {
@@ -85,7 +86,8 @@ async fn a_newer_or_foreign_database_stays() {
 
 #[tokio::test]
 async fn a_write_ahead_log_is_never_discarded() {
-    let (running, data) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let running = TempDir::new().unwrap();
+    let data = TempDir::new().unwrap();
     let server = Server::start(sqlite_config(running.path())).await.unwrap();
     let copy = |name| fs::copy(running.path().join(name), data.path().join(name)).unwrap();
 
@@ -145,7 +147,8 @@ async fn a_damaged_identity_or_keyring_stays() {
 #[tokio::test]
 async fn a_certificate_or_key_without_its_partner_stays() {
     let data = TempDir::new().unwrap();
-    let (present, missing) = (data.path().join("present.pem"), data.path().join("missing.pem"));
+    let present = data.path().join("present.pem");
+    let missing = data.path().join("missing.pem");
     fs::write(&present, GARBAGE).unwrap();
 
     for files in [(present.clone(), missing.clone()), (missing.clone(), present.clone())] {

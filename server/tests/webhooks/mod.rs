@@ -35,7 +35,8 @@ impl Receiver {
     async fn start(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://user:url-secret@{}/hook/url-secret/?a=b", listener.local_addr().unwrap());
-        let (status, (sender, requests)) = (Arc::new(AtomicU16::new(status)), mpsc::unbounded_channel());
+        let status = Arc::new(AtomicU16::new(status));
+        let (sender, requests) = mpsc::unbounded_channel();
 
         let current = Arc::clone(&status);
         let router = Router::new().fallback(async move |request: Request| {

@@ -220,7 +220,8 @@ impl<'a> Cluster<'a> {
         }
 
         for (event, &(start, origin)) in starts.iter().enumerate() {
-            let (learnt, told) = (vec![f64::INFINITY; size], vec![0; size]);
+            let learnt = vec![f64::INFINITY; size];
+            let told = vec![0; size];
             cluster.events.push(Event { start, origin, learnt, told, telling: 0, informed: 0 });
             cluster.put(start, What::Start { event });
         }
@@ -396,7 +397,8 @@ impl<'a> Cluster<'a> {
     /// Returns the events in a node's next datagram, and counts them as sent.
     fn tell(&mut self, at: f64, node: usize) -> Vec<u32> {
         let mut carried = Vec::new();
-        let (times, multiplier) = (self.times, self.model.multiplier);
+        let times = self.times;
+        let multiplier = self.model.multiplier;
         let held_max = multiplier.map(|rounds| f64::from(rounds) * self.model.interval_ms);
 
         let mut over = false;
@@ -422,7 +424,8 @@ impl<'a> Cluster<'a> {
 
         // An event that no node sends any longer stays active while a node lacks it.
         if over {
-            let (events, size) = (&self.events, self.nodes.len());
+            let events = &self.events;
+            let size = self.nodes.len();
             self.active.retain(|event| events[*event].telling > 0 || events[*event].informed < size);
         }
 
@@ -447,7 +450,8 @@ impl<'a> Cluster<'a> {
 
         // Without a retransmit limit, nodes stop sending an event as soon as all know it.
         if fresh && self.model.multiplier.is_none() {
-            let (events, size) = (&self.events, self.nodes.len());
+            let events = &self.events;
+            let size = self.nodes.len();
             self.active.retain(|event| events[*event].informed < size);
         }
 

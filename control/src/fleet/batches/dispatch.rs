@@ -133,7 +133,8 @@ impl Fleet {
         let slot = run.row.template().has_slot().then(|| run.free_slot());
         let (action, options) = run.row.work(&item, number, slot.unwrap_or(0));
 
-        let (progress, row) = (&mut run.progress, &run.row);
+        let progress = &mut run.progress;
+        let row = &run.row;
         (progress.pending, progress.running) = (progress.pending - 1, progress.running + 1);
         (progress.state, progress.reason) = (State::Running, None);
 

@@ -53,7 +53,9 @@ impl Fleet {
         self.check_batch_room()?;
 
         self.batches.last += 1;
-        let (id, timeout, retries) = (self.batches.last, new.timeout(), new.retries);
+        let id = self.batches.last;
+        let timeout = new.timeout();
+        let retries = new.retries;
         let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
         self.record_batch(now, &author, "batch.started", id, None, &detail);
 
@@ -119,7 +121,8 @@ impl Fleet {
     /// Reopens an ended batch for the items that did not succeed.
     fn retry_batch(&mut self, now: Now, who: &str, saved: SavedBatch) -> Result<BatchId, Refusal> {
         let SavedBatch { batch: row, progress: old, .. } = saved;
-        let (id, left) = (row.id, row.count - old.successful);
+        let id = row.id;
+        let left = row.count - old.successful;
 
         self.check_ended(id)?;
         if left == 0 {

@@ -15,7 +15,8 @@ impl Services {
     /// Updates the `initialised` or `joining` flag of a member after its task has changed. The task belongs to an
     /// operation's own job, not to a rollback job.
     pub(super) fn note_progress(&mut self, task: &Task, verb: Verb, role: &str) {
-        let (row, is_done) = (&self.open[&task.job].row, task.state == job::State::Successful);
+        let row = &self.open[&task.job].row;
+        let is_done = task.state == job::State::Successful;
         let change: fn(&mut Member) = match verb {
             Verb::Init if is_done => |member| member.initialised = true,
             // Once the order to join has been issued, the other members may know this one, so only `shrink` may drop

@@ -156,7 +156,8 @@ impl Services {
 
     /// Reacts to a change of a task in an operation's own job: notes its debt, its progress and its failure.
     fn on_task(&mut self, task: &Task, verb: Verb, role: &str) {
-        let (id, host) = (task.job, &task.host);
+        let id = task.job;
+        let host = &task.host;
 
         let is_new = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
         let row = &self.open[&id].row;
@@ -277,7 +278,8 @@ impl Fleet {
         let detail = format!("{} {} {}{reason}", row.kind.name(), row.service, state.name());
         self.record(now, "server", "service.ended", Some(id), None, detail);
 
-        let (key, is_done) = (key(&row), state == State::Successful);
+        let key = key(&row);
+        let is_done = state == State::Successful;
         if row.kind == Kind::Remove && is_done {
             self.services.rows.remove(&key);
             return self.services.changes.push_back(ServiceChange::Remove(key));
@@ -311,8 +313,8 @@ impl Fleet {
         let cluster = row.cluster.clone();
 
         for Report { service, role, state, detail, .. } in Facts::of(row).services {
-            let (key, is_it) =
-                ((cluster.clone(), service.clone()), |it: &Member| it.host == host && it.folder() == role);
+            let key = (cluster.clone(), service.clone());
+            let is_it = |it: &Member| it.host == host && it.folder() == role;
             let Some(known) = self.services.rows.get(&key).filter(|_| state != services::State::Unknown) else {
                 continue;
             };

@@ -80,7 +80,8 @@ impl Fleet {
         let is_stopped = draft.based_on.as_ref().is_some_and(|service| service.wanted == Wanted::Stopped);
 
         // `stages` run before the switch, and `rest` after it.
-        let (mut stages, mut rest) = (vec![cast.prepare()], Vec::new());
+        let mut stages = vec![cast.prepare()];
+        let mut rest = Vec::new();
         stages.retain(|(_, hosts)| !hosts.is_empty());
 
         match row.kind {
@@ -128,7 +129,8 @@ impl Fleet {
     /// Unhealthy members whose role has `leave.sh` leave first, because they burden a quorum. The others leave after
     /// the new members have joined.
     fn resize(&self, draft: &Draft, cast: &Cast<'_>) -> Result<Vec<StageHosts>, String> {
-        let (row, manifest) = (cast.operation, &draft.version.recipe.stack.manifest);
+        let row = cast.operation;
+        let manifest = &draft.version.recipe.stack.manifest;
         let has_admission = |it: &&Member| it.joining && manifest.role(&it.role).is_ok_and(Role::has_admission);
         let (admitted, plain): (Vec<&Member>, Vec<&Member>) = cast.members.iter().copied().partition(has_admission);
         let (late, early): (Vec<&Member>, Vec<&Member>) =
@@ -189,7 +191,8 @@ fn promote(draft: &Draft, cast: &Cast<'_>) -> [Vec<StageHosts>; 2] {
     let successor = manifest.role(&new.role).ok().and_then(|role| role.successor.as_ref());
     let followers: Vec<&Member> = cast.members.iter().copied().filter(|it| Some(&it.role) == successor).collect();
 
-    let (mut before, mut after) = (Vec::new(), Vec::new());
+    let mut before = Vec::new();
+    let mut after = Vec::new();
     if let Some(old) = deposed(draft) {
         before.extend((!row.skipped.contains(&old.host)).then(|| single(row, Verb::Hold, old, None)));
         before.push(single(row, Verb::Promote, new, Some(old)));

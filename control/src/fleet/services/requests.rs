@@ -70,7 +70,8 @@ impl Fleet {
         self.save_service(draft, &row);
 
         // A switch, which changes the service's members, takes effect at once if no stage precedes it.
-        let (id, has_switched) = (row.id, row.switch.as_ref().is_some_and(|switch| switch.stage == 0));
+        let id = row.id;
+        let has_switched = row.switch.as_ref().is_some_and(|switch| switch.stage == 0);
         self.services.changes.push_back(ServiceChange::Operation(Box::new(row.clone())));
         self.services
             .open
@@ -136,10 +137,12 @@ impl Fleet {
     /// Checks that the operation of a draft may begin. Returns the number of the operation whose waiting rollback it
     /// replaces, if any, and the hosts that it leaves out.
     fn admit(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
-        let (own, name): (Key, _) = ((draft.cluster.clone(), draft.name.clone()), &draft.name);
+        let own: Key = (draft.cluster.clone(), draft.name.clone());
+        let name = &draft.name;
         let open = self.services.open.values().find(|open| key(&open.row) == own);
         if let Some(Open { row: Operation { id, kind, state, .. }, job, .. }) = open {
-            let (kind, may_replace) = (kind.name(), matches!(draft.kind, Kind::Stop | Kind::Remove));
+            let kind = kind.name();
+            let may_replace = matches!(draft.kind, Kind::Stop | Kind::Remove);
             let remedy = match job {
                 None if may_replace || draft.manner.force => "",
                 None => "wait for its rollback, or abandon that with --force",
@@ -162,7 +165,8 @@ impl Fleet {
     /// Refuses to stop or remove a service that another service needs, and to add or start a service whose dependencies
     /// are stopped or unhealthy.
     fn check_dependencies(&self, draft: &Draft) -> Result<(), Refusal> {
-        let (name, neighbours) = (&draft.name, self.services.rows.values().filter(|it| it.cluster == draft.cluster));
+        let name = &draft.name;
+        let neighbours = self.services.rows.values().filter(|it| it.cluster == draft.cluster);
         let mut users = neighbours.filter(|service| service.uses.values().any(|used| used == name));
         let is_busy = |service: &Service| self.services.open.contains_key(&service.operation);
         let (user, verb) = match draft.kind {

@@ -100,7 +100,8 @@ impl Fleet {
         // The value matched is the time of the latest disconnection among the hosts that owe a restore.
         let wake_at = match owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max() {
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
-                let (author, stages) = (open.row.author.clone(), stages::backward(&open.row, &connected));
+                let author = open.row.author.clone();
+                let stages = stages::backward(&open.row, &connected);
                 let name = format!("roll back service {} (job {id})", open.row.service);
                 // The job is not exclusive, so it does not wait behind other jobs.
                 let job = self.engine.submit_steps(now, &author, name, None, false, stages);

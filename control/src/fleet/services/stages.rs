@@ -91,7 +91,8 @@ impl<'a> Cast<'a> {
     /// Unhealthy members change first, then members whose checks time out, then the rest role by role. Leaders change
     /// last.
     pub(super) fn roll(&self) -> Vec<StageHosts> {
-        let (members, leaders) = (&self.members, self.with(Script::Leader, &self.members));
+        let members = &self.members;
+        let leaders = self.with(Script::Leader, &self.members);
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) =
             members.iter().partition(|member| leaders.iter().any(|it| it.id == member.id));
         let is_current = |member: &&Member| !self.operation.outdated.contains(&member.host);

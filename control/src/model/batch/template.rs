@@ -52,7 +52,8 @@ impl<'a> Template<'a> {
     /// Returns the program and its arguments for an item. `number` counts from 0, and `slot` from 1.
     #[must_use]
     pub fn fill(&self, item: &str, number: u32, slot: u32) -> Vec<String> {
-        let (sequence, slot) = ((u64::from(number) + 1).to_string(), slot.to_string());
+        let sequence = (u64::from(number) + 1).to_string();
+        let slot = slot.to_string();
         let name = item.rsplit('/').next().unwrap_or(item);
 
         let value = |(text, field)| match field {
@@ -101,7 +102,9 @@ impl<'a> Template<'a> {
 
     /// Splits a word into pieces. A piece that is replaced comes with its meaning, and plain text with `None`.
     fn pieces(self, word: &'a str) -> Vec<(&'a str, Option<Field>)> {
-        let (mut pieces, mut done, code_end) = (Vec::new(), 0, word.rfind("=}"));
+        let mut pieces = Vec::new();
+        let mut done = 0;
+        let code_end = word.rfind("=}");
 
         for (at, _) in word.char_indices() {
             let rest = &word[at..];

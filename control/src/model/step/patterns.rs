@@ -82,7 +82,8 @@ impl Exclusions {
 
         let read = |text: &String| {
             text::check("a pattern of `exclude`", text, EXCLUSION_BYTES_MAX)?;
-            let (what, path) = (format!("`exclude` {text:?}"), text.trim_matches('/'));
+            let what = format!("`exclude` {text:?}");
+            let path = text.trim_matches('/');
             // Such a pattern would match nothing, and so would not protect the files that the user meant.
             if path.split('/').any(|name| ["", ".", ".."].contains(&name)) {
                 return Err(format!("{what} is no path in the folder: write NAME, or /NAME for only the top"));

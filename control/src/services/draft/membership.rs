@@ -73,7 +73,8 @@ impl<'a> Edit<'a> {
     /// Returns the ids of the members that the request's placement names. It also finds members whose hosts have been
     /// removed from the server.
     fn choose(&self) -> Result<Vec<u32>, String> {
-        let (placement, members) = (&self.request.placement, &self.roster.members);
+        let placement = &self.request.placement;
+        let members = &self.roster.members;
         if placement.on.is_none() && placement.roles.is_empty() {
             return Err("`on` is missing: name the hosts with --on".to_owned());
         }
@@ -87,7 +88,8 @@ impl<'a> Edit<'a> {
             let names: BTreeSet<&str> = own().map(|member| member.host.as_str()).collect();
             let rows: Vec<Host> = names.iter().map(|name| self.host_or_stand_in(name)).collect();
             let hosts = on.choose(rows.iter()).map_err(|_| {
-                let (on, name) = (text::clean(&on.to_string(), 200), &self.service.name);
+                let on = text::clean(&on.to_string(), 200);
+                let name = &self.service.name;
                 format!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
             })?;
 
@@ -117,11 +119,13 @@ impl<'a> Edit<'a> {
 
     /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave.
     fn shrink(&mut self, ids: &[u32]) -> Result<(), String> {
-        let (manifest, name) = (self.manifest(), &self.service.name);
+        let manifest = self.manifest();
+        let name = &self.service.name;
         self.leaving = self.roster.members.extract_if(.., |member| ids.contains(&member.id)).collect();
 
         for member in &self.leaving {
-            let (host, role) = (&member.host, manifest.role(&member.role)?);
+            let host = &member.host;
+            let role = manifest.role(&member.role)?;
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
                 return Err(format!("`on`: {host} is the {}: {remedy}", role.name));
@@ -152,7 +156,8 @@ impl<'a> Edit<'a> {
     /// Returns the members on `host`, which is the value of the request's field `field`. Fails if the field is missing,
     /// or if the host has no member.
     fn on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
-        let (host, name) = (host.ok_or_else(|| format!("`{field}` is missing"))?, &self.service.name);
+        let host = host.ok_or_else(|| format!("`{field}` is missing"))?;
+        let name = &self.service.name;
         let own: Vec<Member> = self.roster.members.iter().filter(|member| member.host == *host).cloned().collect();
         if own.is_empty() {
             let host = text::clean(host, text::NAME_MAX);
@@ -163,10 +168,12 @@ impl<'a> Edit<'a> {
 
     /// Adds members on the request's new host in the roles of its old host, and takes out the old host's members.
     fn replace(&mut self) -> Result<(), String> {
-        let (old, name) = (self.on_host("old", self.request.old.as_ref())?, &self.service.name);
+        let old = self.on_host("old", self.request.old.as_ref())?;
+        let name = &self.service.name;
         let new = self.request.host.as_ref().ok_or("`new` is missing")?;
         if !self.hosts.iter().any(|host| host.name == *new) {
-            let (new, cluster) = (text::clean(new, text::NAME_MAX), &self.service.cluster);
+            let new = text::clean(new, text::NAME_MAX);
+            let cluster = &self.service.cluster;
             return Err(format!("`new`: {cluster} has no host {new}: `hearsay host ls` lists the hosts"));
         }
         if old[0].host == *new {
@@ -197,7 +204,8 @@ impl<'a> Edit<'a> {
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
     /// `successor`.
     fn promote(&mut self) -> Result<(), String> {
-        let (own, name) = (self.on_host("host", self.request.host.as_ref())?, &self.service.name);
+        let own = self.on_host("host", self.request.host.as_ref())?;
+        let name = &self.service.name;
 
         // Each pair is the name of a primary's role (`first`) and the name of its successor role (`second`).
         let mut pairs = self.manifest().roles.iter().filter_map(|role| Some((&role.name, role.successor.as_ref()?)));

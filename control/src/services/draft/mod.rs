@@ -106,7 +106,8 @@ impl Draft {
         let former = services.iter().find(|service| service.cluster == cluster && service.name == name);
         if let Some(former) = former {
             let places = |members: &[Member]| members.iter().map(|it| (it.host.clone(), it.role.clone())).collect();
-            let (old, new): (Vec<_>, Vec<_>) = (places(&former.members), places(&members));
+            let old: Vec<_> = places(&former.members);
+            let new: Vec<_> = places(&members);
             if former.established || former.stack() != stack.manifest.name || old != new {
                 let how = if former.established { "" } else { ", with another stack or other hosts" };
                 let remedy = "change it with `hearsay service set`, remove it, or choose another name";
@@ -160,7 +161,8 @@ impl Draft {
             _ => current.clone(),
         };
 
-        let (mut roster, manifest) = (Roster::of(service), &recipe.stack.manifest);
+        let mut roster = Roster::of(service);
+        let manifest = &recipe.stack.manifest;
         let is_resumed = kind == Kind::Start && service.wanted == Wanted::Running;
         let has_moved = roster.refresh(&hosts, |member, host| match kind {
             Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Replace | Kind::Promote => false,
@@ -243,7 +245,8 @@ fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
 /// Applies a request to a recipe, which holds a service's stack, package, file with secrets and settings.
 fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     if let Some(stack) = &request.stack {
-        let (old, new) = (&recipe.stack.manifest.name, &stack.manifest.name);
+        let old = &recipe.stack.manifest.name;
+        let new = &stack.manifest.name;
         if old != new {
             return Err(invalid(format!("`stack`: a service of {old} cannot become one of {new}: add a new service")));
         }
@@ -309,7 +312,9 @@ fn find_uses(
     cluster: &str,
     services: &[Service],
 ) -> Result<BTreeMap<String, Service>, String> {
-    let (own, needs, mut uses) = (&stack.manifest.name, &stack.manifest.needs, BTreeMap::new());
+    let own = &stack.manifest.name;
+    let needs = &stack.manifest.needs;
+    let mut uses = BTreeMap::new();
     for name in names {
         let found = services.iter().find(|it| it.cluster == cluster && it.name == *name && it.established);
         let shown = text::clean(name, text::NAME_MAX);

@@ -60,7 +60,8 @@ fn a_mark_outlasts_a_restore_and_a_crash() {
 
 #[test]
 fn the_longest_extent_fits_into_a_result() {
-    let (history, writes) = (vec![(u32::MAX, u64::MAX); STREAMS_MAX], vec![u32::MAX; WRITES_MAX]);
+    let history = vec![(u32::MAX, u64::MAX); STREAMS_MAX];
+    let writes = vec![u32::MAX; WRITES_MAX];
     let json = serde_json::to_string(&Extent { has_data: false, history, writes }).unwrap();
     assert_eq!(crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason, json);
 }

@@ -67,7 +67,8 @@ impl<S: Site> Member<'_, S> {
 
     /// Repeats `admit.sh` until it succeeds. Fails if the member exits, or if the operation's `ready` time runs out.
     pub(super) fn admit(&mut self) -> Result<(), String> {
-        let (release, end) = (self.prepared_in_place()?, self.site.now() + self.step.manner.ready);
+        let release = self.prepared_in_place()?;
+        let end = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.script(Script::Admit, &release) {
             self.site.process().inspect_err(|reason| self.conclude(&Err(reason.clone())))?;
             if self.site.now() >= end {

@@ -242,7 +242,8 @@ impl<S: Site> Member<'_, S> {
 
     /// Waits until a health check passes, for up to the operation's `ready` time. Fails at once if `run.sh` exits.
     fn await_health(&mut self) -> Result<(), String> {
-        let (end, mut interval) = (self.site.now() + self.step.manner.ready, FIRST_INTERVAL);
+        let end = self.site.now() + self.step.manner.ready;
+        let mut interval = FIRST_INTERVAL;
         let health = loop {
             let health = self.check();
             if health.is_ok() || self.site.now() >= end {

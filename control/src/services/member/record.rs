@@ -184,7 +184,8 @@ impl Rendered {
         files: BTreeMap<String, String>,
         hash: impl FnOnce(&[u8]) -> Digest,
     ) -> Self {
-        let (recipe, manifest) = (&version.recipe, &version.recipe.stack.manifest);
+        let recipe = &version.recipe;
+        let manifest = &version.recipe.stack.manifest;
         let own = manifest.role(role).ok();
 
         // The stack's version and the role's user need not be hashed, because the stack's artifact contains them.
@@ -219,7 +220,8 @@ impl Rendered {
         hash: impl Fn(&[u8]) -> Digest,
     ) -> Self {
         let mut rendered = Self::new((&member.host, &member.role), version, files, &hash);
-        let (release, recipe) = (&mut rendered.release, &version.recipe);
+        let release = &mut rendered.release;
+        let recipe = &version.recipe;
 
         if member.folder() != member.role {
             release.fingerprint = hash(format!("{} {}", release.fingerprint, member.role).as_bytes());
@@ -315,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_starting_member_may_fail_more_checks_than_a_healthy_one() {
-        let (record, mut verdict) = (Record { is_started: true, starts: 1, ..Record::default() }, Verdict::default());
+        let record = Record { is_started: true, starts: 1, ..Record::default() };
+        let mut verdict = Verdict::default();
         let mut check = |passes| {
             verdict = verdict.after(&record, &if passes { Ok("up".to_owned()) } else { Err("down".to_owned()) });
             record.report("zk", "server", &verdict).state
@@ -323,7 +326,8 @@ mod tests {
 
         assert_eq!([false; 12].map(&mut check)[10..], [State::Unknown, State::Unhealthy]);
 
-        let (healthy, unhealthy) = (State::Healthy, State::Unhealthy);
+        let healthy = State::Healthy;
+        let unhealthy = State::Unhealthy;
         assert_eq!([true, false, true, false, false].map(check), [healthy, healthy, healthy, healthy, unhealthy]);
 
         let slow = Duration::from_secs(10);

@@ -100,7 +100,8 @@ impl<S: Site> Member<'_, S> {
     pub(super) fn await_safety(&mut self, next: Option<&Release>) -> Result<(), String> {
         let Some(release) = self.record.current.clone().filter(|_| !self.step.manner.force) else { return Ok(()) };
 
-        let (end, mut is_first) = (self.site.now() + self.step.manner.ready, true);
+        let end = self.site.now() + self.step.manner.ready;
+        let mut is_first = true;
         while let Err(reason) = self.site.safe(&release, next.unwrap_or(&release)) {
             if self.site.now() >= end {
                 return Err(format!("not safe to stop: {reason}. Repair the other members, or use --force"));
@@ -151,7 +152,8 @@ impl<S: Site> Member<'_, S> {
     /// fails, the member rolls itself back.
     pub(super) fn change(&mut self) -> Result<(), String> {
         self.check_not_undone()?;
-        let (release, is_repair) = (self.prepared()?, self.step.verb == Verb::Repair);
+        let release = self.prepared()?;
+        let is_repair = self.step.verb == Verb::Repair;
 
         // An earlier pass of this operation has already changed the member.
         if self.own_change().is_some() {
@@ -170,7 +172,8 @@ impl<S: Site> Member<'_, S> {
 
         // This is the last check for a cancellation before the member stops.
         self.pause(Duration::ZERO)?;
-        let (ticket, from) = (self.step.ticket.clone(), self.record.current.clone());
+        let ticket = self.step.ticket.clone();
+        let from = self.record.current.clone();
         let change = Change { ticket, from, was_healthy: health == Health::Healthy, has_passed: false };
         self.save(|record| record.change = Some(change.clone()))?;
 

@@ -154,7 +154,8 @@ impl ExtendedPlan {
     /// numbers of nodes, and actions that `Action` cannot express become `PLACEHOLDER`.
     pub(in crate::plan) fn to_draw(&self, setting: &Setting, size: u32) -> Setting {
         let convert = |(index, fault): (u32, &Fault)| {
-            let (options, mut fault) = (self.fault_options(&setting.name, index), fault.clone());
+            let options = self.fault_options(&setting.name, index);
+            let mut fault = fault.clone();
             fault.nodes = options.share_of(size).map_or(fault.nodes, Nodes::Random);
             if options.bandwidth.is_some() || (options.peers.is_some() && fault.partition.take().is_some()) {
                 fault.delay = Some(PLACEHOLDER);
@@ -181,10 +182,12 @@ impl ExtendedPlan {
             return Err(ScheduleError::Fault { setting: name.clone(), reason });
         };
 
-        let (texts, setting) = (self.describe_faults(name), self.to_draw(setting, run.key.size));
+        let texts = self.describe_faults(name);
+        let setting = self.to_draw(setting, run.key.size);
         let mut strikes = Vec::new();
         for first in schedule::draw_sparing(run.seed, &run.key, &setting, names, self.origin(name))? {
-            let (text, beginnings) = (&texts[first.fault as usize], self.fault_options(name, first.fault));
+            let text = &texts[first.fault as usize];
+            let beginnings = self.fault_options(name, first.fault);
             strikes.extend(beginnings.beginnings(first.at).map(|at| Strike {
                 at,
                 text: text.clone(),
@@ -228,7 +231,8 @@ impl ExtendedPlan {
         fault.peers = match &options.peers {
             Some(Nodes::Named(names)) => Some(names.iter().filter_map(|name| node_index(name)).collect()),
             Some(Nodes::Random(count)) => {
-                let (count, size) = (*count as usize, run.key.size);
+                let count = *count as usize;
+                let size = run.key.size;
                 // Peers are drawn from the nodes that are not victims, or from all nodes if too few of those exist.
                 let pool = Some(others(size)).filter(|pool| pool.len() >= count).unwrap_or_else(|| (0..size).collect());
                 let mut rng = schedule::stream(run.seed, &run.key, &format!("peers/{}", strike.fault));

@@ -148,7 +148,8 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
 /// Checks that `backend` can run the plan's programs, and can apply faults to the kind of packets that the key `judge`
 /// names.
 pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
-    let (plan, extensions) = (&extended.plan, &extended.extensions);
+    let plan = &extended.plan;
+    let extensions = &extended.extensions;
     if extensions.judge == Judge::Ip && backend != Backend::Sim && !extended.uses_reflector() {
         return fail(path!["judge"], "judge = \"ip\" is done by the reflector: add place = \"network\"");
     }

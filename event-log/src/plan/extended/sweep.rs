@@ -77,7 +77,8 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
         }
 
         for value in &values {
-            let (mut setting, mut more) = (setting.clone(), more.clone());
+            let mut setting = setting.clone();
+            let mut more = more.clone();
             let point = apply(&key, value, extended.protocol(&setting.name), &mut setting, &mut more);
             let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
 
@@ -113,7 +114,8 @@ fn apply(
     let series = setting.name.clone();
     let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
     let millis = |time: Span| Some(round(time.get().as_secs_f64() * 1e3));
-    let (direction, time) = (Direction::Out, value.as_str().map(str::parse::<Span>));
+    let direction = Direction::Out;
+    let time = value.as_str().map(str::parse::<Span>);
 
     match key {
         "loss" => {

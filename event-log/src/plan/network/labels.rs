@@ -40,7 +40,9 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
     // The matrix occupies the rows `start..end`. Titles may precede it, and notes may follow it.
     let end = all.iter().rposition(|row| has_several_cells(row) || is_numeric(&row.cells[0])).map_or(0, |at| at + 1);
     let [header, body @ ..] = &all[start..end] else { return Ok(()) };
-    let (line, width, height) = (header.line, header.cells.len(), end - start);
+    let line = header.line;
+    let width = header.cells.len();
+    let height = end - start;
 
     let first_column = || body.iter().map(|row| &row.cells[0]);
     // pandas writes an index column, which has an empty heading and counts the rows from 0.

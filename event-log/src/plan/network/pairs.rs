@@ -96,7 +96,8 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
     let first = usize::from(rows[top].cells[0].is_empty());
     let has_header = first == 1 || !rows[top].cells.iter().any(|cell| is_numeric(cell));
     let start = top + usize::from(has_header);
-    let (body, width) = (&rows[start..], rows[top].cells.len() - first);
+    let body = &rows[start..];
+    let width = rows[top].cells.len() - first;
     if width < 3 {
         return None;
     }
@@ -160,7 +161,8 @@ impl Layout {
         else {
             return Ok(None);
         };
-        let (names, body) = (header.map_or(&[][..], |at| &sheet.rows[at].cells), &sheet.rows[start..]);
+        let names = header.map_or(&[][..], |at| &sheet.rows[at].cells);
+        let body = &sheet.rows[start..];
 
         // If a row is named after a column, the table is a matrix. The row's name is in its first cell, or in the
         // second if the first is an index.
@@ -187,7 +189,8 @@ impl Layout {
     /// Reads all pairs. The sites are in the order in which they first appear.
     pub(super) fn read(&self, text: &str, options: &Options) -> Result<Contents, Fault> {
         let model = text.lines().nth(self.model - 1).unwrap_or_default();
-        let (mut sites, mut lines_before) = (Sites::new(options)?, 0);
+        let mut sites = Sites::new(options)?;
+        let mut lines_before = 0;
 
         for piece in pieces(text) {
             // Later pieces are parsed with the model line in front, so that every piece gets the same separator and the

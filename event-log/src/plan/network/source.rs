@@ -49,7 +49,9 @@ pub fn describe_files(path: &Path) -> Vec<String> {
     let Some(ExtendedPlan { plan, .. }) = plan else { return Vec::new() };
 
     let networks = plan.network.iter().chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
-    let (folder, mut seen, mut lines) = (path.parent().unwrap_or(Path::new("")), BTreeSet::new(), Vec::new());
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let mut seen = BTreeSet::new();
+    let mut lines = Vec::new();
     for source in networks.flat_map(|network| network.latency.sources()).filter(|&source| seen.insert(source)) {
         let Ok(Contents { summary, warnings, .. }) = read(folder, source) else { continue };
         let file = folder.join(Options::detach(source).0);

@@ -63,7 +63,8 @@ fn hear(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
 fn an_invalid_configuration_is_refused_and_changes_nothing() {
     let mut node = node_with(5);
     node.handle(NOW, Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"four") })).unwrap();
-    let (config, due) = (node.config().clone(), node.poll_timeout());
+    let config = node.config().clone();
+    let due = node.poll_timeout();
 
     let mut error = |change: fn(&mut Config)| {
         let error = reconfigure(&mut node, NOW, |config| {
@@ -86,7 +87,8 @@ fn the_rest_of_an_interval_changes_in_proportion() {
     let mut now = NOW;
     for (gossip, probe) in [(MS(50), S(4)), (S(30), MS(600)), (MS(200), S(1))] {
         let [old_gossip, old_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
-        let (was_gossip, was_probe) = (node.config().gossip_interval, node.config().probe_interval);
+        let was_gossip = node.config().gossip_interval;
+        let was_probe = node.config().probe_interval;
 
         now += MS(7);
         reconfigure(&mut node, now, |config| (config.gossip_interval, config.probe_interval) = (gossip, probe))

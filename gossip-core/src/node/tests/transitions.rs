@@ -86,7 +86,8 @@ fn every_claim_about_another_member_in_every_known_state() {
         tell(&mut node, 9, "A0");
         events(&mut node);
 
-        let (applied, stale) = (node.counters().updates_applied, node.counters().updates_stale);
+        let applied = node.counters().updates_applied;
+        let stale = node.counters().updates_stale;
         tell(&mut node, 5, told);
         assert_eq!(known(&node, 5), after, "{told} told of {before}");
 

@@ -248,7 +248,11 @@ impl OwnedItem {
             }),
             Self::Removal(addr, incarnation) => Item::Removal { addr: *addr, incarnation: *incarnation },
             Self::Rumor(origin, sequence, age_ms, hops, attributes, payload) => {
-                let (origin, sequence, age_ms, hops, attributes) = (*origin, *sequence, *age_ms, *hops, *attributes);
+                let origin = *origin;
+                let sequence = *sequence;
+                let age_ms = *age_ms;
+                let hops = *hops;
+                let attributes = *attributes;
                 Item::Rumor(Rumor { origin, sequence, age_ms, hops, attributes, payload })
             }
         }

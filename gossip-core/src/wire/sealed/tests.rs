@@ -39,7 +39,8 @@ fn open<A: Address>(bytes: &[u8], from: &A, to: &A) -> Result<Vec<u8>, DecodeErr
 /// A golden vector may never change once its version is released.
 #[test]
 fn golden_vector_of_a_sealed_datagram() {
-    let (from, to) = (address("10.0.0.7:7400"), address("10.0.0.8:7400"));
+    let from = address("10.0.0.7:7400");
+    let to = address("10.0.0.8:7400");
     let sealed = seal(
         b"\x01\x00\x01\x02\x03\x04\x05",
         &Seal { version: 1, ..Seal::new(9, 0x1122_3344_5566_7788, 258) },
@@ -81,7 +82,8 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
         opened
     };
 
-    let (v4, v6) = (address("10.0.0.7:7400"), address("[2001:db8::7]:7400"));
+    let v4 = address("10.0.0.7:7400");
+    let v6 = address("[2001:db8::7]:7400");
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v4, &v6);
     // The nonce begins with the length of the encoded IPv4 address, then its family, address and port.
     assert_eq!(by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed), b"body");
@@ -95,7 +97,8 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
 
 #[test]
 fn every_changed_byte_and_every_cut_is_noticed() {
-    let (from, to) = (1_u16, 2_u16);
+    let from = 1_u16;
+    let to = 2_u16;
     let sealed = seal(b"some forty bytes of a datagram, or so...", &Seal::new(9, 5, 6), &from, &to);
     assert!(open(&sealed, &from, &to).is_ok());
 

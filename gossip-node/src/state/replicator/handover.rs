@@ -74,7 +74,8 @@ impl Replicator {
 
     /// Sends the round of requests that is due. Returns the time of the next round, or `None` if nobody is left to ask.
     pub(super) fn advance_handover(&mut self, view: View<'_>) -> Option<Instant> {
-        let (head, handover) = (self.own.as_ref()?.head, self.handover.as_mut()?);
+        let head = self.own.as_ref()?.head;
+        let handover = self.handover.as_mut()?;
 
         let mut round = Vec::new();
         if handover.next_round <= view.now {

@@ -146,7 +146,8 @@ impl Replicator {
         let mut own = self.own.take().unwrap_or_else(|| Own::new(view.node.local(), self.new_epoch(view)));
         let before = own.head;
         let result = own.update(changes, self.own_max);
-        let (has_changed, needs_compaction) = (own.head != before, own.needs_compaction());
+        let has_changed = own.head != before;
+        let needs_compaction = own.needs_compaction();
         self.own = (was_stated || has_changed).then_some(own);
 
         if has_changed {
@@ -317,7 +318,8 @@ impl Replicator {
 
     /// Begins a new epoch with the same keys, and announces it.
     fn restate(&mut self, view: View<'_>) {
-        let (local, epoch) = (view.node.local(), self.new_epoch(view));
+        let local = view.node.local();
+        let epoch = self.new_epoch(view);
         self.own.get_or_insert_with(|| Own::new(local, epoch)).rewrite(epoch);
         self.written = view.now;
         self.announce(local, Default::default(), local);

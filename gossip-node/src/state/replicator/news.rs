@@ -53,7 +53,8 @@ impl Replicator {
 
     /// Sends one batch of waiting changes to the successor and to random members.
     fn flush(&mut self, view: View<'_>) {
-        let (mut messages, mut len) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut len = 0;
         while len < DATAGRAMS_MAX * view.room()
             && let Some((owner, News { before: (epoch, version), source })) = self.news.pop()
         {

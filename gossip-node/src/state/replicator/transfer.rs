@@ -47,7 +47,8 @@ impl Replicator {
     pub(super) fn on_segment(&mut self, view: View<'_>, source: SocketAddr, segment: Segment) {
         let offer = Offer { head: segment.head, source, is_news: segment.is_news };
         let Some(base) = self.store.admit(view.now, view.node, offer.head) else { return };
-        let (owner, epoch) = (offer.head.owner, offer.head.epoch);
+        let owner = offer.head.owner;
+        let epoch = offer.head.epoch;
 
         if self.fetches.get(&owner).is_some_and(|fetch| sets_back(fetch, offer, &segment)) {
             return self.on_offer(view, offer);
@@ -94,7 +95,8 @@ impl Replicator {
 
     /// Stores the result of a complete transfer, forwards it if it is new, and takes up the next offer for that owner.
     fn finish(&mut self, view: View<'_>, fetch: Fetch) {
-        let (Offer { head, source, is_news }, next) = (fetch.offer, fetch.next);
+        let Offer { head, source, is_news } = fetch.offer;
+        let next = fetch.next;
         let before = self.store.get(head.owner).map(|(head, _)| head.rank()).unwrap_or_default();
         let is_applied = fetch.finish().is_some_and(|patch| self.store.apply(view.now, view.node, patch));
 

@@ -91,7 +91,8 @@ fn check_progress(world: &mut World) {
         return;
     }
 
-    let (owner, len) = (hosts[world.rng.random_range(0..hosts.len())], world.rng.random_range(2_000..15_000));
+    let owner = hosts[world.rng.random_range(0..hosts.len())];
+    let len = world.rng.random_range(2_000..15_000);
     let interval = MS(world.rng.random_range(20..200));
     world.latency = MS(world.rng.random_range(10..80));
 
@@ -145,7 +146,8 @@ fn check_rest(world: &mut World) {
 /// Performs one random action: a write, a restart, a crash, a leave, or a change of the network's faults.
 fn act(world: &mut World, step: usize) {
     let size = world.hosts.len();
-    let (host, other) = (world.rng.random_range(0..size), world.rng.random_range(0..size));
+    let host = world.rng.random_range(0..size);
+    let other = world.rng.random_range(0..size);
     let writes = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
 
     match world.rng.random_range(0..100) {

@@ -93,7 +93,8 @@ impl Checker {
             let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else { continue };
 
             let Owner { history, is_ambiguous, .. } = &self.owners[owner];
-            let (contents, first) = (Self::contents(entries), before.map_or(0, |(_, place)| place));
+            let contents = Self::contents(entries);
+            let first = before.map_or(0, |(_, place)| place);
             let is_it = |&place: &usize| history[place].1 == contents;
             let of_former_process = (0..first).filter(|&place| *is_ambiguous && history[place].0 < history[first].0);
             let Some(place) = (first..history.len()).chain(of_former_process).find(is_it) else {

@@ -181,7 +181,8 @@ impl World {
     /// Does what an agent's main task does after an input: passes events to the replicator, and sends the messages of
     /// both the replicator and the core.
     fn serve(&mut self, host: usize) {
-        let (now, memory) = (self.now, self.hosts[host].memory);
+        let now = self.now;
+        let memory = self.hosts[host].memory;
         let Process { node, replicator, due } = self.hosts[host].process.as_mut().unwrap();
 
         while let Some(event) = node.poll_event() {

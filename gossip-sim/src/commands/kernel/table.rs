@@ -146,7 +146,8 @@ fn title(strategy: Strategy, loss: f64) -> String {
 /// The cell is empty if no run reached all nodes.
 fn cell(outcomes: &[Outcome]) -> String {
     let times = |time: fn(&Outcome) -> Option<f64>| -> Vec<f64> { outcomes.iter().filter_map(time).collect() };
-    let (all, most) = (times(|o| o.reached.all), times(|o| o.reached.ninety_nine));
+    let all = times(|o| o.reached.all);
+    let most = times(|o| o.reached.ninety_nine);
     let mean = |times: &[f64]| times.iter().sum::<f64>() / times.len() as f64;
     if all.is_empty() {
         return String::new();

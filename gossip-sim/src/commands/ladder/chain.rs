@@ -52,7 +52,8 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     let real = mean_rounds(&cases, seed, batch)?;
 
     let row = |place: usize| {
-        let (Case { nodes, loss, clusters, .. }, difference) = (cases[place], real[place].minus(chains[place]));
+        let Case { nodes, loss, clusters, .. } = cases[place];
+        let difference = real[place].minus(chains[place]);
         let (low, high) = difference.limits(Z_99);
         let names = [rows[place].0.to_owned(), loss.to_string(), nodes.to_string(), clusters.to_string()];
         let values = [chains[place].value, real[place].value, difference.value, low, high];

@@ -32,7 +32,8 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     let keys: Vec<RunKey> = plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect();
     let real = |key: &RunKey| log.clusters.iter().filter(|it| it.0 == *key).map(|it| it.1).collect::<Vec<f64>>();
     if let Some(key) = keys.iter().find(|key| real(key).len() < REAL_MIN) {
-        let (name, count) = (result.display(), real(key).len());
+        let name = result.display();
+        let count = real(key).len();
         return Err(format!(
             "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_MIN}: run the plan with \
              repeat = 5",
@@ -61,7 +62,8 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
 /// Returns the cells for one size and setting, and whether the ratio of the geometric means is within the tolerance.
 fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
     let logarithm = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
-    let (ours, theirs) = (logarithm(real), logarithm(simulated));
+    let ours = logarithm(real);
+    let theirs = logarithm(simulated);
     let difference = ours.minus(theirs);
     // The smaller sample's degrees of freedom give a slightly wide interval.
     let (low, high) = difference.limits(t_95(real.len().min(simulated.len()) - 1));

@@ -35,7 +35,8 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
         let code = Estimate::sum([(1.0 / decades, many.minus(*few))]);
         let latency = LATENCY.div_duration_f64(Config::lab().gossip_interval);
         let equation = std::f64::consts::LN_10 / growth_rate(1.0, loss, latency);
-        let (ratio, (low, high)) = (code.value / equation, code.limits(Z_95));
+        let ratio = code.value / equation;
+        let (low, high) = code.limits(Z_95);
         let values = [equation, code.value, ratio, low / equation, high / equation].map(|value| format!("{value:.3}"));
         let cells = ["push-pull 1".to_owned(), loss.to_string()].into_iter().chain(values).collect();
         (cells, (ratio - 1.0).abs() <= TOLERANCE)
@@ -60,15 +61,18 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
 /// rate. The matrix holds the discounted numbers of nodes of each kind that a node of each kind informs, and x is the
 /// discount rate at which its spectral radius is 1.
 fn growth_rate(calls: f64, loss: f64, latency: f64) -> f64 {
-    let (pushes, pulls) = (calls * (1.0 - loss), calls * (1.0 - loss) * (1.0 - loss));
+    let pushes = calls * (1.0 - loss);
+    let pulls = calls * (1.0 - loss) * (1.0 - loss);
     let radius = |x: f64| {
-        let (steady, periodic) = (libm::exp(-x * latency) / x, libm::exp(x * latency) / libm::expm1(x));
+        let steady = libm::exp(-x * latency) / x;
+        let periodic = libm::exp(x * latency) / libm::expm1(x);
         let [[a, b], [c, d]] = [[pushes * steady, pulls * steady], [pushes * periodic, pulls * steady]];
         (a + d) / 2.0 + ((a - d) * (a - d) / 4.0 + b * c).sqrt()
     };
 
     // The radius falls as x grows, so bisection finds x.
-    let (mut low, mut high) = (0.0, 2.0 * calls);
+    let mut low = 0.0;
+    let mut high = 2.0 * calls;
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
         if radius(middle) > 1.0 { low = middle } else { high = middle }

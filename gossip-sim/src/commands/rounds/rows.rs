@@ -72,7 +72,8 @@ pub(super) struct Played {
 impl Row {
     /// Returns the mean rounds without simulating single nodes, or `None` if the strategy has no such method.
     pub(super) fn computed(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
-        let (loss, seed) = (self.loss, self.seed(nodes, seed));
+        let loss = self.loss;
+        let seed = self.seed(nodes, seed);
         let outcomes = match self.model {
             Model::Uniform(strategy) => (0..runs)
                 .map(|run| simulate_chain(&Spec { strategy: strategy(nodes), nodes, loss, seed }, run))
@@ -86,7 +87,8 @@ impl Row {
 
     /// Simulates every call of every node in `runs` runs, and summarises them.
     pub(super) fn played(&self, nodes: u64, runs: u64, seed: u64) -> Result<Played, String> {
-        let (loss, seed) = (self.loss, self.seed(nodes, seed));
+        let loss = self.loss;
+        let seed = self.seed(nodes, seed);
         let options = Options { threads: 1, detail: Detail::Loads };
         let play = |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});
         let outcome = |run| match self.model {

@@ -24,9 +24,12 @@ type Verdict = Result<(), (&'static str, String)>;
 pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration) -> Verdict {
     let Some((batch, number)) = item_of(&store.jobs[&id]) else { return Ok(()) };
 
-    let (job, tables) = (store.job(id), &mut store.batches);
+    let job = store.job(id);
+    let tables = &mut store.batches;
     tables.added.insert(id, now);
-    let (row, name, host) = (&tables.batches[&batch].batch, &job.job.name, &job.tasks[0].host);
+    let row = &tables.batches[&batch].batch;
+    let name = &job.job.name;
+    let host = &job.tasks[0].host;
 
     let starts = *tables.starts.entry((batch, number)).and_modify(|starts| *starts += 1).or_insert(1);
     if starts > row.retries + 1 || tables.succeeded.contains(&(batch, number)) {
@@ -72,7 +75,8 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
 pub(in super::super) fn check_counts(store: &Store) -> Verdict {
     let tables = &store.batches;
     for (&id, saved) in &tables.batches {
-        let (progress, count) = (&saved.progress, saved.batch.count);
+        let progress = &saved.progress;
+        let count = saved.batch.count;
         let state = |number| progress.state_of(number, tables.items.get(&(id, number)).map(|item| item.state));
         let counted = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled]
             .map(|wanted| (0..count).filter(|&number| state(number) == wanted).count() as u32);

@@ -12,7 +12,8 @@ use crate::control::world::World;
 impl World {
     /// Lets a user make at most one random request that concerns batches. Returns whether a request was made.
     pub(in super::super) fn live_with_batches(&mut self) -> bool {
-        let (who, draw) = ("olga".to_owned(), &mut self.base.draw);
+        let who = "olga".to_owned();
+        let draw = &mut self.base.draw;
         let batch = self.server.store.batches.batches.keys().nth_back(draw.below(3) as usize).copied();
 
         let request = match (draw.below(1000), batch) {
@@ -43,7 +44,8 @@ impl World {
     fn new_batch(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let on = draw.pick(&["all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
-        let (mut batch, count) = (NewBatch::new(on, vec!["true".to_owned()]), draw.between(1, 20) as u32);
+        let mut batch = NewBatch::new(on, vec!["true".to_owned()]);
+        let count = draw.between(1, 20) as u32;
         (batch.retries, batch.timeout) = (draw.below(4) as u32, Some(Duration::from_secs(draw.between(5, 120))));
 
         let mut start = Start::new(who, batch);

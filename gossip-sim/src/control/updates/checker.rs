@@ -79,7 +79,8 @@ impl Checker {
 
     /// Records one deed of a host in an update, and checks it.
     fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, deed: Deed) -> Named {
-        let (id, part) = (update.id, self.part(&update.ticket, host));
+        let id = update.id;
+        let part = self.part(&update.ticket, host);
 
         match deed {
             Deed::Prepared(files) => part.old = Some(files),
@@ -116,7 +117,8 @@ impl Checker {
     fn check_order(&mut self, tables: &Tables, update: &Update, host: &str) -> Named {
         let is_canary = tables.hosts(update.id).any(|row| row.host == host && row.canary);
         for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
-            let (part, other) = (self.part(&update.ticket, &row.host), &row.host);
+            let part = self.part(&update.ticket, &row.host);
+            let other = &row.host;
             require("order", part.old.is_some(), || format!("{host} installs before {other} has prepared"))?;
             let may_follow = is_canary || !row.canary || part.is_installed;
             require("order", may_follow, || format!("{host} installs, and the canary {other} has not succeeded"))?;
@@ -149,8 +151,10 @@ impl Checker {
         match change {
             Change::UpdateHost(id, row) => {
                 let part = self.part(&tables.updates[id].ticket, &row.host);
-                let (before, old) = (part.saved.replace(row.state), part.old.clone());
-                let (has_begun, is_kept) = (part.has_begun, part.is_kept);
+                let before = part.saved.replace(row.state);
+                let old = part.old.clone();
+                let has_begun = part.has_begun;
+                let is_kept = part.is_kept;
                 let is_truthful = !(row.unchanged && has_begun);
                 require("all_or_none", is_truthful, || format!("update {id} has changed the unchanged {}", row.host))?;
 
@@ -183,7 +187,8 @@ impl Checker {
     fn check_end(&mut self, tables: &Tables, hosts: &[Host], update: &Update) -> Named {
         let Update { id, state, .. } = *update;
         for row in tables.hosts(id) {
-            let (host, has_begun) = (&row.host, self.part(&update.ticket, &row.host).has_begun);
+            let host = &row.host;
+            let has_begun = self.part(&update.ticket, &row.host).has_begun;
             let allowed: &[HostState] = match state {
                 State::Successful => &[HostState::Updated],
                 _ if update.release.no_rollback => continue,

@@ -16,7 +16,8 @@ use crate::control::world::World;
 impl World {
     /// Lets a user make at most one random request that concerns updates.
     pub(in super::super) fn live_with_updates(&mut self) {
-        let (who, tables) = ("olga".to_owned(), &self.server.store.updates);
+        let who = "olga".to_owned();
+        let tables = &self.server.store.updates;
         let age = self.base.draw.below(3).saturating_sub(1) as usize;
         let update = tables.updates.keys().nth_back(age).copied();
         let last_job = self.server.store.jobs.keys().next_back().copied();
@@ -41,7 +42,8 @@ impl World {
     /// host.
     fn new_update(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
-        let (ticket, last) = (draw.below(u64::MAX), self.server.store.updates.updates.values().next_back());
+        let ticket = draw.below(u64::MAX);
+        let last = self.server.store.updates.updates.values().next_back();
         let is_patch = draw.chance(25);
         let version = match last.filter(|last| !is_patch && !last.release.is_patch() && draw.chance(30)) {
             Some(last) => last.release.version.clone(),

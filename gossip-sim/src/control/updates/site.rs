@@ -201,7 +201,8 @@ impl Site {
     /// Returns what the agent reports to the server about the installed software.
     pub(in super::super) fn facts(&self) -> Facts {
         let software = self.software();
-        let (mut facts, mut components) = (Facts::default(), Vec::new());
+        let mut facts = Facts::default();
+        let mut components = Vec::new();
 
         for name in NAMES {
             let records = software.records_of(name);

@@ -234,8 +234,9 @@ impl Surroundings for Process {
             if new.is_patch() {
                 findings.previous = Some("packages".to_owned());
                 findings.is_identical = it.files == [planned.clone(), planned.clone()];
-                let (mut upgrade, mut plan, mut report) =
-                    (Upgrade::default(), Plan::default(), Report::new(ticket.clone()));
+                let mut upgrade = Upgrade::default();
+                let mut plan = Plan::default();
+                let mut report = Report::new(ticket.clone());
                 (upgrade.name, upgrade.old, upgrade.new) = (NAME.to_owned(), it.files[0].clone(), it.offered.clone());
                 plan.packages.extend((!findings.is_identical).then_some(upgrade));
                 report.plan = Some(plan);
@@ -259,7 +260,9 @@ impl Surroundings for Process {
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
-        let (ticket, version, mark) = (&record.ticket, &new_version(record).unwrap_or_default(), &self.mark);
+        let ticket = &record.ticket;
+        let version = &new_version(record).unwrap_or_default();
+        let mark = &self.mark;
         self.with(|it| {
             it.service = None;
             it.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
@@ -293,7 +296,8 @@ impl Surroundings for Process {
         })
         .await;
 
-        let (old, new) = (old_files(record), new_version(record));
+        let old = old_files(record);
+        let new = new_version(record);
         let is_other = |it: &mut Software| it.version().is_some() && it.files[0] != old[0] && it.files[0] != new;
         if record.release.is_patch() && self.with(is_other).await {
             self.with(|it| it.deeds.push((record.ticket.clone(), Deed::Kept))).await;

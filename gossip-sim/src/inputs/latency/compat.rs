@@ -9,7 +9,8 @@ impl Collected {
         let Recording { labels, birth, mut entries } = Recording::open(bytes).map_err(|error| error.to_string())?;
         self.check_clock(&labels)?;
 
-        let (local, mut drained) = (birth.local.0, birth.at_ns);
+        let local = birth.local.0;
+        let mut drained = birth.at_ns;
         while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {

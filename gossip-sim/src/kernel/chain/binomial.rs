@@ -42,7 +42,8 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
 
 /// Draws a binomial by inversion: it sums the probabilities from 0 upwards until they exceed a uniform number.
 fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
-    let (n, odds) = (trials as f64, p / (1.0 - p));
+    let n = trials as f64;
+    let odds = p / (1.0 - p);
     let mut probability = libm::exp(n * libm::log1p(-p));
     let mut left = stream.unit();
     let mut k = 0.0;
@@ -71,8 +72,11 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
         return 0;
     }
 
-    let (n, g, s) = (total as f64, good as f64, draws as f64);
-    let (mean, most) = (s * (g / n), g.min(s));
+    let n = total as f64;
+    let g = good as f64;
+    let s = draws as f64;
+    let mean = s * (g / n);
+    let most = g.min(s);
     let count = if mean < SEARCH_MEAN {
         search_urn(n, g, s, stream)
     } else {
@@ -92,7 +96,8 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
 /// Works like [`search`], but for the hypergeometric distribution.
 fn search_urn(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
     let mut probability = libm::exp(ln_hypergeometric(0.0, total, good, draws));
-    let (mut left, mut k) = (stream.unit(), 0.0);
+    let mut left = stream.unit();
+    let mut k = 0.0;
     let bad = total - good;
     while left >= probability && k < good.min(draws) && k < 150.0 {
         left -= probability;
@@ -115,7 +120,11 @@ mod tests {
         let mut seen = vec![0_u32; most as usize + 1];
         draws.iter().for_each(|&draw| seen[draw as usize] += 1);
 
-        let (mut chi, mut bins, mut expected, mut got, mut rest) = (0.0, 0, 0.0, 0.0, 1.0);
+        let mut chi = 0.0;
+        let mut bins = 0;
+        let mut expected = 0.0;
+        let mut got = 0.0;
+        let mut rest = 1.0;
         let mut close = |expected: f64, got: f64| {
             chi += (got - expected).powi(2) / expected;
             bins += 1;
@@ -167,16 +176,20 @@ mod tests {
     #[test]
     fn the_regimes_of_large_binomials_agree_at_their_border() {
         for trials in [3_999_999_999_999_u128, 4_000_000_000_100] {
-            let (p, mut stream) = (0.25, Stream::new(9));
-            let (mean, sd) = (trials as f64 * p, (trials as f64 * p * 0.75).sqrt());
-            let (mut sum, mut squares) = (0.0, 0.0);
+            let p = 0.25;
+            let mut stream = Stream::new(9);
+            let mean = trials as f64 * p;
+            let sd = (trials as f64 * p * 0.75).sqrt();
+            let mut sum = 0.0;
+            let mut squares = 0.0;
             let draws = 100_000;
             for _ in 0..draws {
                 let z = (binomial(trials, p, &mut stream) as f64 - mean) / sd;
                 (sum, squares) = (sum + z, squares + z * z);
             }
 
-            let (m, v) = (sum / f64::from(draws), squares / f64::from(draws));
+            let m = sum / f64::from(draws);
+            let v = squares / f64::from(draws);
             assert!(m.abs() < 4.0 / f64::from(draws).sqrt(), "mean {m}");
             assert!((v - 1.0).abs() < 4.0 * (2.0 / f64::from(draws)).sqrt(), "variance {v}");
         }

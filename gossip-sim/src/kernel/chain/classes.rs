@@ -43,7 +43,8 @@ struct Class {
 impl Classes {
     /// Draws the size of each class, and the class of the node that starts the rumor.
     pub(super) fn new(spec: &Spec, tail: &HeavyTail, stream: &mut Stream) -> Self {
-        let (mut left, mut share) = (spec.nodes, 1.0_f64);
+        let mut left = spec.nodes;
+        let mut share = 1.0_f64;
         let mut classes = Vec::new();
         let law = rescaled(tail, spec.nodes);
         for (index, &(probability, fanout)) in law.iter().enumerate() {

@@ -38,7 +38,9 @@ pub(super) struct Count {
 
 impl Count {
     pub(super) fn new(spec: &Spec, fanout: u32, push: bool, pull: bool) -> Self {
-        let (nodes, loss, fanout) = (spec.nodes, spec.loss, u64::from(fanout));
+        let nodes = spec.nodes;
+        let loss = spec.loss;
+        let fanout = u64::from(fanout);
         Self { nodes, uninformed: nodes - 1, fanout, loss, push, pull, age: None }
     }
 
@@ -101,7 +103,8 @@ pub(super) struct Odds {
 
 impl Odds {
     pub(super) fn new(nodes: u64, uninformed: u64, loss: f64) -> Self {
-        let (others, arrive) = ((nodes - 1) as f64, 1.0 - loss);
+        let others = (nodes - 1) as f64;
+        let arrive = 1.0 - loss;
         let fail = loss * (2.0 - loss) + arrive * arrive * (uninformed as f64 - 1.0) / others;
         let answered = arrive * (nodes - uninformed) as f64 / others;
         let success = arrive * answered;
@@ -141,13 +144,16 @@ impl Odds {
             return u128::from(nodes) * u128::from(fanout);
         }
 
-        let (k, success) = (fanout as f64, self.success);
+        let k = fanout as f64;
+        let success = self.success;
         let (_, some) = self.fates(fanout);
         if nodes > SUM_EXACT {
-            let (n, one) = (nodes as f64, k * success / some);
+            let n = nodes as f64;
+            let one = k * success / some;
             let variance = (k * success * self.fail + k * success * k * success) / some - one * one;
             let sum = n * one + (n * variance.max(0.0)).sqrt() * stream.normal();
-            let (least, most) = (u128::from(nodes), u128::from(nodes) * u128::from(fanout));
+            let least = u128::from(nodes);
+            let most = u128::from(nodes) * u128::from(fanout);
             return (sum.round().max(0.0) as u128).clamp(least, most);
         }
 
@@ -189,12 +195,16 @@ mod tests {
     /// Compares the number of answers, both received and lost, with calls that are drawn one by one.
     #[test]
     fn answers_are_as_many_as_calls_would_have_had() {
-        let (nodes, uninformed, loss, fanout) = (1000, 600, 0.3, 5);
+        let nodes = 1000;
+        let uninformed = 600;
+        let loss = 0.3;
+        let fanout = 5;
         let odds = Odds::new(nodes, uninformed, loss);
         let mut stream = Stream::new(5);
 
         let runs = 4000;
-        let (mut ours, mut drawn) = ([0.0_f64; 2], [0.0_f64; 2]);
+        let mut ours = [0.0_f64; 2];
+        let mut drawn = [0.0_f64; 2];
         for _ in 0..runs {
             let pulls = odds.pulls(100, 100, fanout, &mut stream);
             let answers = pulls.answers as f64;
@@ -205,7 +215,8 @@ mod tests {
 
         let runs = f64::from(runs);
         let moments = |sums: [f64; 2]| (sums[0] / runs, sums[1] / runs - (sums[0] / runs).powi(2));
-        let ((mean, variance), (mean_drawn, variance_drawn)) = (moments(ours), moments(drawn));
+        let (mean, variance) = moments(ours);
+        let (mean_drawn, variance_drawn) = moments(drawn);
         assert!((mean - mean_drawn).abs() < 4.0 * (2.0 * variance_drawn / runs).sqrt(), "{mean} {mean_drawn}");
         assert!((variance / variance_drawn - 1.0).abs() < 0.2, "{variance} {variance_drawn}");
     }

@@ -50,7 +50,9 @@ fn deviance(x: f64, mean: f64, off: f64) -> f64 {
 
     // Near the mean, the two terms above almost cancel, so a series is summed instead.
     let v = off / (x + mean);
-    let (mut sum, mut term, square) = (off * v, 2.0 * x * v, v * v);
+    let mut sum = off * v;
+    let mut term = 2.0 * x * v;
+    let square = v * v;
     for odd in (3..).step_by(2) {
         term *= square;
         let next = sum + term / f64::from(odd);
@@ -154,7 +156,9 @@ mod tests {
 
     #[test]
     fn the_hypergeometric_law_is_that_of_pascals_triangle() {
-        let (total, good, draws) = (50, 17, 20);
+        let total = 50;
+        let good = 17;
+        let draws = 20;
         for k in 0..=good {
             let exact = choose(good, k) * choose(total - good, draws - k) / choose(total, draws);
             let ours = ln_hypergeometric(f64::from(k), 50.0, 17.0, 20.0).exp();
@@ -166,8 +170,10 @@ mod tests {
     /// does.
     #[test]
     fn the_law_is_smooth_at_sizes_that_floats_cannot_count() {
-        let (n, p) = (1e18_f64, 1e-6);
-        let (mean, sd) = (n * p, (n * p * (1.0 - p)).sqrt());
+        let n = 1e18_f64;
+        let p = 1e-6;
+        let mean = n * p;
+        let sd = (n * p * (1.0 - p)).sqrt();
         let peak = ln_binomial(mean, n, p);
         for sigmas in [-3.0_f64, -1.0, 0.5, 2.0] {
             let fall = ln_binomial((mean + sigmas * sd).round(), n, p) - peak;

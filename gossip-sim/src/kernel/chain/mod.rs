@@ -39,7 +39,8 @@ pub(super) trait Chain {
 pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     spec.check()?;
     if spec.nodes > NODES_MAX {
-        let (nodes, strategy) = (spec.nodes, spec.strategy);
+        let nodes = spec.nodes;
+        let strategy = spec.strategy;
         return Err(KernelError::TooMany { nodes, max: NODES_MAX, method: "the exact chain", strategy });
     }
 

@@ -75,7 +75,8 @@ impl Occupancy {
     }
 
     fn collected(self, stream: &mut Stream) -> u64 {
-        let (mut hit, mut balls) = (0, self.balls);
+        let mut hit = 0;
+        let mut balls = self.balls;
         while hit < self.bins {
             let wasted = u128::from(Gaps::new((self.bins - hit) as f64 / self.bins as f64).next(stream));
             if wasted >= balls {
@@ -89,7 +90,8 @@ impl Occupancy {
     /// Returns the mean number of collisions (balls minus bins hit) if `collisions` is true, and otherwise the mean
     /// number of empty bins.
     fn mean(self, collisions: bool) -> f64 {
-        let (m, u) = (self.balls as f64, self.bins as f64);
+        let m = self.balls as f64;
+        let u = self.bins as f64;
         let load = -m * libm::log1p(-1.0 / u);
         if !collisions {
             return u * libm::exp(-load);
@@ -98,7 +100,8 @@ impl Occupancy {
         if m / u < SERIES_LOAD {
             // The series M·(M−1)/2U − M·(M−1)·(M−2)/6U² + … for M balls and U bins avoids the rounding error of the
             // difference below.
-            let (pairs, next) = (m * (m - 1.0) / (2.0 * u), (m - 2.0) / (3.0 * u));
+            let pairs = m * (m - 1.0) / (2.0 * u);
+            let next = (m - 2.0) / (3.0 * u);
             return pairs * (1.0 - next * (1.0 - (m - 3.0) / (4.0 * u) * (1.0 - (m - 4.0) / (5.0 * u))));
         }
         m + u * libm::expm1(-load)
@@ -118,7 +121,8 @@ impl Occupancy {
 
     fn matched(self, stream: &mut Stream) -> u64 {
         let collisions = self.balls < u128::from(self.bins / 2);
-        let (mean, variance) = (self.mean(collisions), self.variance());
+        let mean = self.mean(collisions);
+        let variance = self.variance();
 
         // Choose the trials and the probability of the binomial. If the variance is not below the mean, use a Poisson
         // distribution, which is a binomial with a tiny probability.

@@ -52,13 +52,16 @@ impl Chain for OneAnswer {
     }
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
-        let (uninformed, informed) = (self.uninformed, self.nodes - self.uninformed);
+        let uninformed = self.uninformed;
+        let informed = self.nodes - self.uninformed;
         let arrive = 1.0 - self.loss;
         let share = |nodes: u64| nodes as f64 / self.nodes as f64;
         let mut draw = |trials: u64, probability| binomial(trials.into(), probability, stream) as u64;
 
-        let (tell, ask) = (draw(informed, arrive), draw(uninformed, arrive));
-        let (tell_uninformed, ask_informed) = (draw(tell, share(uninformed)), draw(ask, share(informed)));
+        let tell = draw(informed, arrive);
+        let ask = draw(uninformed, arrive);
+        let tell_uninformed = draw(tell, share(uninformed));
+        let ask_informed = draw(ask, share(informed));
 
         let told = taken(tell_uninformed, ask - ask_informed, uninformed, stream);
         let answers = taken(ask_informed, tell - tell_uninformed, informed, stream);

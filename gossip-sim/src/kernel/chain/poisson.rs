@@ -22,12 +22,15 @@ const DRAWN: u64 = 10_000;
 
 /// Simulates one run. The unit of time is the mean interval between two calls of a node.
 pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
-    let (mut outcome, nodes) = (Outcome::default(), spec.nodes);
+    let mut outcome = Outcome::default();
+    let nodes = spec.nodes;
     let n = nodes as f64;
     let arrive = 1.0 - spec.loss;
     let pace = (n - 1.0) / (arrive + arrive * arrive);
 
-    let (mut time, mut pushes, mut informed) = (0.0, 0.0, 1_u64);
+    let mut time = 0.0;
+    let mut pushes = 0.0;
+    let mut informed = 1_u64;
     outcome.reached.note(time, informed, nodes);
 
     // Split the middle part at 50, 90 and 99 % of the nodes, because the outcome records the times at which these
@@ -83,7 +86,9 @@ mod tests {
 
     #[test]
     fn a_stretch_of_the_middle_is_the_sum_over_it() {
-        let (n, from, to) = (100_000.0, 10_000_u32, 60_000_u32);
+        let n = 100_000.0;
+        let from = 10_000_u32;
+        let to = 60_000_u32;
         let (sum, squares, late) = stretch(n, from.into(), to.into());
         let terms = || (from..to).map(|i| 1.0 / (f64::from(i) * (n - f64::from(i))));
         assert!((sum / terms().sum::<f64>() - 1.0).abs() < 1e-9);

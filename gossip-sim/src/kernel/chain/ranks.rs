@@ -50,7 +50,8 @@ struct Class {
 impl Ranks {
     /// Creates the classes. No node is informed yet.
     pub(in crate::kernel) fn new(&Skewed { nodes, loss, .. }: &Skewed) -> Self {
-        let (mut classes, mut first) = (Vec::new(), 0);
+        let mut classes = Vec::new();
+        let mut first = 0;
         while first < nodes {
             let width = if first < SINGLES { 1 } else { (first / 2).min(nodes / PARTS).clamp(1, nodes - first) };
             let called = (share_below(first + width, nodes) - share_below(first, nodes)) / width as f64;
@@ -98,7 +99,8 @@ impl Chain for Ranks {
 
         for class in self.classes.iter_mut().filter(|class| class.uninformed > 0) {
             let log_missed = class.log_missed * pushes as f64;
-            let (missed, trials) = (libm::exp(log_missed), u128::from(class.uninformed));
+            let missed = libm::exp(log_missed);
+            let trials = u128::from(class.uninformed);
             class.uninformed = if missed * unanswered < 0.5 {
                 binomial(trials, missed * unanswered, stream)
             } else {

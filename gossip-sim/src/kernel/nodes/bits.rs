@@ -27,7 +27,8 @@ impl Bits {
     /// Adds a node. Returns true if it was not in the set.
     #[inline]
     pub(super) fn set(&self, node: u64) -> bool {
-        let (word, bit) = (&self.words[(node >> 6) as usize], 1 << (node & 63));
+        let word = &self.words[(node >> 6) as usize];
+        let bit = 1 << (node & 63);
         // Read first, because a load is much cheaper than an atomic write, and most nodes are already in the set.
         word.load(Relaxed) & bit == 0 && word.fetch_or(bit, Relaxed) & bit == 0
     }

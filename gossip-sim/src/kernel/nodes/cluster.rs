@@ -59,7 +59,8 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new(nodes: u64) -> Self {
-        let (n, none) = (nodes as usize, vec![NONE; nodes as usize]);
+        let n = nodes as usize;
+        let none = vec![NONE; nodes as usize];
         Self {
             leader: none.clone(),
             members: Vec::new(),
@@ -122,7 +123,8 @@ impl Cluster {
 
     /// Lets the followers report to their leaders, and rebuilds the lists of members from the reports that arrive.
     fn report(&mut self, world: &World, stream: &mut Stream) -> Done {
-        let (mut datagrams, n) = (0, self.leader.len());
+        let mut datagrams = 0;
+        let n = self.leader.len();
         let mut counted = vec![0_u32; n + 1];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
@@ -145,7 +147,8 @@ impl Cluster {
 
         // Group the followers by leader with a counting sort.
         (1..=n).for_each(|at| counted[at] += counted[at - 1]);
-        let (starts, mut next) = (counted.clone(), counted);
+        let starts = counted.clone();
+        let mut next = counted;
         self.members = vec![0; starts[n] as usize];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
@@ -167,7 +170,8 @@ impl Cluster {
 
     /// Lets the leaders dissolve, split and activate their clusters for the wanted `size`, and notify their followers.
     fn resize(&mut self, world: &World, size: u64, stream: &mut Stream) -> Done {
-        let (mut datagrams, mut most) = (0, 0);
+        let mut datagrams = 0;
+        let mut most = 0;
         for leader in 0..self.leader.len() as u32 {
             if !self.leads(leader) {
                 continue;
@@ -187,7 +191,8 @@ impl Cluster {
             self.active[leader as usize] = active[0];
 
             for (index, at) in followers.enumerate() {
-                let (node, part) = (self.members[at], (index as u64 + 1) % parts);
+                let node = self.members[at];
+                let part = (index as u64 + 1) % parts;
                 let head = part as usize == heads.len();
                 if head {
                     heads.push(node);
@@ -209,10 +214,12 @@ impl Cluster {
     /// Lets each node that has heard of another cluster tell its own leader. Each leader then picks one of these
     /// clusters: the one with the smallest leader if `smaller` is set (a merge), and otherwise a random one.
     fn relay(&mut self, world: &World, smaller: bool, stream: &mut Stream) -> Done {
-        let (mut datagrams, n) = (0, self.leader.len());
+        let mut datagrams = 0;
+        let n = self.leader.len();
         let mut chosen = vec![(0_u32, NONE); n];
         for node in 0..n {
-            let (leader, heard) = (self.leader[node], std::mem::replace(&mut self.heard[node], NONE));
+            let leader = self.leader[node];
+            let heard = std::mem::replace(&mut self.heard[node], NONE);
             if leader == NONE || heard == NONE || heard == leader || (smaller && heard > leader) {
                 continue;
             }
@@ -247,7 +254,8 @@ impl Cluster {
 
     /// Lets each leader move its cluster to the other leader that it has heard of, by notifying its followers.
     fn tell(&mut self, world: &World, stream: &mut Stream) -> Done {
-        let (mut datagrams, mut most) = (0, 0);
+        let mut datagrams = 0;
+        let mut most = 0;
         let moving: Vec<u32> = (0..self.leader.len() as u32)
             .filter(|&node| self.leads(node) && self.heard[node as usize] != NONE)
             .collect();
@@ -378,7 +386,8 @@ fn logarithm(nodes: u64) -> u64 {
 
 /// Returns the actions of the rounds in order. All later rounds are `Step::Ask`.
 fn steps(nodes: u64) -> Vec<Step> {
-    let (log, n) = (logarithm(nodes), nodes as f64);
+    let log = logarithm(nodes);
+    let n = nodes as f64;
     let loglog = libm::ceil(libm::log2(log as f64)) as usize;
     let mut steps = vec![Step::Grow; loglog + 3];
 

@@ -24,7 +24,8 @@ pub(super) struct Tail {
 
 impl Tail {
     pub(super) fn new(tail: &HeavyTail, nodes: u64, key: Key) -> Self {
-        let (classes, scale) = (tail.classes(nodes), tail.scale(nodes));
+        let classes = tail.classes(nodes);
+        let scale = tail.scale(nodes);
         let mut above = 1.0;
         let thresholds = classes.iter().map(|&(probability, _)| {
             above -= probability;

@@ -95,7 +95,8 @@ impl MedianCounter {
 
     /// Simulates the calls of one chunk of nodes, which is given as a range of words of 64 nodes.
     fn calls(&self, world: &World, words: Range<u64>, mut stream: Stream) -> Done {
-        let (mut rumor, mut datagrams) = (0, 0);
+        let mut rumor = 0;
+        let mut datagrams = 0;
         for node in words.start * 64..(words.end * 64).min(world.nodes) {
             let mine = self.state(node);
             if mine == D {
@@ -146,9 +147,11 @@ impl MedianCounter {
     /// Moves one chunk of nodes to their next states. Returns the number of nodes that have learnt the rumor, and the
     /// number of nodes in state B or C.
     fn advance(&self, world: &World, words: Range<u64>) -> (u64, u64) {
-        let (mut learnt, mut active) = (0, 0);
+        let mut learnt = 0;
+        let mut active = 0;
         for word in words.start * 4..(words.end * 4).min(world.nodes.div_ceil(16)) {
-            let (old, mut new) = (self.states[word as usize].load(Relaxed), 0);
+            let old = self.states[word as usize].load(Relaxed);
+            let mut new = 0;
             for slot in 0..16.min(world.nodes - word * 16) {
                 let node = word * 16 + slot;
                 let before = (old >> (slot * 4) & 15) as State;
@@ -192,7 +195,8 @@ mod tests {
     #[test]
     fn states_follow_the_rules_of_the_paper() {
         let counter = MedianCounter { rounds_max: 3, ..MedianCounter::new(2) };
-        let (votes, against) = (VOTES_NONE + 1, VOTES_NONE - 1);
+        let votes = VOTES_NONE + 1;
+        let against = VOTES_NONE - 1;
         let table = [
             (A, VOTES_NONE, A),
             (A, VOTES_NONE | HEARD_B, 1),

@@ -92,7 +92,8 @@ pub fn simulate_nodes(
     spec.check()?;
     let max = nodes_max(spec.strategy, options.detail);
     if spec.nodes > max {
-        let (nodes, strategy) = (spec.nodes, spec.strategy);
+        let nodes = spec.nodes;
+        let strategy = spec.strategy;
         return Err(KernelError::TooMany { nodes, max, method: "the simulation of every node", strategy });
     }
 

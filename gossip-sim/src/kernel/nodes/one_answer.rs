@@ -37,7 +37,8 @@ impl Protocol for OneAnswer {
         });
 
         let mut done = Done::sum(world.chunks(2, |words, mut stream| {
-            let (mut answers, mut learnt) = (0, 0);
+            let mut answers = 0;
+            let mut learnt = 0;
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
                 let call = self.taken[node as usize].swap(0, Relaxed);
                 if call == 0 {

@@ -8,9 +8,11 @@ use crate::kernel::strategy::Spec;
 
 /// Simulates one run. The unit of time is the mean interval between two calls of a node.
 pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
-    let (nodes, knows) = (spec.nodes, Bits::new(spec.nodes));
+    let nodes = spec.nodes;
+    let knows = Bits::new(spec.nodes);
     let mut outcome = Outcome::default();
-    let (mut time, mut informed) = (0.0, 1);
+    let mut time = 0.0;
+    let mut informed = 1;
     knows.set(0);
     outcome.reached.note(time, informed, nodes);
     outcome.traffic.out_max = 1;
@@ -19,7 +21,8 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
         time += stream.exponential() / nodes as f64;
         let caller = stream.below(nodes);
         let called = stream.other(caller, nodes);
-        let (tells, asked) = (knows.get(caller), knows.get(called));
+        let tells = knows.get(caller);
+        let asked = knows.get(called);
         let arrives = !stream.happens(spec.loss);
 
         outcome.traffic.datagrams += 1;

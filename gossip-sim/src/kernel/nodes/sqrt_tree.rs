@@ -115,7 +115,9 @@ impl Protocol for SqrtTree {
     fn round(&mut self, world: &World) -> Done {
         let tasks = std::mem::take(&mut self.tasks);
         let parts = pieces(world.threads, tasks.len().div_ceil(TASKS) as u64, |piece| {
-            let (mut stream, mut done, mut later) = (world.stream(7, piece), Done::default(), Vec::new());
+            let mut stream = world.stream(7, piece);
+            let mut done = Done::default();
+            let mut later = Vec::new();
             let from = piece as usize * TASKS;
             for &task in &tasks[from..(from + TASKS).min(tasks.len())] {
                 self.perform(task, world, &mut stream, &mut done, &mut later);

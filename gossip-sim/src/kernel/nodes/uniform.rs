@@ -68,8 +68,11 @@ impl Uniform {
 
     /// Simulates the pushes of one chunk of callers, which is given as a range of words of 64 nodes.
     fn push(&self, world: &World, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
-        let (mut calls, mut learnt, mut most) = (0, 0, 0);
-        let (mut batch, mut filled) = ([0; BATCH], 0);
+        let mut calls = 0;
+        let mut learnt = 0;
+        let mut most = 0;
+        let mut batch = [0; BATCH];
+        let mut filled = 0;
         for word in words {
             for bit in ones(world.now.mask(word, false)) {
                 let node = word * 64 + bit;
@@ -110,8 +113,10 @@ impl Uniform {
 
         let gaps = Gaps::new((1.0 - world.loss) * world.uninformed as f64 / (world.nodes - 1) as f64);
         let learnt = pieces(world.threads, calls.div_ceil(SLOTS), |piece| {
-            let (mut stream, slots) = (world.stream(5, piece), SLOTS.min(calls - piece * SLOTS));
-            let (mut slot, mut learnt) = (gaps.next(&mut stream), 0);
+            let mut stream = world.stream(5, piece);
+            let slots = SLOTS.min(calls - piece * SLOTS);
+            let mut slot = gaps.next(&mut stream);
+            let mut learnt = 0;
             while slot < slots {
                 let hit = list[stream.below(list.len() as u64) as usize];
                 learnt += u64::from(world.next.set(u64::from(hit)));
@@ -139,7 +144,10 @@ impl Uniform {
 
     /// Simulates the pulls of one chunk of callers.
     fn pull(&self, world: &World, gaps: Gaps, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
-        let (mut requests, mut answers, mut learnt, mut most) = (0, 0, 0, 0);
+        let mut requests = 0;
+        let mut answers = 0;
+        let mut learnt = 0;
+        let mut most = 0;
         let mut gap = gaps.next(&mut stream);
         for word in words {
             let callers = world.now.mask(word, true);
@@ -181,7 +189,8 @@ impl Uniform {
         for word in words {
             let informed = world.now.mask(word, false);
             for bit in ones(informed | world.now.mask(word, true)) {
-                let (node, tells) = (word * 64 + bit, informed >> bit & 1 == 1);
+                let node = word * 64 + bit;
+                let tells = informed >> bit & 1 == 1;
                 if if tells { self.push } else { self.pull } {
                     self.calls(world, node, tells, &mut stream, &mut done);
                 }

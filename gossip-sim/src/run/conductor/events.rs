@@ -37,7 +37,8 @@ impl Conductor<'_> {
     /// Starts one event in each interval of length `every`, without waiting for earlier events, and then waits until
     /// all nodes have them.
     pub(super) fn run_stream(&mut self, every: Duration) -> Result<(), RunError> {
-        let (begin, count) = (self.now(), self.plan.events.count);
+        let begin = self.now();
+        let count = self.plan.events.count;
         let mut started = Vec::new();
         let mut unmeasured = VecDeque::new();
 

@@ -27,7 +27,8 @@ impl Conductor<'_> {
             if let Action::Churn(churn) = &strike.action {
                 let arrivals = schedule::arrivals(self.run.seed, self.key, strike.fault, churn);
                 for (number, arrival) in arrivals.into_iter().enumerate() {
-                    let (fault, text) = (strike.fault, strike.text.clone());
+                    let fault = strike.fault;
+                    let text = strike.text.clone();
                     self.put(at + arrival.at, Task::Churn { fault, text, arrival, number });
                 }
             } else {

@@ -40,12 +40,14 @@ impl Conductor<'_> {
             self.advance(Stage::Starting, (f64::from(id) / f64::from(size)).powi(2));
         }
 
-        let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
+        let from = self.now();
+        let limit = self.plan.cluster.convergence_limit;
         self.gauge.phase("converging");
         // Each check covers only the nodes that were behind at the previous check. `all` says that `ask` has every
         // node, and `fewest` is the lowest number of lagging nodes so far, for the progress display.
         let mut ask: Vec<NodeId> = (0..size).collect();
-        let (mut all, mut fewest) = (true, ask.len());
+        let mut all = true;
+        let mut fewest = ask.len();
         loop {
             let cluster = &self.cluster;
             let behind: Vec<NodeId> =
@@ -78,7 +80,8 @@ impl Conductor<'_> {
     /// Waits until no node spreads updates about members, so that the joins do not count as the cost of events.
     pub(super) fn await_end_of_news(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of join news");
-        let (from, limit) = (self.now(), self.plan.cluster.convergence_limit);
+        let from = self.now();
+        let limit = self.plan.cluster.convergence_limit;
 
         loop {
             let busy = (0..self.key.size).filter(|&id| self.cluster.node(id).member_updates_pending() > 0).count();

@@ -146,7 +146,8 @@ impl<'a> Conductor<'a> {
         recorder: Recorder,
         gauge: &'a Gauge,
     ) -> Result<Self, RunError> {
-        let (plan, key) = (&extended.plan, &run.key);
+        let plan = &extended.plan;
+        let key = &run.key;
         let setting = plan.setting(&key.setting).expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
 

@@ -20,7 +20,9 @@ pub(super) struct Room {
 /// Returns the available memory under each limit. Limits that are not set or cannot be read are omitted.
 pub(super) fn all() -> Vec<Room> {
     let read = |path| read_to_string(path).unwrap_or_default();
-    let (machine, limits, status) = (read("/proc/meminfo"), read("/proc/self/limits"), read("/proc/self/status"));
+    let machine = read("/proc/meminfo");
+    let limits = read("/proc/self/limits");
+    let status = read("/proc/self/status");
     let below = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
 
     let rooms = [

@@ -104,7 +104,8 @@ fn an_error_names_its_line_and_its_cause() {
 #[test]
 fn quoted_values_are_those_of_the_real_sh() {
     let mut draw = Draw(1);
-    let (mut text, mut print) = (String::new(), "printf '%s\\0'".to_owned());
+    let mut text = String::new();
+    let mut print = "printf '%s\\0'".to_owned();
 
     for number in 0..1000 {
         text += &format!("{}V{number}={}", draw.pick(&["", "export ", "  ", "# it's\n", "\n"]), draw.quoted());

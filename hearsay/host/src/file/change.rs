@@ -147,7 +147,8 @@ impl Journal {
     /// Undoes a change that may have stopped at any step. If somebody has written to the file since, the file stays as
     /// it is, and a warning is returned.
     pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
-        let ([new, kept], now) = (self.paths(target), digest(&target.path)?);
+        let [new, kept] = self.paths(target);
+        let now = digest(&target.path)?;
         // A change is open if there may still be something to undo.
         let is_open = match self.way_back {
             WayBack::None => false,
@@ -189,7 +190,8 @@ impl Journal {
     /// Saves the target as a `.bak` file if it has neither the new nor the old content, because somebody else has
     /// written to it. Returns the path of that file.
     fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
-        let ([_, kept], now) = (self.paths(target), digest(&target.path).ok().flatten());
+        let [_, kept] = self.paths(target);
+        let now = digest(&target.path).ok().flatten();
         if now.is_none_or(|now| now == self.content) || now == digest(&kept).ok().flatten() {
             return Ok(None);
         }

@@ -28,7 +28,8 @@ pub(super) fn mark(order: &Path) {
 /// Restores the state before an unmarked order. Does nothing if the order has left none of the files above.
 pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
     let [new, old] = [".new", ".old"].map(|end| {
-        let (file, number) = (target.path.file_name().unwrap_or_default(), order.file_name().unwrap_or_default());
+        let file = target.path.file_name().unwrap_or_default();
+        let number = order.file_name().unwrap_or_default();
         let name: OsString = [".".as_ref(), file, ".".as_ref(), number, end.as_ref()].into_iter().collect();
         target.path.with_file_name(name)
     });

@@ -164,7 +164,8 @@ fn wait_for_lock(
 
         task.check_cancel("cancelled before it started")?;
         if task.time_left().is_zero() {
-            let (lock, seconds) = (Lock::path(target), task.order.timeout_seconds);
+            let lock = Lock::path(target);
+            let seconds = task.order.timeout_seconds;
             let reason = format!("another task still holds {} after {seconds} s: try again later", lock.display());
             return Err(reason.into());
         }

@@ -160,7 +160,9 @@ impl Old {
 
     /// Returns the SHA-256 of the file's content.
     pub(super) fn digest(&self) -> io::Result<[u8; 32]> {
-        let (mut hash, mut buffer, mut offset) = (Sha256::new(), vec![0; 64 << 10], 0);
+        let mut hash = Sha256::new();
+        let mut buffer = vec![0; 64 << 10];
+        let mut offset = 0;
         while let length @ 1.. = self.file.read_at(&mut buffer, offset)? {
             hash.update(&buffer[..length]);
             offset += length as u64;
@@ -174,7 +176,8 @@ impl Wanted<'_> {
     /// set-user-ID or set-group-ID bit is dropped if the user or group changes.
     pub(super) fn mode_after(&self, old: Option<&Old>) -> u32 {
         let kept = |old: &Old| {
-            let ((uid, gid), (new_uid, new_gid)) = (old.owner(), self.owner_after(old));
+            let (uid, gid) = old.owner();
+            let (new_uid, new_gid) = self.owner_after(old);
             old.mode() & !(if uid == new_uid { 0 } else { 0o4000 } | if gid == new_gid { 0 } else { 0o2000 })
         };
         self.mode.or(old.map(kept)).unwrap_or(MODE & self.allowed)

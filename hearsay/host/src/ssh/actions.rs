@@ -106,7 +106,8 @@ fn put(
     owner: Option<&str>,
     task: &mut Task<'_>,
 ) -> Result<i32, Stop> {
-    let (owner, content) = (owner.unwrap_or_default(), artifact.map(|artifact| fetch(artifact, task)).transpose()?);
+    let owner = owner.unwrap_or_default();
+    let content = artifact.map(|artifact| fetch(artifact, task)).transpose()?;
 
     let text = [
         assign("to", &file.to),

@@ -66,10 +66,15 @@ impl Connection {
         let ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut ssh = ssh.map_err(|error| format!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
 
-        let ((input, parts), stdin) = (channel(), ssh.stdin.take());
-        let (output, errors, is_aborted) = (ssh.stdout.take(), ssh.stderr.take(), Arc::<AtomicBool>::default());
+        let (input, parts) = channel();
+        let stdin = ssh.stdin.take();
+        let output = ssh.stdout.take();
+        let errors = ssh.stderr.take();
+        let is_aborted = Arc::<AtomicBool>::default();
         let aborted = Arc::clone(&is_aborted);
-        let (input, said, held) = (Some(input), Vec::new(), Vec::new());
+        let input = Some(input);
+        let said = Vec::new();
+        let held = Vec::new();
         let mut this = Self { ssh, input, is_aborted, output, errors, said, token, held };
 
         let write = move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &aborted)));
@@ -93,7 +98,8 @@ impl Connection {
         failure: &str,
         mut task: Option<&mut Task<'_>>,
     ) -> Result<(String, String), Stop> {
-        let (until, mut before) = (Instant::now() + LOGIN, Vec::new());
+        let until = Instant::now() + LOGIN;
+        let mut before = Vec::new();
         loop {
             let (output, report) = self.read(until, task.as_deref_mut());
             before.extend(output);
@@ -182,7 +188,8 @@ fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result
         Part::File(file) => file,
     };
 
-    let (mut bytes, mut offset) = (vec![0; READ_MAX], 0);
+    let mut bytes = vec![0; READ_MAX];
+    let mut offset = 0;
     while !is_aborted.load(Ordering::Relaxed)
         && let length @ 1.. = file.read_at(&mut bytes, offset)?
     {
@@ -232,7 +239,8 @@ mod tests {
     fn a_report_is_found_wherever_the_stream_is_cut() {
         let stream = b"a\x01to\n\x01\x01token 17\nlate";
         for size in 1..=stream.len() {
-            let (mut held, mut output) = (Vec::new(), Vec::new());
+            let mut held = Vec::new();
+            let mut output = Vec::new();
             let report = stream.chunks(size).find_map(|chunk| {
                 held.extend(chunk);
                 let (bytes, report) = split(&mut held, b"\x01token ");

@@ -25,7 +25,9 @@ impl Probe {
         let mut connection = Connection::open(remote, task.as_deref_mut())?;
         connection.send(format!("{}probe 2>/dev/null </dev/null; report done; exit\n", include_str!("probe.sh")));
 
-        let (until, mut answer, destination) = (Instant::now() + PATIENCE, Vec::new(), &remote.destination);
+        let until = Instant::now() + PATIENCE;
+        let mut answer = Vec::new();
+        let destination = &remote.destination;
         loop {
             let (output, report) = connection.read(until, task.as_deref_mut());
             answer.extend(output);

@@ -45,7 +45,8 @@ impl Need<'_> {
             Self::Reboot => (String::new(), "true"),
         };
 
-        let (token, destination) = (&connection.token, &remote.destination);
+        let token = &connection.token;
+        let destination = &remote.destination;
         // Nothing else may be sent before the report, because the old shell reads ahead and would take the root shell's
         // input.
         connection.send(format!("token={token}\n{variables}{}become_root {condition}\n", include_str!("sudo.sh")));

@@ -86,7 +86,8 @@ impl Script<'_> {
         task.check_cancel("cancelled before it started")?;
         connection.send(self.wrapped(&connection.token, task));
 
-        let (mut until, mut stop) = (Instant::now() + task.time_left(), None::<Stop>);
+        let mut until = Instant::now() + task.time_left();
+        let mut stop = None::<Stop>;
         let report = loop {
             let (output, report) = connection.read(until, Some(task));
             match &mut captured {
@@ -146,7 +147,8 @@ impl Script<'_> {
 
         let files = self.files.iter().copied().chain([("body", body.as_bytes())]);
         let files: Vec<String> = files.map(|(name, bytes)| format!("{} >{name}", shell::print(bytes))).collect();
-        let (files, seconds) = (files.join(" &&\n"), (task.time_left() + MARGIN).as_secs());
+        let files = files.join(" &&\n");
+        let seconds = (task.time_left() + MARGIN).as_secs();
 
         let wrapper = include_str!("wrapper.sh");
         let bytes = self.content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default();

@@ -57,7 +57,8 @@ struct Files {
 
 impl Files {
     fn new(at: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
-        let (name, store) = (name(release), at.component.releases().join(ticket.as_str()));
+        let name = name(release);
+        let store = at.component.releases().join(ticket.as_str());
         let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
         Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target, preview: store.join("root") }
     }
@@ -272,7 +273,8 @@ fn symbols_agree(ours: &str, theirs: &str) -> bool {
 /// Builds the folder `preview`: links the kernel's modules and the new module into it, and lets depmod index them.
 /// Fails if modprobe would then not choose the new module.
 fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
-    let (real, partial) = (Path::new("/lib/modules").join(kernel), preview.with_extension("partial"));
+    let real = Path::new("/lib/modules").join(kernel);
+    let partial = preview.with_extension("partial");
     let copy = partial.join("lib/modules").join(kernel);
     delete(&partial)?;
 

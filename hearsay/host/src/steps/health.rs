@@ -35,7 +35,8 @@ pub(super) struct Common {
 ///
 /// `is_routine` is true for the regular checks between updates, which ignore units that merely depend on the component.
 pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
-    let (release, Common { running, healthy }) = (record.release_of(side), details(record)?);
+    let release = record.release_of(side);
+    let Common { running, healthy } = details(record)?;
 
     // An old version that Hearsay did not install may lack the new version's units, so only the units that were running
     // before the update are required.
@@ -82,7 +83,8 @@ fn check_other(at: &mut Bench, other: Component) -> Result<(), String> {
 
 /// Returns the names of the other components that are healthy now, and warns about the rest.
 pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> {
-    let (data, own) = (at.component.data().to_owned(), at.component.name());
+    let data = at.component.data().to_owned();
+    let own = at.component.name();
 
     let mut healthy = Vec::new();
     for other in Component::all(&data).map_err(cannot("read", &data))?.into_iter().filter(|it| it.name() != own) {
@@ -98,7 +100,8 @@ pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> 
 
 /// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time.
 pub(super) fn await_neighbours(at: &mut Bench, record: &Record) -> Result<(), String> {
-    let (neighbours, end) = (Neighbours::load(at, record), Instant::now() + record.release.ready);
+    let neighbours = Neighbours::load(at, record);
+    let end = Instant::now() + record.release.ready;
     loop {
         at.shell.allow(CHECK_TIME);
         let health = neighbours.check(at, &[], Side::Old, false);

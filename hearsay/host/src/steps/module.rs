@@ -33,7 +33,8 @@ impl Identity {
 
     /// Returns the identity of a module's file. `module` is either a path, or a name whose file modprobe would load.
     pub(super) fn of_file(shell: &mut Shell, module: &OsStr) -> Result<Self, String> {
-        let (version, source) = (field(shell, module, "version")?, field(shell, module, "srcversion")?);
+        let version = field(shell, module, "version")?;
+        let source = field(shell, module, "srcversion")?;
         Ok(Self { version, source, build: String::new() })
     }
 

@@ -96,7 +96,8 @@ mod tests {
 
     #[test]
     fn an_update_of_hearsay_checks_the_agents_unit() {
-        let (own, groups) = (Release::new("hearsay", "2", Kind::Apt), "0::/system.slice/hearsay-host.service\n");
+        let own = Release::new("hearsay", "2", Kind::Apt);
+        let groups = "0::/system.slice/hearsay-host.service\n";
         assert_eq!(complete(&complete(&own, groups), groups).services, [UNIT]);
         assert_eq!(complete(&own, "0::/system.slice/other.service\n"), own);
         assert!(complete(&Release::new("web", "2", Kind::Apt), groups).services.is_empty());

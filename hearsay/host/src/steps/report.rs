@@ -21,7 +21,8 @@ pub(crate) fn read(data: &Path) -> Facts {
     (facts.report, facts.pending) = (notes::read(data), packages::pending(data));
 
     let Ok(all) = Component::all(data) else { return facts };
-    let (mut components, mut previous) = (Vec::new(), Vec::new());
+    let mut components = Vec::new();
+    let mut previous = Vec::new();
     for component in all {
         let (records, described) = look(&component);
         components.extend(described);

@@ -32,7 +32,8 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 
 /// Creates or replaces a file, atomically and durably.
 pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let (spare, folder) = (spare(path), path.parent().unwrap_or(path));
+    let spare = spare(path);
+    let folder = path.parent().unwrap_or(path);
     let mut content = serde_json::to_vec(value)?;
 
     let length = fs::metadata(path).ok().and_then(|file| usize::try_from(file.len()).ok());

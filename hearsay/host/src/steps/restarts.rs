@@ -23,7 +23,8 @@ const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 /// The restarted units are added to the saved `neighbours`, the units that must run after the change. A failed restart
 /// is therefore only logged here, and the health check reports a unit that does not come back.
 pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
-    let (release, is_identical) = (&record.release, record.findings.is_identical);
+    let release = &record.release;
+    let is_identical = record.findings.is_identical;
     if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
         return Ok(());
     }

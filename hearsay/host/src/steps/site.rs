@@ -62,7 +62,8 @@ impl Site {
     /// Takes the lock that allows one installation or restore at a time on this host. Returns `None` if another process
     /// holds it. If the server ordered this step, it first waits a limited time for a running recovery to end.
     fn take_agent_lock(&self) -> Result<Option<File>, String> {
-        let (component, end) = (&self.at.component, Instant::now() + RECOVERY_PATIENCE);
+        let component = &self.at.component;
+        let end = Instant::now() + RECOVERY_PATIENCE;
         while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < end {
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -97,7 +98,8 @@ impl Site {
 
     /// Brings back the units that ran before the update, and stops the others.
     fn restore_units(&mut self, record: &Record) -> Result<(), String> {
-        let (Common { running, .. }, neighbours) = (details(record)?, Neighbours::load(&self.at, record));
+        let Common { running, .. } = details(record)?;
+        let neighbours = Neighbours::load(&self.at, record);
 
         // The scripts of a package may have started services that were not running before the update.
         let stopped = Vec::from_iter(record.release.services.iter().filter(|name| !running.contains(name)).cloned());
@@ -250,7 +252,8 @@ impl Surroundings for Site {
         for name in list(&releases).map_err(cannot("read", &releases))? {
             if !needed.contains(&*name) {
                 // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
-                let (path, doomed) = (releases.join(name), releases.join(".deleting"));
+                let path = releases.join(name);
+                let doomed = releases.join(".deleting");
                 fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
                 delete(&doomed)?;
             }

@@ -41,7 +41,8 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
         return None;
     }
 
-    let (status, line) = (file("status").ok()?, file("cmdline").ok()?);
+    let status = file("status").ok()?;
+    let line = file("cmdline").ok()?;
     let field = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim();
     let words: Vec<&str> = line.split('\0').collect();
     let is_order = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")

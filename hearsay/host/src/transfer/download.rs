@@ -35,7 +35,8 @@ pub(super) async fn download(
     admit: impl FnOnce(u64) -> Result<(), String>,
     say: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
-    let (admit, attempts) = (Some(admit), Attempts::new());
+    let admit = Some(admit);
+    let attempts = Attempts::new();
     let mut download = Download { artifact, into, admit, received: 0, hash: Sha256::new(), attempts };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
 
@@ -56,10 +57,13 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
     let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
 
     let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
-    let (free, needed) = (blocks.saturating_mul(disk.f_frsize), bytes.saturating_add(RESERVE.min(bytes)));
+    let free = blocks.saturating_mul(disk.f_frsize);
+    let needed = bytes.saturating_add(RESERVE.min(bytes));
 
     if free < needed {
-        let (path, needed, free) = (path.display(), needed.div_ceil(1 << 20), free >> 20);
+        let path = path.display();
+        let needed = needed.div_ceil(1 << 20);
+        let free = free >> 20;
         return Err(format!("{path} needs {needed} MiB, and its disk has {free} MiB free: make room"));
     }
     Ok(())

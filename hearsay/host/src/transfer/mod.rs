@@ -81,7 +81,8 @@ pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, pa
 /// Returns the size of an artifact, and its content if it has at most `max` bytes.
 pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(u64, Option<Vec<u8>>), Stop> {
     supervise(task, async |data, say| {
-        let (mut content, mut size) = (Vec::new(), 0);
+        let mut content = Vec::new();
+        let mut size = 0;
         let admit = |found| {
             size = found;
             // The error only aborts the download, and is never shown.

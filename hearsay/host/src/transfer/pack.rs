@@ -46,7 +46,8 @@ struct Packer<'a> {
 /// Packs the selected files, and returns the open archive. Its file is already unlinked, so it disappears when this
 /// process exits.
 pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
-    let (selection, exclusions) = (get.selection()?, Exclusions::new(&get.exclude)?);
+    let selection = get.selection()?;
+    let exclusions = Exclusions::new(&get.exclude)?;
     let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
     let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
 
@@ -149,7 +150,8 @@ impl Packer<'_> {
         let files = entries.iter().filter(|entry| entry.metadata.is_file());
         let bytes = files.fold(0_u64, |sum, entry| sum.saturating_add(entry.metadata.len()));
         if bytes > FOLDER_BYTES_MAX {
-            let (path, max) = (&self.get.path, FOLDER_BYTES_MAX >> 30);
+            let path = &self.get.path;
+            let max = FOLDER_BYTES_MAX >> 30;
             return Err(format!("{path} has more than {max} GiB: get a part, or exclude some").into());
         }
 
@@ -198,8 +200,8 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     let flags = if entry.is_followed { flags } else { flags | OFlags::NOFOLLOW };
     let file = File::from(rustix::fs::open(place, flags, Mode::empty())?);
-    let (before, changed) =
-        (file.metadata()?, || io::Error::other("it changed while it was read: try again, or exclude it"));
+    let before = file.metadata()?;
+    let changed = || io::Error::other("it changed while it was read: try again, or exclude it");
     if !before.is_file() {
         return Err(changed());
     }

@@ -87,10 +87,13 @@ impl Upload<'_> {
         // Stop at the initial length, because a log may grow faster than it is sent. The files of /proc report a length
         // of 0, so such files are read to their end.
         let mut source = file.take(if before.len() == 0 { u64::MAX } else { before.len() });
-        let (mut hash, mut sent) = (Sha256::new(), 0);
+        let mut hash = Sha256::new();
+        let mut sent = 0;
 
         loop {
-            let (order, size, mode) = (self.order, before.len(), before.mode());
+            let order = self.order;
+            let size = before.len();
+            let mode = before.mode();
             let mut message = UploadRequest { order, size, mode, ..UploadRequest::default() };
             let length = source.by_ref().take(CHUNK).read_to_end(&mut message.data).map_err(unreadable)?;
             hash.update(&message.data);
@@ -132,7 +135,9 @@ async fn is_rewritten(
 
     // The file has grown, so only its content can show whether the part that was sent is unchanged.
     file.rewind()?;
-    let (mut source, mut hash, mut chunk) = (file.take(before.len()), Sha256::new(), Vec::new());
+    let mut source = file.take(before.len());
+    let mut hash = Sha256::new();
+    let mut chunk = Vec::new();
     while source.by_ref().take(CHUNK).read_to_end(&mut chunk)? > 0 {
         hash.update(&chunk);
         chunk.clear();

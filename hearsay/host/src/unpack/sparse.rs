@@ -76,7 +76,8 @@ impl Header {
 
         // The parts must be in order, must not overlap, and must lie within the file. Together with the map, they must
         // fill the entry exactly.
-        let (mut end, mut sum) = (0, map_bytes);
+        let mut end = 0;
+        let mut sum = map_bytes;
         for &[offset, length] in pairs {
             let next = offset.checked_add(length).filter(|&next| offset >= end && next <= self.size);
             (end, sum) = (next.ok_or_else(invalid)?, sum.saturating_add(length));
@@ -92,7 +93,9 @@ impl Header {
 /// Reads a map of version 1.0, which begins with the count of parts. Returns the offsets and lengths that follow the
 /// count, and the number of bytes that were read.
 fn read_map(content: &mut impl Read) -> io::Result<(Vec<u64>, u64)> {
-    let (mut numbers, mut digits, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut numbers = Vec::new();
+    let mut digits = Vec::new();
+    let mut bytes = 0;
     loop {
         let mut block = [0; BLOCK];
         content.read_exact(&mut block).map_err(|_| invalid())?;

@@ -38,10 +38,12 @@ impl Read for Metered<'_> {
 /// `is_padded` says that the compressed data may be followed by padding, which its decoder reports as an error. That
 /// error is then ignored.
 pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
-    let (allowance, reader) = (Cell::new(HEADERS_MAX), Box::new(BufReader::with_capacity(BUFFER, source)));
+    let allowance = Cell::new(HEADERS_MAX);
+    let reader = Box::new(BufReader::with_capacity(BUFFER, source));
     let mut archive = Archive::new(Metered { reader, allowance: &allowance, has_ended: false, has_failed: false });
 
-    let (mut is_first, mut unreadable) = (true, None);
+    let mut is_first = true;
+    let mut unreadable = None;
     for entry in archive.entries().map_err(|error| damaged(&error))? {
         let mut entry = match entry {
             Ok(entry) => entry,
@@ -76,17 +78,20 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 
 /// Creates the file, folder or link that an entry describes.
 fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
-    let (kind, name) = (entry.header().entry_type(), entry.path()?.into_owned());
+    let kind = entry.header().entry_type();
+    let name = entry.path()?.into_owned();
     if kind.is_pax_global_extensions() {
         return Ok(());
     }
 
-    let (mode, target) = (entry.header().mode()?, entry.link_name()?.unwrap_or_default().into_owned());
+    let mode = entry.header().mode()?;
+    let target = entry.link_name()?.unwrap_or_default().into_owned();
     match kind {
         _ if kind.is_dir() || kind.is_file() && entry.path_bytes().ends_with(b"/") => tree.add_folder(&name, mode),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
             // The `tar` crate itself reads sparse files in GNU's own format, and fills their holes with zeros.
-            let (size, modified) = (entry.size(), entry.header().mtime().ok());
+            let size = entry.size();
+            let modified = entry.header().mtime().ok();
             let stored = if kind.is_gnu_sparse() { entry.header().entry_size()? } else { size };
             let whole = Content { size, parts: vec![(0, size)], stored, mode, modified };
 

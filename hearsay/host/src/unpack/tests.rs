@@ -48,7 +48,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 /// Like [`pack`], but returns a zip archive. A name that ends with `/` is a folder, and a content that begins with `->`
 /// is the target of a link.
 fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
-    let (mut writer, options) = (ZipWriter::new(Cursor::new(Vec::new())), SimpleFileOptions::default());
+    let mut writer = ZipWriter::new(Cursor::new(Vec::new()));
+    let options = SimpleFileOptions::default();
     for &(name, text) in entries {
         match text.strip_prefix("->") {
             Some(target) => writer.add_symlink(name, target, options).unwrap(),
@@ -115,7 +116,9 @@ fn ordinary_archives_are_unpacked_without_dangerous_modes() {
 
 #[test]
 fn nothing_leaves_the_folder() {
-    let (file, link, hard) = (EntryType::Regular, EntryType::Symlink, EntryType::Link);
+    let file = EntryType::Regular;
+    let link = EntryType::Symlink;
+    let hard = EntryType::Link;
     for (entries, expected) in [
         (&[(file, "../x", "")][..], "leads out"),
         (&[(file, "/dev/null/x", "")], "leads out"),
@@ -144,7 +147,8 @@ fn nothing_leaves_the_folder() {
 
 #[test]
 fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
-    let (outside, link) = (TempDir::new().unwrap(), EntryType::Symlink);
+    let outside = TempDir::new().unwrap();
+    let link = EntryType::Symlink;
     let target = outside.path().to_str().unwrap();
     let file = format!("{target}/file");
 
@@ -268,7 +272,8 @@ fn limits_are_checked_before_an_entry_is_written() {
 fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
     let plain = pack(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
     let packed = gzip(&plain);
-    let (framed, zipped) = (zstd::encode_all(&plain[..], 3).unwrap(), pack_zip(&[("a", "1")]));
+    let framed = zstd::encode_all(&plain[..], 3).unwrap();
+    let zipped = pack_zip(&[("a", "1")]);
     // The first entry of the plain archive takes 1024 bytes: one block for its header and one for its content.
     for cut in [&plain[..1024], &packed[..packed.len() - 6], &framed[..framed.len() - 1], &zipped[..zipped.len() - 30]]
     {

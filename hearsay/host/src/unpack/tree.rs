@@ -133,7 +133,8 @@ impl<'a> Tree<'a> {
     /// link, `..` could lead anywhere.
     pub(super) fn add_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
         self.room.take(0, 0)?;
-        let (path, depth) = (self.place(name)?, relative(name)?.components().count() - 1);
+        let path = self.place(name)?;
+        let depth = relative(name)?.components().count() - 1;
 
         let parts = || target.components().filter(|&part| part != Component::CurDir);
         let up = parts().take_while(|&part| part == Component::ParentDir).count();
@@ -152,7 +153,8 @@ impl<'a> Tree<'a> {
 
     pub(super) fn add_hard_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
         self.room.take(0, 0)?;
-        let (path, target) = (self.place(name)?, self.place(target)?);
+        let path = self.place(name)?;
+        let target = self.place(target)?;
         if !fs::symlink_metadata(&target)?.is_file() {
             return Err(io::Error::other("it is a hard link to something other than a file"));
         }

@@ -80,7 +80,8 @@ fn create(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result
         return tree.add_folder(&name, mode.unwrap_or(0o755));
     }
 
-    let (mode, size) = (mode.unwrap_or(0o644), entry.size());
+    let mode = mode.unwrap_or(0o644);
+    let size = entry.size();
     match mode & TYPE {
         LINK => {
             let mut target = Vec::new();

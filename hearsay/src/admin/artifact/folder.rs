@@ -52,7 +52,8 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
     let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
 
     let mut entries = vec![(PathBuf::new(), fs::metadata(root).map_err(|error| cannot_read(root, error))?)];
-    let (mut folders, mut bytes) = (vec![PathBuf::new()], 0_u64);
+    let mut folders = vec![PathBuf::new()];
+    let mut bytes = 0_u64;
 
     while let Some(folder) = folders.pop() {
         let place = root.join(&folder);

@@ -86,7 +86,8 @@ pub(super) async fn upload_all(client: &Client, files: &[PathBuf]) -> Result<Vec
 
 /// Prints all artifacts that the account may use, the latest upload first.
 async fn list(client: &Client, json: bool) -> Result<(), Error> {
-    let (mut artifacts, mut after) = (Vec::new(), String::new());
+    let mut artifacts = Vec::new();
+    let mut after = String::new();
     loop {
         let page: Vec<Box<RawValue>> = client.read(&format!("/api/artifacts?limit={PAGE}{after}")).await?;
         for text in &page {

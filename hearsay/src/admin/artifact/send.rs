@@ -56,8 +56,11 @@ struct Upload<'a> {
 
 /// Uploads the bytes of `source` that the server does not have yet, and returns the content's SHA-256.
 pub(in crate::admin) async fn send(client: &Client, source: &Source) -> Result<Digest, Error> {
-    let (path, bar) = (format!("/api/artifacts/{}", source.sha256), bar::new("uploading", Some(source.size)));
-    let (part, part_max, outage) = (PART_FIRST, PART_MAX, Outage::default());
+    let path = format!("/api/artifacts/{}", source.sha256);
+    let bar = bar::new("uploading", Some(source.size));
+    let part = PART_FIRST;
+    let part_max = PART_MAX;
+    let outage = Outage::default();
     let mut upload = Upload { client, source, path, part, part_max, has_restarted: false, outage, bar };
 
     // The first request is not retried, so the command fails at once if no server answers.
@@ -96,9 +99,11 @@ impl Upload<'_> {
 
     /// Sends the part at an offset, and returns the next offset.
     async fn put(&mut self, offset: u64) -> Result<u64, Failure> {
-        let (size, begin) = (self.source.size, Instant::now());
+        let size = self.source.size;
+        let begin = Instant::now();
         let length = usize::try_from(size - offset).map_or(self.part, |rest| rest.min(self.part));
-        let (path, body) = (format!("{}?offset={offset}&size={size}", self.path), self.source.read(offset, length)?);
+        let path = format!("{}?offset={offset}&size={size}", self.path);
+        let body = self.source.read(offset, length)?;
         let Status { received, .. } = parse(&self.client.call("PUT", &path, body).await?)?;
         if received != offset + length as u64 {
             return Err(Error::Failed(format!("{} has not taken the bytes from {offset} on", self.client)).into());

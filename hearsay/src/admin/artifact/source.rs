@@ -113,7 +113,8 @@ impl Source {
             return Err(Error::Usage(too_large(&name)));
         }
 
-        let (mut hash, bar) = (Sha256::new(), bar::new("hashing", Some(metadata.len())));
+        let mut hash = Sha256::new();
+        let bar = bar::new("hashing", Some(metadata.len()));
         file.rewind().map_err(|error| unreadable(&name, &error))?;
         for_each_chunk((&file).take(metadata.len()), &name, |chunk| {
             hash.update(chunk);

@@ -31,7 +31,9 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
 
     let listed = list.unwrap_or_default().lines().filter_map(batch::item_of_line).map(str::to_owned);
     let items = listed.chain((0..batch.count.unwrap_or(0)).map(|number| number.to_string()));
-    let (template, is_terminal, mut count) = (batch.template(), io::stdout().is_terminal(), 0);
+    let template = batch.template();
+    let is_terminal = io::stdout().is_terminal();
+    let mut count = 0;
     for item in items {
         let command = template.fill(&item, count, 1);
         if json {
@@ -53,7 +55,8 @@ fn as_job(batch: &NewBatch) -> JobSpec {
     let exec = Exec { command: batch.command.clone(), env_file: batch.env_file.clone() };
     let stage = vec![NewStage::new(batch.on.clone(), Action::Exec(exec))];
 
-    let (mut options, mut stage_options) = (JobOptions::default(), StageOptions::default());
+    let mut options = JobOptions::default();
+    let mut stage_options = StageOptions::default();
     stage_options.host = batch.options.clone();
     // This option is valid only in a batch.
     stage_options.host.stdout_only = false;

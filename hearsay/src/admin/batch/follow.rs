@@ -167,7 +167,8 @@ async fn print(
     follows: bool,
     printer: &mut Printer,
 ) -> Result<(Batch, Option<u32>), Error> {
-    let (begin, mut at) = (Instant::now(), Position::default());
+    let begin = Instant::now();
+    let mut at = Position::default();
     let mut identity = Identity::default();
     loop {
         let path = format!("/api/batches/{id}/output?number={}&offset={}", at.number, at.offset);

@@ -57,8 +57,8 @@ impl Printer {
         let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {pos}/{len}  {msg}  {eta:>3}");
         let style = style.expect("the template is valid").progress_chars("=> ");
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
-        let (bar, is_terminal) =
-            (bar.with_style(style).with_finish(ProgressFinish::AndClear), io::stdout().is_terminal());
+        let bar = bar.with_style(style).with_finish(ProgressFinish::AndClear);
+        let is_terminal = io::stdout().is_terminal();
         Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None, withheld: Vec::new() }
     }
 

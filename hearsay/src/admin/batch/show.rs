@@ -122,7 +122,8 @@ pub(super) fn shorten(text: &str) -> String {
 /// Runs `hearsay batch ls`. A limit of 0 lists all batches.
 pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<(), Error> {
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let (mut batches, mut after) = (Vec::new(), String::new());
+    let mut batches = Vec::new();
+    let mut after = String::new();
     while batches.len() <= limit {
         let page: Vec<Box<serde_json::value::RawValue>> = client.read(&format!("/api/batches{after}")).await?;
         for text in &page {
@@ -200,7 +201,8 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
 pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usize) -> Result<Vec<Item>, Error> {
     let mut items: Vec<Item> = Vec::new();
     loop {
-        let (from, wanted) = (items.last().map_or(0, |item| item.number + 1), ITEMS_MAX.min(limit - items.len()));
+        let from = items.last().map_or(0, |item| item.number + 1);
+        let wanted = ITEMS_MAX.min(limit - items.len());
         let path = format!("/api/batches/{id}/items?state={}&from={from}&limit={wanted}", state.name());
         let page: Vec<Item> = client.read(&path).await?;
         let is_last = page.len() < ITEMS_MAX;
@@ -213,6 +215,7 @@ pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usi
 
 fn item_row(item: Item) -> [String; 7] {
     let Item { number, item, state, reason, job, host, earlier_hosts, .. } = item;
-    let (attempts, reason) = ((earlier_hosts.len() + 1).to_string(), escape(&reason.unwrap_or_default()));
+    let attempts = (earlier_hosts.len() + 1).to_string();
+    let reason = escape(&reason.unwrap_or_default());
     [number.to_string(), state.name().to_owned(), host, job.to_string(), attempts, shorten(&item), reason]
 }

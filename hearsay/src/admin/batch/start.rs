@@ -146,7 +146,8 @@ fn warn_of_unexpanded(batch: &NewBatch) {
 
 /// Reads the file of items, checks each item and their number, and returns the file's text.
 fn read_list(path: &Path) -> Result<String, Error> {
-    let (name, remedy) = (if path == "-" { Path::new("standard input") } else { path }, "split the batch");
+    let name = if path == "-" { Path::new("standard input") } else { path };
+    let remedy = "split the batch";
     let bytes = match path == "-" {
         true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
         false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
@@ -158,7 +159,9 @@ fn read_list(path: &Path) -> Result<String, Error> {
         return Err(Error::Usage(format!("{} has NUL characters: {remedy}", name.display())));
     }
 
-    let (text, mut count, mut padded) = (input::decode(&bytes, name)?, 0, None);
+    let text = input::decode(&bytes, name)?;
+    let mut count = 0;
+    let mut padded = None;
     for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
         padded = padded.or((item != item.trim()).then_some(line));

@@ -391,11 +391,13 @@ impl Demo {
     /// steps run, and the daemons that the hooks have started. Cancelling a task would not stop them.
     fn of_steps(&self) -> io::Result<Vec<Pid>> {
         let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
-        let (task, step) = (format!("HEARSAY_TASK={folder}"), format!("HEARSAY_STEP={folder}"));
+        let task = format!("HEARSAY_TASK={folder}");
+        let step = format!("HEARSAY_STEP={folder}");
         let read = |entry: fs::DirEntry| {
             let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
             let read = |name| fs::read(entry.path().join(name)).map(|it| String::from_utf8_lossy(&it).into_owned());
-            let (arguments, variables) = (read("cmdline").ok()?, read("environ").ok()?);
+            let arguments = read("cmdline").ok()?;
+            let variables = read("environ").ok()?;
             let has = |words: &str, start: &str| words.split('\0').any(|word| word.starts_with(start));
 
             let is_step = arguments.split('\0').nth(1) == Some("step");

@@ -33,7 +33,9 @@ pub(in crate::admin) async fn read(
     id: JobId,
     filter: &Filter,
 ) -> Result<Vec<(Stage, Vec<Outcome>)>, Error> {
-    let (mut stream, mut collector, mut stages) = (Stream::new(client, id, filter), Collector::default(), Vec::new());
+    let mut stream = Stream::new(client, id, filter);
+    let mut collector = Collector::default();
+    let mut stages = Vec::new();
     loop {
         let frame = stream.next().await?;
         // A stage is complete when the next stage begins or the stream ends.

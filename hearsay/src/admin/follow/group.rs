@@ -67,7 +67,8 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
             [first, .., last] => format!("{}-{}", first.digits, last.digits),
             _ => run[0].digits.to_owned(),
         });
-        let (ranges, Numbered { before, after, .. }) = (ranges.collect::<Vec<_>>().join(","), &family[0]);
+        let ranges = ranges.collect::<Vec<_>>().join(",");
+        let Numbered { before, after, .. } = &family[0];
         if family.len() > 1 { format!("{before}[{ranges}]{after}") } else { format!("{before}{ranges}{after}") }
     });
     families.collect::<Vec<_>>().join(",")

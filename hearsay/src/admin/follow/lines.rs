@@ -82,7 +82,8 @@ mod tests {
     use super::*;
 
     fn show<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> String {
-        let (mut lines, mut out) = (Lines::default(), String::new());
+        let mut lines = Lines::default();
+        let mut out = String::new();
         chunks.into_iter().for_each(|chunk| lines.push(chunk, ">", &mut out));
         lines.finish(">", &mut out);
         out

@@ -195,7 +195,8 @@ async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
 /// if `live` is given.
 async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
     let filter = Filter { follow: true, without_output: live.is_none(), ..Filter::default() };
-    let (mut stream, mut progress) = (Stream::new(client, job.id, &filter), Progress::new(job, is_quiet));
+    let mut stream = Stream::new(client, job.id, &filter);
+    let mut progress = Progress::new(job, is_quiet);
     stream.identity.confirm(job.created_at, format_args!("job {}", job.id))?;
 
     while let Some(frame) = stream.next().await? {

@@ -155,7 +155,8 @@ impl<'a> Stream<'a> {
     /// Waits before the next attempt to connect, or returns `error` if the attempts have failed for too long.
     async fn pause(&mut self, error: Error) -> Result<(), Error> {
         if self.failing_since.is_none() {
-            let (id, seconds) = (self.id, RECONNECT_TIMEOUT.as_secs());
+            let id = self.id;
+            let seconds = RECONNECT_TIMEOUT.as_secs();
             output::complain(format_args!("lost the connection while reading job {id}: retrying for {seconds} s"));
         }
 
@@ -214,7 +215,8 @@ impl Position {
         if self.ended.contains(host) {
             return 0;
         }
-        let (known, end) = (self.offsets.entry(host.to_owned()).or_default(), offset.saturating_add(length));
+        let known = self.offsets.entry(host.to_owned()).or_default();
+        let end = offset.saturating_add(length);
         let new = end.saturating_sub(*known).min(length);
         *known = end.max(*known);
         new

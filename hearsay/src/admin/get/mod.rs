@@ -60,7 +60,8 @@ impl Arguments {
             || Error::Usage(format!("{remote} is a folder: name a file, or add --recursive and end with its name"));
         let path = if recursive { remote.trim_end_matches('/') } else { &remote };
         let name = Path::new(path).file_name().and_then(|name| name.to_str()).filter(|_| !path.ends_with('/'));
-        let (name, mut step) = (name.ok_or_else(is_folder)?, Get::new(path.to_owned()));
+        let name = name.ok_or_else(is_folder)?;
+        let mut step = Get::new(path.to_owned());
         (step.recursive, step.glob, step.exclude) = (recursive, glob, exclude);
         step.check().map_err(Error::Usage)?;
 
@@ -128,8 +129,12 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
     let width = job.tasks().map(|(_, task)| task.host.len()).max().unwrap_or(0);
 
     let start = |task: &Task| {
-        let (client, destination, bar) = (client.clone(), Arc::clone(destination), bar.clone());
-        let (id, host, failure) = (job.id, task.host.clone(), task.failure());
+        let client = client.clone();
+        let destination = Arc::clone(destination);
+        let bar = bar.clone();
+        let id = job.id;
+        let host = task.host.clone();
+        let failure = task.failure();
         tokio::spawn(async move {
             let saved = match failure {
                 Some(failure) => Err(failure),
@@ -139,7 +144,9 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         })
     };
 
-    let (mut tasks, mut running, mut failed) = (job.tasks(), VecDeque::new(), 0);
+    let mut tasks = job.tasks();
+    let mut running = VecDeque::new();
+    let mut failed = 0;
     loop {
         running.extend(tasks.by_ref().take(DOWNLOADS_MAX - running.len()).map(|(_, task)| start(task)));
         let Some(next) = running.pop_front() else { return Ok(failed) };

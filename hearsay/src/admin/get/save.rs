@@ -84,7 +84,8 @@ impl Destination {
         let path = self.path.join(host).join(if is_pattern { "" } else { &self.name }).display().to_string();
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
 
-        let (mut partial, mut outage) = (None::<Partial>, Outage::default());
+        let mut partial = None::<Partial>;
+        let mut outage = Outage::default();
         let partial = loop {
             let attempt = async {
                 let offset = partial.as_ref().map_or(0, |partial| partial.received);

@@ -105,7 +105,8 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
 
 /// Creates one entry below `top`. A file or link gets a temporary name first, and then replaces any existing one.
 fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
-    let (names, mode): (Vec<&OsStr>, u32) = (path.iter().collect(), entry.header().mode()? & 0o755);
+    let names: Vec<&OsStr> = path.iter().collect();
+    let mode: u32 = entry.header().mode()? & 0o755;
     let Some((name, folders)) = names.split_last() else { return Ok(()) };
 
     let folder = folders.iter().try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
@@ -143,7 +144,8 @@ mod tests {
         fs::create_dir(place.path().join("top")).unwrap();
         let mut archive = Builder::new(tempfile::tempfile().unwrap());
         for &(kind, path, target) in entries {
-            let (mut header, path) = (Header::new_gnu(), path.replace("PLACE", place.path().to_str().unwrap()));
+            let mut header = Header::new_gnu();
+            let path = path.replace("PLACE", place.path().to_str().unwrap());
             // The raw header is filled in, because the `tar` crate would refuse to set such hostile paths.
             header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
             header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
@@ -154,7 +156,8 @@ mod tests {
             archive.append(&header, io::empty()).unwrap();
         }
 
-        let (top, get) = (File::open(place.path().join("top")).unwrap().into(), Get::new("/etc/a".to_owned()));
+        let top = File::open(place.path().join("top")).unwrap().into();
+        let get = Get::new("/etc/a".to_owned());
         let error = unpack(&archive.into_inner().unwrap(), &top, &get.selection().unwrap(), outside_links).unwrap_err();
 
         assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1);

@@ -75,7 +75,8 @@ impl Plan {
         text::check_name("--prefix", &format!("{}a", rules.prefix))
             .map_err(|_| "--prefix may have letters, digits, `-`, `_` and `.`, with a letter or digit first")?;
 
-        let (mut plan, mut labels) = (Self::default(), BTreeMap::new());
+        let mut plan = Self::default();
+        let mut labels = BTreeMap::new();
         for group in &inventory.groups {
             match rules.label(group) {
                 Ok(label) => labels.insert(group, label),
@@ -98,7 +99,8 @@ impl Plan {
                 .map(|(label, _)| label.clone())
                 .partition(|label| rules.prune || alias.is_some() && known.contains(label));
 
-            let (added, alias) = (host.lacking(&wanted)?, alias.map(str::to_owned));
+            let added = host.lacking(&wanted)?;
+            let alias = alias.map(str::to_owned);
             let change = Change { host: host.name.clone(), alias, added, removed, kept, error: None };
             let count = host.labels.len() + change.added.len() - change.removed.len();
             if count > LABELS_MAX {
@@ -174,7 +176,8 @@ fn pair<'a>(
         (|name, _| short(name), |host| short(&host.name)),
     ];
 
-    let (mut pairs, mut taken) = (BTreeMap::new(), BTreeSet::new());
+    let mut pairs = BTreeMap::new();
+    let mut taken = BTreeSet::new();
     for (listed_key, enrolled_key) in &ways[..ways.len() - usize::from(!short_names)] {
         let mut sides = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
         for (name, key) in hosts.iter().filter_map(|(name, host)| Some((name, listed_key(name, host)?))) {
@@ -248,7 +251,8 @@ mod tests {
 
     #[test]
     fn a_prefix_admits_more_groups_and_limits_pruning() {
-        let (text, hosts) = ("[cluster]\nh1\n[_a]\nh1\n[a+b]\nh1", ["h1 - gpu=true g.old=true"]);
+        let text = "[cluster]\nh1\n[_a]\nh1\n[a+b]\nh1";
+        let hosts = ["h1 - gpu=true g.old=true"];
         assert_eq!(plan(text, &hosts, &Rules::default()).unwrap().skipped_groups.len(), 3);
         let plan = plan(text, &hosts, &Rules { prefix: "g.".to_owned(), prune: true, short_names: false }).unwrap();
         assert_eq!([plan.hosts[0].added.join(" "), plan.hosts[0].removed.join(" ")], ["g._a g.cluster", "g.old"]);

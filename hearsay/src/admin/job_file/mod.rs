@@ -29,7 +29,8 @@ impl From<toml::de::Error> for Mistake {
 impl Mistake {
     /// Converts the mistake into an error with the file's path and the line number. `text` is the file's content.
     fn explain(self, path: &Path, text: &str) -> Error {
-        let (Self(span, message), path) = (self, path.display());
+        let Self(span, message) = self;
+        let path = path.display();
         let Some(before) = span.and_then(|span| text.get(..span.start)) else {
             return Error::Usage(format!("{path}: {message}"));
         };

@@ -50,7 +50,8 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
     }
 
     for (name, declaration) in table {
-        let (name, mistake) = (name.get_ref(), |message| Mistake(Some(declaration.span()), message));
+        let name = name.get_ref();
+        let mistake = |message| Mistake(Some(declaration.span()), message);
         if !is_name(name) {
             return Err(mistake(format!("`{name}` is not a name: use letters, digits, `_` and `-`")));
         }
@@ -89,7 +90,9 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
             }
         }
         DeValue::Array(words) => {
-            let (mut has_interpreter, mut is_code, mut is_option_name) = (false, false, false);
+            let mut has_interpreter = false;
+            let mut is_code = false;
+            let mut is_option_name = false;
             for word in words.iter_mut() {
                 replace_in(word, values, is_code)?;
                 let word = word.get_ref().as_str().unwrap_or_default();

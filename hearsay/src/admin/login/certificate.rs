@@ -38,7 +38,8 @@ impl Proof {
         let refused = |reason: Distrust| Error::Failed(format!("cannot use {url}: {reason}"));
         chain.check_period().map_err(refused)?;
 
-        let (found, pinned) = (chain.fingerprint(), Trust::Pinned(chain.own.clone()));
+        let found = chain.fingerprint();
+        let pinned = Trust::Pinned(chain.own.clone());
         let passes = |trust: Trust| trust.check(&chain, url.name()).map(|()| trust);
         match (self.fingerprint, authorities, old) {
             (Some(given), ..) if given == found => Ok(pinned),
@@ -75,7 +76,8 @@ impl Proof {
 /// Warns that nothing confirms the certificate. This is not an error, because scripts written for earlier releases rely
 /// on the login continuing.
 fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
-    let (address, fingerprint) = (url.address(), chain.fingerprint());
+    let address = url.address();
+    let fingerprint = chain.fingerprint();
     output::complain(format_args!("the fingerprint of {address} is {fingerprint}: compare it with the one in its log"));
     if let Distrust::Name { .. } = reason {
         output::complain(format_args!("warning: {reason}"));

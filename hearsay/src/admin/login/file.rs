@@ -103,13 +103,15 @@ impl Login {
         let fits_version_1 = self.url.path.is_empty() && self.url.is_https == certificate.is_some();
         let (version, server) =
             if fits_version_1 { (None, self.url.address()) } else { (Some(VERSION), self.url.to_string()) };
-        let (account, token) = (self.account.clone(), self.token.clone());
+        let account = self.account.clone();
+        let token = self.token.clone();
         toml::to_string(&Stored { version, server, certificate, authorities, account, token }).map_err(Error::failed)
     }
 
     /// Writes the file, which only its owner can read.
     pub(super) fn save(&self, path: &Path) -> Result<(), Error> {
-        let (text, folder) = (self.text()?, path.parent().unwrap_or(Path::new(".")));
+        let text = self.text()?;
+        let folder = path.parent().unwrap_or(Path::new("."));
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
             base::atomic::write(path, text.as_bytes())

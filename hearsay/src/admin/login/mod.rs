@@ -83,7 +83,8 @@ pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
 /// Returns the text of a login file for a program. It is a copy of the current login with the token from `answer`, the
 /// server's JSON response, and with another account if one is given.
 pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
-    let (login, Token { token }) = (read()?, parse(answer)?);
+    let login = read()?;
+    let Token { token } = parse(answer)?;
     Login { account: account.unwrap_or(login.account), token, ..login }.text()
 }
 
@@ -123,7 +124,8 @@ pub(crate) fn is_at_port(path: &Path, port: u16) -> Result<bool, Error> {
 fn read() -> Result<Login, Error> {
     let path = file()?;
     Login::find(&path)?.ok_or_else(|| {
-        let (state, path) = (if path.exists() { "is empty" } else { "does not exist" }, path.display());
+        let state = if path.exists() { "is empty" } else { "does not exist" };
+        let path = path.display();
         Error::Failed(match variable(VARIABLE) {
             Some(_) => {
                 format!("no login yet: {VARIABLE} names {path}, which {state}. Correct it, or: hearsay login URL")

@@ -116,8 +116,8 @@ impl Packages {
                 |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
             let architecture = self.packages.iter().any(is_other).then(|| format!(":{}", upgrade.architecture));
 
-            let (name, notes) =
-                (upgrade.name.clone() + &architecture.unwrap_or_default(), Vec::from_iter(notes.into_iter().flatten()));
+            let name = upgrade.name.clone() + &architecture.unwrap_or_default();
+            let notes = Vec::from_iter(notes.into_iter().flatten());
             let cells = [
                 &name,
                 upgrade.old.as_deref().unwrap_or("-"),

@@ -80,7 +80,8 @@ impl Arguments {
 
     /// Starts a job in which the hosts `on` search for updates, waits for it, and returns the ended job.
     async fn search(&self, client: &Client, on: &str) -> Result<Job, Error> {
-        let (mut body, mut interrupts) = (json!({ "on": on }), Interrupts::catch()?);
+        let mut body = json!({ "on": on });
+        let mut interrupts = Interrupts::catch()?;
         self.sources.add_to(&mut body);
 
         let job: Job = parse(&submit::send(client, "/api/patches/pending", &body.to_string(), None).await?)?;
@@ -104,7 +105,9 @@ impl Arguments {
             groups.map(|group| &group.upgrade.name).collect::<BTreeSet<_>>().len()
         };
         let affected = found.packages.iter().flat_map(|group| &group.hosts).collect::<BTreeSet<_>>().len();
-        let (all, security, count) = (names(false), names(true), hosts.len());
+        let all = names(false);
+        let security = names(true);
+        let count = hosts.len();
         let kind = if self.security { "security updates" } else { "updates" };
 
         match all {

@@ -61,7 +61,8 @@ fn adapt(flag: Arg) -> Arg {
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { name, cron, zone, replace, job, param, sync, patch: _, apply } = self;
-        let (mut body, dry_run) = (json!({ "name": name, "cron": cron, "zone": zone }), apply.rollout.dry_run);
+        let mut body = json!({ "name": name, "cron": cron, "zone": zone });
+        let dry_run = apply.rollout.dry_run;
         let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
 
         // The old schedule is read only for the warning below, so a failure to read it is ignored.

@@ -104,7 +104,8 @@ fn path(name: &str) -> Result<String, Error> {
 impl Run {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { name, key, detach, style } = self;
-        let (has_key, interrupts) = (key.is_some(), (!detach).then(Interrupts::catch).transpose()?);
+        let has_key = key.is_some();
+        let interrupts = (!detach).then(Interrupts::catch).transpose()?;
 
         let text = submit::send(client, &(path(&name)? + "/run"), "", key).await?;
         let Started { kind, job, replayed } = parse(&text)?;

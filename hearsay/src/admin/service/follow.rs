@@ -83,7 +83,8 @@ fn say(line: impl std::fmt::Display) {
 /// Prints the output of a job's hosts until the job ends. The name of a stage is printed before the stage's first line.
 async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
     let filter = Filter { follow: true, ..Filter::default() };
-    let (mut stream, mut heading) = (Stream::new(client, job, &filter), None);
+    let mut stream = Stream::new(client, job, &filter);
+    let mut heading = None;
     // The output of each host that does not form a complete line yet.
     let mut rests = BTreeMap::<String, Vec<u8>>::new();
 

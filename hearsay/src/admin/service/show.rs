@@ -165,7 +165,8 @@ impl Operation {
         let debt = |Debt { host, role, reason, .. }: &Debt| {
             format!("{role} on {host} is not rolled back: {}", escape(reason.as_deref().unwrap_or("waiting")))
         };
-        let (name, skipped) = (&self.service, self.skipped.join(", "));
+        let name = &self.service;
+        let skipped = self.skipped.join(", ");
 
         let advice = match self.state {
             update::State::RollingBack => Some("the server rolls the rest back as soon as it can".to_owned()),
@@ -229,7 +230,8 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
     }
 
     let row = |(it, _): &(Status, _)| {
-        let (stack, version) = (format!("{} {}", it.stack, it.stack_version), it.settings_version.to_string());
+        let stack = format!("{} {}", it.stack, it.stack_version);
+        let version = it.settings_version.to_string();
         let healthy = format!("{}/{}", it.count(State::Healthy), it.members.len());
         [it.name.clone(), it.cluster.clone(), stack, it.wanted().0.to_owned(), healthy, version, it.notes().join(", ")]
     };
@@ -241,7 +243,8 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
 pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<(), Error> {
     let text = client.get(path).await?;
     let service: Status = parse(&text)?;
-    let (Status { name, stack, stack_version, settings_version, .. }, (wanted, good)) = (&service, service.wanted());
+    let Status { name, stack, stack_version, settings_version, .. } = &service;
+    let (wanted, good) = service.wanted();
 
     let untested = if service.untested { " (untested)" } else { "" };
     let mut lines =
@@ -284,7 +287,8 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
         let default = defaults.get(name).filter(|default| *default != value).map(ToString::to_string);
         [name.clone(), escape(&value.to_string()), escape(&default.unwrap_or_default())]
     };
-    let (more, rows) = (more.collect::<String>(), table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row)));
+    let more = more.collect::<String>();
+    let rows = table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row));
     output::print(format_args!("settings version {version}: {stack} {stack_version}{more}\n{rows}"))
 }
 
@@ -298,7 +302,9 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
     let row = |it: Operation| {
         let detail: Vec<String> =
             list_changes(&it.changes).into_iter().chain(it.reason.as_deref().map(escape)).collect();
-        let (id, version, state) = (it.id.to_string(), it.settings_version.to_string(), it.state.name().to_owned());
+        let id = it.id.to_string();
+        let version = it.settings_version.to_string();
+        let state = it.state.name().to_owned();
         [id, it.kind, state, version, it.author, it.created_at.to_string(), detail.join("; ")]
     };
     let head = ["JOB", "KIND", "STATE", "SETTINGS", "BY", "STARTED", "DETAIL"];
@@ -313,7 +319,8 @@ impl fmt::Display for Preview {
             diff.lines().try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
         }
 
-        let (changed, all) = (self.members.iter().filter(|member| member.changed).count(), self.members.len());
+        let changed = self.members.iter().filter(|member| member.changed).count();
+        let all = self.members.len();
         write!(f, "dry run: settings version {} would change {changed} of {all} members", self.settings_version)
     }
 }

@@ -54,7 +54,8 @@ pub(super) async fn run(
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
     let Update { id, release, .. } = parse::<SavedUpdate>(&text)?.update;
-    let (noun, path) = (release.noun(), Family::of(&release).path());
+    let noun = release.noun();
+    let path = Family::of(&release).path();
 
     let mut work = pin!(watch(client, text, json));
     // This future cancels the update at the first signal, and completes only at the second.
@@ -100,18 +101,24 @@ fn say(line: impl Display) {
 ///
 /// With `is_quiet`, only warnings are printed, and they go to standard error.
 async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
-    let (begin, mut saved) = (Instant::now(), parse::<SavedUpdate>(&text)?);
-    let (id, release) = (saved.update.id, &saved.update.release);
+    let begin = Instant::now();
+    let mut saved = parse::<SavedUpdate>(&text)?;
+    let id = saved.update.id;
+    let release = &saved.update.release;
     let path = format!("{}/{id}", Family::of(release).path());
 
     if !is_quiet && saved.update.state == State::Running {
-        let (noun, title, hosts) = (release.noun(), release.title(), count(&saved.hosts));
+        let noun = release.noun();
+        let title = release.title();
+        let hosts = count(&saved.hosts);
         say(format_args!("{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"));
         let job = Job::read(client, id).await.ok().filter(|job| job.state == job::State::Pending);
         job.and_then(|job| job.reason).into_iter().for_each(|reason| say(escape(&reason)));
     }
 
-    let (mut told, mut has_failed, mut has_listed) = (BTreeMap::new(), false, saved.update.state != State::Running);
+    let mut told = BTreeMap::new();
+    let mut has_failed = false;
+    let mut has_listed = saved.update.state != State::Running;
     // The warnings of an update that is no longer running count as printed, so that a rollback does not repeat them.
     let mut warned = BTreeSet::new();
     if has_listed {
@@ -175,7 +182,8 @@ fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
 
 /// Returns the text that describes a host's progress, or `None` if its state is not worth a line.
 fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
-    let (canary, is_patch) = (if row.canary { " (canary)" } else { "" }, release.is_patch());
+    let canary = if row.canary { " (canary)" } else { "" };
+    let is_patch = release.is_patch();
     let version = if is_patch { "packages" } else { &release.version };
 
     Some(match (row.state, &row.previous, &row.reason) {
@@ -201,7 +209,9 @@ fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
 /// Prints the result of a settled update, and fails unless it has reached `goal`. With `--json`, `json` holds the text
 /// to print.
 async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, goal: Goal) -> Result<(), Error> {
-    let (id, state, noun) = (saved.update.id, saved.update.state, saved.update.release.noun());
+    let id = saved.update.id;
+    let state = saved.update.state;
+    let noun = saved.update.release.noun();
     let is_unchanged = saved.hosts.iter().all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
         Goal::New => state == State::Successful,

@@ -26,13 +26,15 @@ pub(in crate::admin) async fn list(
     json: bool,
 ) -> Result<(), Error> {
     let name = name.map(|name| format!("name={}&", encode(&name))).unwrap_or_default();
-    let (limit, path) = (if limit == 0 { usize::MAX } else { limit }, family.path());
+    let limit = if limit == 0 { usize::MAX } else { limit };
+    let path = family.path();
     let head = match family {
         Family::Updates => ["UPDATE", "STATE", "NAME", "VERSION", "KIND", "HOSTS", "BY", "STARTED (UTC)"],
         Family::Patches => ["PATCH", "STATE", "CHOICE", "PACKAGES", "SECURITY", "HOSTS", "BY", "STARTED (UTC)"],
     };
 
-    let (mut rows, mut position) = (vec![head.map(String::from)], String::new());
+    let mut rows = vec![head.map(String::from)];
+    let mut position = String::new();
     'pages: loop {
         // One more entry than needed is requested, to find out whether the limit cuts the list short.
         let wanted = (limit - (rows.len() - 1)).saturating_add(1);
@@ -62,7 +64,8 @@ pub(in crate::admin) async fn list(
 
 /// Returns the row of an update or a patch in the list.
 fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
-    let (release, started) = (update.release, update.created_at.to_string().replace(" UTC", ""));
+    let release = update.release;
+    let started = update.created_at.to_string().replace(" UTC", "");
     let count = |only_security: bool| {
         let upgrades = update.packages.iter().map(|it| &it.upgrade).filter(|it| it.security || !only_security);
         upgrades.map(|it| &it.name).collect::<BTreeSet<_>>().len().to_string()
@@ -84,7 +87,8 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let saved: SavedUpdate = parse(text)?;
-    let (update, release) = (&saved.update, &saved.update.release);
+    let update = &saved.update;
+    let release = &saved.update.release;
     let kind = if release.is_patch() { String::new() } else { format!(" ({})", release.kind.name()) };
     output::print(format_args!("{}{kind}, started by {} at {}", release.title(), update.author, update.created_at))?;
     if !update.packages.is_empty() {
@@ -94,7 +98,8 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     let row = |row: &UpdateHost| {
         let jobs = std::iter::once(&update.id).chain(&row.jobs).filter(|_| row.state != HostState::Skipped);
         let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
-        let (previous, reason) = (previous(release, row), escape(row.reason.as_deref().unwrap_or_default()));
+        let previous = previous(release, row);
+        let reason = escape(row.reason.as_deref().unwrap_or_default());
         [row.host.clone(), state(row).to_owned(), previous, jobs, reason]
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
@@ -149,7 +154,8 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
     output::print(output::table(&std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>()))?;
 
     waits_for.iter().try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
-    let (title, hosts) = (release.title(), count(&hosts));
+    let title = release.title();
+    let hosts = count(&hosts);
     output::print(format_args!("dry run: would install {title} on {hosts}, {parallel} at a time"))
 }
 

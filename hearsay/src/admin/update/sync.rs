@@ -31,7 +31,8 @@ struct Synced {
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let (name, mut body) = (&self.name, json!({}));
+        let name = &self.name;
+        let mut body = json!({});
         self.rollout.add_to(&mut body)?;
         let path = format!("/api/components/{}/sync", encode(name));
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;

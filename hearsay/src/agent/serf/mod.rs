@@ -142,7 +142,8 @@ impl Import<'_> {
     /// Imports the protocol's profile, the time for which former members are listed, and `disable_coordinates`.
     fn protocol(&mut self) -> Result<(), Error> {
         self.copy("profile", "protocol")?;
-        let (failed, left) = (self.lifetime("reconnect_timeout")?, self.lifetime("tombstone_timeout")?);
+        let failed = self.lifetime("reconnect_timeout")?;
+        let left = self.lifetime("tombstone_timeout")?;
         let Settings { config, warnings, .. } = &mut *self.settings;
         // Serf has separate times for failed members and for members that have left, but Hearsay has only one.
         let wanted = failed.as_ref().or(left.as_ref()).map_or(TOMBSTONE_LIFETIME, |(_, time)| *time);

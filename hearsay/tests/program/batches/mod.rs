@@ -67,7 +67,8 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
 #[test]
 fn failed_items_are_named_and_only_they_are_retried() {
     let demo = Demo::up("2");
-    let (runs, cure) = (demo.0.path("runs"), demo.0.path("cure"));
+    let runs = demo.0.path("runs");
+    let cure = demo.0.path("cure");
     // Item 2 fails until the file `cure` exists.
     let script = format!("echo {{}} | tee -a {}; [ {{}} != 2 ] || [ -e {} ]", runs.display(), cure.display());
 

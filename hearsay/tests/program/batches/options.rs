@@ -17,7 +17,8 @@ fn run(demo: &Demo, arguments: &[&str]) -> Ended {
 #[test]
 fn replacement_strings_are_expanded_or_draw_a_warning() {
     let demo = Demo::up("1");
-    let (list, folder) = (demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n"), demo.0.path("").display().to_string());
+    let list = demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n");
+    let folder = demo.0.path("").display().to_string();
     let rename = |more: &[&str]| {
         run(&demo, &[&["--each", &list, "--cwd", &folder], more, &["--", "mv", "{}", "{.}.md"]].concat())
     };
@@ -47,7 +48,8 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
     let demo = Demo::up("1");
     // The script fails until the file `cure` exists.
     let script = demo.0.write("work.sh", "test -e cure && echo $1 $HEARSAY_ITEM $A $B $(cat) $(id -u)\n");
-    let (secrets, folder) = (demo.0.write("secrets", "B=from-file\n"), demo.0.path("").display().to_string());
+    let secrets = demo.0.write("secrets", "B=from-file\n");
+    let folder = demo.0.path("").display().to_string();
     let user = rustix::process::geteuid().as_raw().to_string();
     let flags = ["--script", &script, "--env", "A=hunter2", "--env-file", &secrets, "--cwd", &folder, "--user", &user];
 

@@ -21,9 +21,12 @@ fn up(place: Place, flags: &[&str]) -> Demo {
 
 #[test]
 fn services_that_never_respond_delay_no_job() {
-    let (place, silent) = (Place::new(0), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (address, folder) = (silent.local_addr().unwrap(), place.path("drop"));
-    let (kafka, redis) = (format!("kafka://ci:secret@{address}?sasl=plain"), format!("redis://:secret@{address}"));
+    let place = Place::new(0);
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let folder = place.path("drop");
+    let kafka = format!("kafka://ci:secret@{address}?sasl=plain");
+    let redis = format!("redis://:secret@{address}");
     let flags =
         format!("--kafka {kafka} --kafka-account admin --redis {redis} --redis-account admin --drop-account admin");
     let demo = up(place, &flags.split(' ').chain(["--drop", folder.to_str().unwrap()]).collect::<Vec<_>>());

@@ -35,12 +35,14 @@ impl Site {
 #[test]
 fn a_server_moves_and_its_host_is_not_enrolled_again() {
     let site = Site::new(191);
-    let (http, old) = (site.place.address(200), site.place.address(201));
+    let http = site.place.address(200);
+    let old = site.place.address(201);
     let mut server = site.serve(&["--http", &http, "--listen", &old]);
     site.wait_for_log("which only this machine can reach", 1);
     site.print("login", &["login", &http]);
 
-    let (token, data) = (site.join_token().to_string(), site.file("host"));
+    let token = site.join_token().to_string();
+    let data = site.file("host");
     let mut agent = site.place.start(1, &["--data", &data, "--join", "", "--server", &token]);
     site.wait_for_host();
     let enrolment = site.read("host/server");
@@ -72,7 +74,8 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
 #[test]
 fn tokens_and_gossip_have_the_advertised_address() {
     let site = Site::new(192);
-    let (http, listen) = (site.place.address(200), site.place.address(201));
+    let http = site.place.address(200);
+    let listen = site.place.address(201);
     let mut server = site.serve(&["--http", &http, "--listen", &listen, "--advertise", "127.0.192.9:17481"]);
     site.print("login", &["login", &http]);
 

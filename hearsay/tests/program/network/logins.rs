@@ -48,7 +48,8 @@ impl Authority {
     }
 
     fn new() -> Self {
-        let (params, key) = (Self::params(), key());
+        let params = Self::params();
+        let key = key();
         Self { pem: pem("CERTIFICATE", params.self_signed(&key).unwrap().der()), issuer: Issuer::new(params, key) }
     }
 
@@ -108,7 +109,9 @@ impl Server {
 
 #[test]
 fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
-    let (authority, stranger, first) = (Authority::new(), Authority::new(), key());
+    let authority = Authority::new();
+    let stranger = Authority::new();
+    let first = key();
     let server = Server::start(186, &authority.issue(&first, "hearsay.example.org", VALID), &first);
     let site = &server.site;
     site.expect("login", &["login", &server.by_address], 0, "the password is sent although nothing confirms");
@@ -153,10 +156,14 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
 
 #[test]
 fn authorities_are_trusted_for_the_name_of_the_server() {
-    let (authority, stranger, first) = (Authority::new(), Authority::new(), key());
+    let authority = Authority::new();
+    let stranger = Authority::new();
+    let first = key();
     let server = Server::start(187, &authority.issue(&first, "localhost", VALID), &first);
-    let (site, url) = (&server.site, server.url.as_str());
-    let (ca, other) = (site.place.write("ca.pem", &authority.pem), site.place.write("other.pem", &stranger.pem));
+    let site = &server.site;
+    let url = server.url.as_str();
+    let ca = site.place.write("ca.pem", &authority.pem);
+    let other = site.place.write("other.pem", &stranger.pem);
 
     site.expect("ca", &["login", url, "--ca", &other], 1, "is not from an authority in ");
     site.expect("ca", &["login", &server.by_address, "--ca", &ca], 1, "is not for 127.0.0.1, but for localhost");
@@ -188,7 +195,8 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
 fn a_fingerprint_is_compared_before_the_password_is_sent() {
     let first = key();
     let server = Server::start(188, &Authority::new().issue(&first, "localhost", VALID), &first);
-    let (site, url) = (&server.site, server.url.as_str());
+    let site = &server.site;
+    let url = server.url.as_str();
 
     site.expect("login", &["login", url, "--fingerprint", &"0".repeat(64)], 1, "The password was not sent");
     site.expect("login", &["login", url, "--fingerprint", "AB:CD"], 2, "64 hexadecimal digits");
@@ -203,10 +211,12 @@ fn a_fingerprint_is_compared_before_the_password_is_sent() {
 
 #[test]
 fn an_expired_certificate_is_refused() {
-    let (authority, first) = (Authority::new(), key());
+    let authority = Authority::new();
+    let first = key();
     let expired = authority.issue(&first, "localhost", EXPIRED);
     let server = Server::start(189, &expired, &first);
-    let (site, url) = (&server.site, server.url.as_str());
+    let site = &server.site;
+    let url = server.url.as_str();
     site.wait_for_log("chain.pem expired at 2020-01-01", 1);
 
     let der: String = expired.lines().filter(|line| !line.starts_with('-')).collect();
@@ -224,11 +234,15 @@ fn an_expired_certificate_is_refused() {
 
 #[test]
 fn a_bad_file_leaves_the_old_certificate_in_use() {
-    let (authority, first, second) = (Authority::new(), key(), key());
+    let authority = Authority::new();
+    let first = key();
+    let second = key();
     let good = authority.issue(&first, "localhost", VALID);
     let mut server = Server::start(190, &good, &first);
-    let (site, fingerprint) = (&server.site, server.fingerprint());
-    let (chain, key) = (site.file("chain.pem"), site.file("key.pem"));
+    let site = &server.site;
+    let fingerprint = server.fingerprint();
+    let chain = site.file("chain.pem");
+    let key = site.file("key.pem");
     let check = ["server", "--data", "-", "--check-certificate", "--certificate", &chain, "--certificate-key", &key];
     assert!(site.print("login", &check).contains(&fingerprint));
 

@@ -51,7 +51,8 @@ impl Issued {
         let own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
         let own = own.signed_by(&key, &Issuer::new(authority("middle"), middle_key)).unwrap();
 
-        let (site, chain) = (Site::new(0), vec![own.der().clone(), middle.der().clone()]);
+        let site = Site::new(0);
+        let chain = vec![own.der().clone(), middle.der().clone()];
         site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
         site.place.write("chain.pem", &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>());
         site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der()));
@@ -72,7 +73,8 @@ impl Issued {
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = config.with_no_client_auth().with_single_cert(self.chain.clone(), key).unwrap();
 
-        let (is_postgres, (report, handshake)) = (url.starts_with("postgres"), mpsc::channel());
+        let is_postgres = url.starts_with("postgres");
+        let (report, handshake) = mpsc::channel();
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             if is_postgres {

@@ -7,7 +7,8 @@ use super::{World, assert_fails};
 #[test]
 fn any_file_arrives_as_it_is() {
     let world = World::new();
-    let (from, to) = (world.path("from"), world.path("to"));
+    let from = world.path("from");
+    let to = world.path("to");
     let put = |flags: &[&str]| world.run("put", &[&[from.as_str(), &to], flags].concat());
     let bytes = |count: u32| (0..count).map(|i| (i ^ i >> 9).to_le_bytes()[0]).collect::<Vec<u8>>();
 

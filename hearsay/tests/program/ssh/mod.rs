@@ -162,7 +162,8 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
 #[test]
 fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
     let world = World::new();
-    let (new, to) = (world.demo.0.write("new", "-ü %s \\n '\n"), world.demo.0.write("it's old", "old\n"));
+    let new = world.demo.0.write("new", "-ü %s \\n '\n");
+    let to = world.demo.0.write("it's old", "old\n");
     fs::set_permissions(&to, fs::Permissions::from_mode(0o640)).unwrap();
     let put = |flags: &[&str]| world.run("put", &[&[new.as_str(), &to], flags].concat());
 

@@ -22,7 +22,8 @@ fn sudo_is_used_only_for_what_the_login_cannot_do() {
         assert_eq!(ended.code, Some(0), "{ended:?}");
         fs::remove_file(world.path("bin/is-root")).is_ok()
     };
-    let (user, text) = (rustix::process::getuid().as_raw().to_string(), world.demo.0.write("text", "text\n"));
+    let user = rustix::process::getuid().as_raw().to_string();
+    let text = world.demo.0.write("text", "text\n");
 
     assert!(!uses_sudo("exec", &["--", "true"]));
     assert!(uses_sudo("exec", &["--user", &user, "--shell", "command -v reboot"]));

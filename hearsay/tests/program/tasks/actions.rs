@@ -42,7 +42,8 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
 
     let folder = pair.place.path("etc");
     fs::create_dir(&folder).unwrap();
-    let (file, link) = (folder.join("a.conf"), folder.join("link"));
+    let file = folder.join("a.conf");
+    let link = folder.join("link");
     fs::write(&file, "old\n").unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o640)).unwrap();
     // This fails unless the test runs as root. The file then keeps its owner, which is compared all the same.
@@ -95,7 +96,8 @@ fn a_file_whose_runner_was_killed_is_as_before() {
     let _agent = pair.agent();
     let mut session = pair.server.session();
 
-    let (old, new) = (pair.place.write("old", "old\n"), pair.place.path("new"));
+    let old = pair.place.write("old", "old\n");
+    let new = pair.place.path("new");
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
         session.send(ToHost::Order(Order { action: json!({ "file": file }).to_string(), ..order(number, "") }));

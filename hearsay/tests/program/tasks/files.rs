@@ -127,7 +127,8 @@ fn an_equal_file_is_left_alone_and_still_checked() {
     assert_eq!(host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(), "changed (mode 040)\n");
     assert_eq!(names(&host.folder).len(), 1);
 
-    let (file, link) = (host.write("a", 0o600), host.folder.join("b"));
+    let file = host.write("a", 0o600);
+    let link = host.folder.join("b");
     fs::hard_link(&file, &link).unwrap();
     let warning = format!("hearsay: warning: the other hard links of {} keep the old file", file.display());
     assert_eq!(host.put(&json!({ "to": file, "content": "new" })).unwrap(), format!("{warning}\nchanged (mode 600)\n"));
@@ -137,7 +138,8 @@ fn an_equal_file_is_left_alone_and_still_checked() {
 #[test]
 fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
     let mut host = Host::new(201);
-    let (file, plain) = (host.write("a", 0o600), host.write("plain", 0o640));
+    let file = host.write("a", 0o600);
+    let plain = host.write("plain", 0o640);
     let set = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
     let has_attributes = set(&file, "user.origin", b"x\0y").and_then(|()| set(&file, ACL, &acl(6))).is_ok();
     if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
@@ -207,7 +209,8 @@ fn a_file_gets_its_owner() {
 fn hosts_that_share_a_folder_take_turns() {
     let mut hosts = [203, 204, 205].map(Host::new);
     let folder = hosts[0].folder.clone();
-    let (old, new) = (hosts[0].write("old", 0o644), folder.join("new"));
+    let old = hosts[0].write("old", 0o644);
+    let new = folder.join("new");
 
     // Sends the same action to all hosts at once. Returns each host's log followed by its reason, in sorted order.
     let mut on_all = |file: Value| {
@@ -306,7 +309,8 @@ fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
     }
 
     let mut host = Host::new(210);
-    let (source, file) = (host.write("source", 0o644), host.write("a", 0o644));
+    let source = host.write("source", 0o644);
+    let file = host.write("a", 0o644);
     let mounted = Mounted::new(&["--bind"], &source, &file);
 
     for check in [json!(null), json!("true")] {

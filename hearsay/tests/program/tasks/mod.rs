@@ -353,7 +353,8 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     let keyring = fs::read_to_string(pair.place.path("data/keyring")).unwrap();
     assert!(keyring.starts_with("1 0f0f"));
 
-    let (data, bind) = (pair.data(), pair.place.address(2));
+    let data = pair.data();
+    let bind = pair.place.address(2);
     let flags = ["agent", "--bind", &bind, "--data", &data, "--server", &pair.server.token];
     let second = run(&[&flags[..], &["--api", pair.place.path("2.sock").to_str().unwrap()]].concat());
     let pid = agent.process.0.id();
@@ -371,7 +372,8 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
 #[test]
 fn wrong_tokens_and_refusals_are_explained() {
     let pair = Pair::new(100);
-    let (data, bind) = (pair.data(), pair.place.address(1));
+    let data = pair.data();
+    let bind = pair.place.address(1);
     let api = pair.place.path("n1.sock");
     // The stand-in server refuses to enrol a host with the name `stranger`.
     let common = ["agent", "--api", api.to_str().unwrap(), "--bind", &bind, "--name", "stranger"];

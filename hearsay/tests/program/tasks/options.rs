@@ -54,7 +54,8 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let _agent = pair.agent();
     let mut session = pair.server.session();
 
-    let (command, input) = (["../a b.sh", "1 2", "3"], STANDARD.encode("in\n"));
+    let command = ["../a b.sh", "1 2", "3"];
+    let input = STANDARD.encode("in\n");
     let script = |text: &str| json!({ "exec": { "command": command, "script": text, "stdin_base64": input } });
     let report = run(&mut session, 1, &script("echo \"$0\"; echo \"$1,$2\"; cat; exit 3"));
     let (path, rest) = report.text().split_once('\n').unwrap();

@@ -11,7 +11,8 @@ use crate::support::RELEASED_HOST;
 
 /// Copies the sample, and points it at the server of this test.
 fn restore(pair: &Pair) {
-    let (sample, data) = (format!("{RELEASED_HOST}/data"), pair.data());
+    let sample = format!("{RELEASED_HOST}/data");
+    let data = pair.data();
     assert!(Command::new("cp").args(["-RT", &sample, &data]).status().unwrap().success());
     assert!(Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap().success());
     let text = fs::read_to_string(pair.place.path("data/server")).unwrap();

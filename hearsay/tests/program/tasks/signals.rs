@@ -25,11 +25,13 @@ const PIDFD_OPEN: i64 = 434;
 /// Starts an agent for which the system call `call` fails with `error`. The seccomp filter is applied in a temporary
 /// thread, so that the agent inherits it and the test itself is not affected.
 fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
-    let (refuse, machine) = (SeccompAction::Errno(error.raw_os_error().cast_unsigned()), std::env::consts::ARCH);
+    let refuse = SeccompAction::Errno(error.raw_os_error().cast_unsigned());
+    let machine = std::env::consts::ARCH;
     let filter = SeccompFilter::new([(call, vec![])].into(), SeccompAction::Allow, refuse, machine.try_into().unwrap());
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
 
-    let (place, flags) = (&pair.place, ["--data", &pair.data(), "--server", &pair.server.token]);
+    let place = &pair.place;
+    let flags = ["--data", &pair.data(), "--server", &pair.server.token];
     let start = || seccompiler::apply_filter(&filter).map(|()| place.start(1, &flags)).unwrap();
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
 }

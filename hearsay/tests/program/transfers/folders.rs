@@ -20,11 +20,13 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     write(&demo, "new/secret", b"s", 0o600);
     fs::create_dir(path(&demo, "new/empty")).unwrap();
     symlink("bin/run", path(&demo, "new/start")).unwrap();
-    let (conf, outside) = (write(&demo, "app/app.conf", b"1", 0o640), write(&demo, "outside", b"o", 0o644));
+    let conf = write(&demo, "app/app.conf", b"1", 0o640);
+    let outside = write(&demo, "outside", b"o", 0o644);
     write(&demo, "app/data", b"d", 0o644);
     symlink(&outside, path(&demo, "app/secret")).unwrap();
 
-    let (local, remote) = (path(&demo, "new"), path(&demo, "app"));
+    let local = path(&demo, "new");
+    let remote = path(&demo, "app");
     let put = |to: &str, more: &[&str]| demo.run(&[&["put", &local, to, "--on", "h1"], more].concat());
 
     let dry = put(&remote, &["--dry-run"]).out;
@@ -67,7 +69,8 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
     write(&demo, "new/b/c", b"c", 0o644);
     let old = write(&demo, "app/a", b"old", 0o644);
     let surplus = write(&demo, "app/d/e", b"e", 0o644);
-    let (new, app) = (path(&demo, "new"), path(&demo, "app"));
+    let new = path(&demo, "new");
+    let app = path(&demo, "app");
 
     for (flags, job) in [(&[&*new, &app][..], "1"), (&[&file, &old], "2"), (&[&new, &app, "--delete"], "3")] {
         let mark = demo.0.path(&format!("runner-{job}"));

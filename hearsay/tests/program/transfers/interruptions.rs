@@ -35,7 +35,8 @@ fn largest_file(folder: &str) -> u64 {
 
 /// Pauses the server with SIGSTOP as soon as a file in `folder` has reached 1 MiB, and returns that file's size.
 fn freeze_server(demo: &Demo, folder: &str) -> u64 {
-    let (server, begin) = (pid(demo, "server"), Instant::now());
+    let server = pid(demo, "server");
+    let begin = Instant::now();
 
     // This loop polls by itself, because the transfer could finish during one of the pauses of `until`.
     while largest_file(folder) < 1 << 20 {
@@ -70,7 +71,8 @@ fn succeed(child: Child) -> (String, String) {
 fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     let demo = Demo::up("1");
     let content = binary(large_len());
-    let (local, remote) = (write(&demo, "large", &content, 0o644), write(&demo, "there/large", b"old", 0o644));
+    let local = write(&demo, "large", &content, 0o644);
+    let remote = write(&demo, "there/large", b"old", 0o644);
 
     // The server is killed twice for each command: once on the file's way to the server, and once on its way from
     // there.
@@ -102,8 +104,8 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
 #[test]
 fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
     let demo = Demo::up("1");
-    let (local, remote) =
-        (write(&demo, "large", &binary(large_len()), 0o644), write(&demo, "there/large", b"old", 0o644));
+    let local = write(&demo, "large", &binary(large_len()), 0o644);
+    let remote = write(&demo, "there/large", b"old", 0o644);
 
     let add = start(&demo, &["artifact", "add", &local]);
     freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
@@ -148,8 +150,10 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
 /// Forwards the HTTP requests of one client to the server. Like nginx, it answers 413 to a body of more than `max`
 /// bytes.
 fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
-    let (mut server, mut requests) = (TcpStream::connect(server)?, BufReader::new(client.try_clone()?));
-    let (mut from, mut to) = (server.try_clone()?, client.try_clone()?);
+    let mut server = TcpStream::connect(server)?;
+    let mut requests = BufReader::new(client.try_clone()?);
+    let mut from = server.try_clone()?;
+    let mut to = client.try_clone()?;
     thread::spawn(move || io::copy(&mut from, &mut to));
 
     loop {
@@ -180,7 +184,8 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
     let local = write(&demo, "large", &binary(3_000_000), 0o644);
 
     for (max, code) in [(1000, 1), (1_000_000, 0)] {
-        let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.clone());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let target = server.clone();
         let login = demo.0.write("proxy.toml", &login.replace(&server, &listener.local_addr().unwrap().to_string()));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
@@ -213,11 +218,13 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     saved["token"] = former.to_string().into();
     fs::write(&file, saved.to_string()).unwrap();
 
-    let (data, api) = (path(&demo, "demo/h1"), path(&demo, "h1.sock"));
+    let data = path(&demo, "demo/h1");
+    let api = path(&demo, "h1.sock");
     let mut agent = hearsay(&["agent", "--data", &data, "--name", "h1", "--bind", "127.0.0.1:0", "--api", &api]);
     let _agent = Process(agent.env("HEARSAY_SERVER", present).stderr(std::process::Stdio::null()).spawn().unwrap());
 
-    let (local, remote) = (write(&demo, "new", &binary(10), 0o644), path(&demo, "there"));
+    let local = write(&demo, "new", &binary(10), 0o644);
+    let remote = path(&demo, "there");
     let ended = demo.run(&["put", &local, &remote, "--on", "h1", "--wait", "30s", "--timeout", "20s"]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }

@@ -75,7 +75,8 @@ fn artifacts_are_added_listed_and_removed() {
 fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let demo = Demo::up("2");
     let content = binary(3_000_000);
-    let (local, remote) = (write(&demo, "new", &content, 0o755), write(&demo, "there/app", b"old", 0o640));
+    let local = write(&demo, "new", &content, 0o755);
+    let remote = write(&demo, "there/app", b"old", 0o640);
     let put = |more: &[&str]| demo.run(&[&["put", &local, &remote], more].concat());
 
     assert_eq!(put(&["--on", "h9"]).code, Some(1));
@@ -138,7 +139,8 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
 fn get_saves_each_hosts_file_below_its_own_folder() {
     let demo = Demo::up("3");
     let content = binary(1_000_000);
-    let (remote, folder) = (write(&demo, "there/key", &content, 0o4600), path(&demo, "got"));
+    let remote = write(&demo, "there/key", &content, 0o4600);
+    let folder = path(&demo, "got");
     // The download folders of h2 and h3 contain links that lead outside. `get` must not write through either of them.
     let outside = write(&demo, "outside/key", b"mine", 0o644);
     fs::create_dir_all(format!("{folder}/h2")).unwrap();

@@ -15,7 +15,9 @@ use crate::jobs::Demo;
 fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let demo = SharedDemo::join();
     let host = demo.host.as_str();
-    let (local, remote, got) = (path(&demo, "nginx"), path(&demo, "etc/nginx"), path(&demo, "got"));
+    let local = path(&demo, "nginx");
+    let remote = path(&demo, "etc/nginx");
+    let got = path(&demo, "got");
     let outside = write(&demo, "outside/site", b"mine", 0o644);
     // This path is too long for the name field of a plain tar header.
     let long = format!("nginx/{0}/{0}", "n".repeat(200));
@@ -59,7 +61,8 @@ fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
     let host = demo.host.as_str();
 
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary(10))] {
-        let (local, remote) = (write(&demo, name, &content, 0o644), path(&demo, &format!("new-{name}/a/")));
+        let local = write(&demo, name, &content, 0o644);
+        let remote = path(&demo, &format!("new-{name}/a/"));
         let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
         assert!(put(&["--parents", "--dry-run"]).out.contains(&format!("create  {remote}\n")));
         assert!(put(&[]).out.contains("there is no folder"));
@@ -81,7 +84,8 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     let outside = write(&demo, "outside/file", b"mine", 0o644);
     symlink(path(&demo, "outside"), path(&demo, "app/link")).unwrap();
 
-    let (local, remote) = (path(&demo, "new"), path(&demo, "app"));
+    let local = path(&demo, "new");
+    let remote = path(&demo, "app");
     let flags = ["put", &local, &remote, "--on", "h1", "--delete", "--exclude", ".git", "--exclude", "*.log"];
     let put = |more: &[&str]| demo.run(&[&flags, more].concat()).out;
 

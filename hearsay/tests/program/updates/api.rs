@@ -45,7 +45,8 @@ impl Fleet {
 #[test]
 fn bad_requests_and_other_accounts_start_nothing() {
     let fleet = Fleet::up(1);
-    let (admin, all) = (fleet.login("token"), json!({"on": "all"}));
+    let admin = fleet.login("token");
+    let all = json!({"on": "all"});
 
     for (field, value) in
         [("colour", "red"), ("kind", "snap"), ("name", "a/b"), ("artifact", "9f"), ("artifact", &"9f".repeat(32))]
@@ -107,7 +108,8 @@ fn an_agent_relays_an_update_of_its_own_host() {
         let socket = UnixStream::connect(fleet.demo.0.path("demo/h2/agent.sock")).unwrap();
         Request::new("POST", "/agent/update").headers(headers).body(body.to_string()).send(socket)
     };
-    let (body, token) = (fleet.body(&json!({})), format!("Hearsay-Token: {}", fleet.login("token")));
+    let body = fleet.body(&json!({}));
+    let token = format!("Hearsay-Token: {}", fleet.login("token"));
 
     assert_eq!(relay(&[], &body).status, 401);
     assert_eq!(relay(&["Hearsay-Token: wrong"], &body).status, 401);

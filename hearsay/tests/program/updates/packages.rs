@@ -24,7 +24,8 @@ struct Host(Demo);
 impl Host {
     fn up() -> Self {
         let host = Self(Demo(Place::new(0)));
-        let (root, place) = (host.0.0.path("root"), &host.0.0);
+        let root = host.0.0.path("root");
+        let place = &host.0.0;
         host.root(&["init"]);
 
         let mut up = hearsay(&["demo", "up", "1"]);
@@ -182,10 +183,8 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     ["a=2", "b=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
 
-    let (apply, [a, b]) = (
-        "patch apply --on h1 --soak 0s",
-        ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb"))),
-    );
+    let apply = "patch apply --on h1 --soak 0s";
+    let [a, b] = ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb")));
     host.ends(apply, 1, "a rollback would lack the installed a 1, b 1: give each file with --previous FILE");
     host.ends(&format!("{apply} --exclude b --previous {}", a.display()), 0, "SUCCESSFUL");
     assert_eq!(host.state(), "a=2 b=1 ;");

@@ -32,7 +32,8 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
                 .success()
         );
 
-        let (component, archive) = (format!("app={version}"), demo.0.path("app.tgz"));
+        let component = format!("app={version}");
+        let archive = demo.0.path("app.tgz");
         let usual = ["update", &component, "--archive", archive.to_str().unwrap(), "--into", folder.to_str().unwrap()];
         let ended = demo.run(&[&usual[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], more].concat());
         last_line(&ended).1.to_owned()

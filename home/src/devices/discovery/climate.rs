@@ -32,7 +32,8 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     let fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
     let (unit, min, max) = if fahrenheit { ("°F", 44.6, 95.0) } else { ("°C", 7.0, 35.0) };
     for (key, suffix, name) in TARGETS {
-        let (input, command) = (state(entity, key)?, entity.command_for(key, Encode::Number(Scale::Same))?);
+        let input = state(entity, key)?;
+        let command = entity.command_for(key, Encode::Number(Scale::Same))?;
         if input.is_some() || command.is_some() {
             let (min, max, step) = range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
             let point = entity.part(suffix, name, Kind::Number).with_class("target_temperature");
@@ -83,7 +84,8 @@ fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Re
         Some(_) => options(entity.config.list(&format!("{key}s")))?,
         None => default.iter().map(|&mode| mode.to_owned()).collect(),
     };
-    let (input, command) = (state(entity, key)?, entity.command_for(key, encode_options(&modes))?);
+    let input = state(entity, key)?;
+    let command = entity.command_for(key, encode_options(&modes))?;
     Ok(if modes.is_empty() { point } else { choice(point, &modes, input, command) })
 }
 

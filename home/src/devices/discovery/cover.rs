@@ -38,7 +38,8 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
     }
     if input.is_some() || config.filled("set_position_topic").is_some() {
         let (closed, open) = travel(entity, "position_closed", "position_open")?;
-        let (scale, input) = (Scale::Position { closed, open }, input.map(|it| with_travel(it, closed, open)));
+        let scale = Scale::Position { closed, open };
+        let input = input.map(|it| with_travel(it, closed, open));
         let command = entity.command("set_position_topic", Some("set_position_template"), Encode::Number(scale))?;
         points.push(
             percent(entity, "position", "Position").with_inputs(input, Decode::Number(scale)).with_command(command),

@@ -193,7 +193,8 @@ impl<'a> Entity<'a> {
     fn signal(&mut self, topic: String, config: Config<'_>, template: &str) -> Result<Signal, String> {
         let extract = self.template(config, template)?.map_or(Extract::Whole, Extract::Template);
         let word = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
-        let (online, offline) = (word("payload_available", "online"), word("payload_not_available", "offline"));
+        let online = word("payload_available", "online");
+        let offline = word("payload_not_available", "offline");
         Ok(Signal { input: Input { topic, extract }, online, offline })
     }
 }

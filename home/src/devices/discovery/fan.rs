@@ -9,7 +9,8 @@ use crate::devices::spec::Spec;
 use crate::model::point::Kind;
 
 pub(super) fn fan(entity: &mut Entity<'_>) -> Points {
-    let (on, off) = (entity.config.word("payload_on", "ON"), entity.config.word("payload_off", "OFF"));
+    let on = entity.config.word("payload_on", "ON");
+    let off = entity.config.word("payload_off", "OFF");
     let input = entity.input("state_topic", &["state_value_template"])?;
     let command = entity.command("command_topic", Some("command_template"), Encode::on_off(&on, &off))?;
     let command = required(command, "command_topic")?;
@@ -36,7 +37,8 @@ fn speed(entity: &mut Entity<'_>) -> Result<Spec, String> {
 }
 
 fn preset(entity: &mut Entity<'_>) -> Result<Spec, String> {
-    let (point, presets) = (entity.part("preset", "Preset", Kind::Text), options(entity.config.list("preset_modes"))?);
+    let point = entity.part("preset", "Preset", Kind::Text);
+    let presets = options(entity.config.list("preset_modes"))?;
     if presets.is_empty() {
         return Ok(point);
     }
@@ -59,6 +61,7 @@ fn oscillation(entity: &mut Entity<'_>) -> Result<Spec, String> {
 
 fn direction(entity: &mut Entity<'_>) -> Result<Spec, String> {
     let options = ["forward", "reverse"].map(str::to_owned);
-    let (input, command) = (entity.input_for("direction")?, entity.command_for("direction", encode_options(&options))?);
+    let input = entity.input_for("direction")?;
+    let command = entity.command_for("direction", encode_options(&options))?;
     Ok(choice(entity.part("direction", "Direction", Kind::Text), &options, input, command))
 }

@@ -75,7 +75,8 @@ pub(super) fn binary_sensor(entity: &mut Entity<'_>) -> Points {
 
 pub(super) fn switch(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
-    let (on, off) = (config.word("payload_on", "ON"), config.word("payload_off", "OFF"));
+    let on = config.word("payload_on", "ON");
+    let off = config.word("payload_off", "OFF");
     let command = command(entity, Encode::on_off(&on, &off))?;
     let decode = Decode::on_off(&config.filled("state_on").unwrap_or(on), &config.filled("state_off").unwrap_or(off));
     Ok(vec![entity.point(Kind::Bool).with_inputs(state(entity)?, decode).with_command(command)])
@@ -119,7 +120,8 @@ pub(super) fn number(entity: &mut Entity<'_>) -> Points {
 
 pub(super) fn select(entity: &mut Entity<'_>) -> Points {
     let options = required(Some(options(entity.config.list("options"))?).filter(|all| !all.is_empty()), "options")?;
-    let (input, command) = (state(entity)?, command(entity, encode_options(&options))?);
+    let input = state(entity)?;
+    let command = command(entity, encode_options(&options))?;
     Ok(vec![choice(entity.point(Kind::Text), &options, input, command)])
 }
 
@@ -141,11 +143,12 @@ pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, paylo
 
 pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
-    let (on, off) = (config.word("payload_on", "ON"), config.word("payload_off", "OFF"));
+    let on = config.word("payload_on", "ON");
+    let off = config.word("payload_off", "OFF");
 
     // Without a command template, the payload is wrapped in a JSON object.
-    let (is_shaped, off_template) =
-        (config.filled("command_template").is_some(), entity.template(config, "command_off_template")?);
+    let is_shaped = config.filled("command_template").is_some();
+    let off_template = entity.template(config, "command_off_template")?;
     let payload =
         |word: &str, is_shaped| if is_shaped { word.to_owned() } else { json!({ "state": word }).to_string() };
     let encode = Encode::on_off(&payload(&on, is_shaped), &payload(&off, is_shaped || off_template.is_some()));
@@ -205,7 +208,8 @@ pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
     let input = required(entity.input("topic", &["value_template"])?, "topic")?;
 
     if let (Some(kind), Some(subtype)) = (config.filled("type"), config.filled("subtype")) {
-        let (kind, subtype) = (cut(&kind, TEXT_MAX), cut(&subtype, TEXT_MAX));
+        let kind = cut(&kind, TEXT_MAX);
+        let subtype = cut(&subtype, TEXT_MAX);
         entity.name = readable(&match kind {
             "action" => subtype.to_owned(),
             _ => format!("{subtype} {}", kind.strip_prefix("button_").unwrap_or(kind)),
@@ -219,7 +223,9 @@ pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
 /// is replaced by its default.
 pub(super) fn range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64), String> {
     let [min, max, step] = keys.map(|(key, default)| entity.config.number(key).map(|given| given.unwrap_or(default)));
-    let (min, max, step) = (min?, max?, step?);
+    let min = min?;
+    let max = max?;
+    let step = step?;
     if min > max {
         return Err(format!("The option {} is above {}.", keys[0].0, keys[1].0));
     }

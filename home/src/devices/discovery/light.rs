@@ -87,7 +87,8 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
 /// Builds the points of the basic schema, in which each value has topics of its own.
 fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
     let config = entity.config;
-    let (on, off) = (config.word("payload_on", "ON"), config.word("payload_off", "OFF"));
+    let on = config.word("payload_on", "ON");
+    let off = config.word("payload_off", "OFF");
     // This option says whether the payload for on is sent before or after another value, or is replaced by the
     // brightness.
     let order = config.word("on_command_type", "last");
@@ -135,7 +136,8 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     entity.is_recent = true;
     let [on, off] =
         ["command_on_template", "command_off_template"].map(|key| required(entity.template(config, key)?, key));
-    let (on, off) = (on?, off?);
+    let on = on?;
+    let off = off?;
 
     let command = |encode| Command { template: Some(on.clone()), ..Command::new(topic.to_owned(), encode) };
     let has = |key: &str| config.filled(&format!("{key}_template")).is_some();

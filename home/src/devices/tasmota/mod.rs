@@ -169,7 +169,8 @@ impl<'a> Tasmota<'a> {
     /// lights, and `rank` is this relay's position among them, counted from 1.
     fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
         // `lt_st` is the number of the light's channels. With `SetOption68`, each channel is a separate light.
-        let (channels, separate) = (self.number("lt_st"), self.has_option("68"));
+        let channels = self.number("lt_st");
+        let separate = self.has_option("68");
         // Colour and white may be split into two lights, of which the first is the colour.
         let split = lights == 2 && self.number("lk") == 0 && channels >= 4;
 
@@ -305,7 +306,8 @@ impl<'a> Tasmota<'a> {
             inputs.extend(self.sensor_inputs(list));
         }
 
-        let (mut id, mut words) = ("sensor".to_owned(), Vec::new());
+        let mut id = "sensor".to_owned();
+        let mut words = Vec::new();
         for step in path {
             let (part, word) = match step {
                 Step::Key(key) => (key.to_string(), key.to_string()),

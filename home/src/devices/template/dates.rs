@@ -157,7 +157,8 @@ fn timestamp_custom(state: &State<'_, '_>, value: &Value, Rest(arguments): Argum
 
 fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): Arguments) -> Outcome {
     let parse = || {
-        let (text, format) = (short(value.as_str())?, short(Some(format))?);
+        let text = short(value.as_str())?;
+        let format = short(Some(format))?;
         // Python's `%z` accepts an offset with or without a colon, or the letter Z.
         let parts = strtime::parse(format, text)
             .or_else(|_| strtime::parse(format.replace("%z", "%:z"), text.replace('Z', "+00:00")))
@@ -387,8 +388,9 @@ impl Object for Delta {
     }
 
     fn render(self: &Arc<Self>, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (days, seconds, fraction) =
-            (self.0.div_euclid(DAY), self.0.rem_euclid(DAY) / SECOND, self.0.rem_euclid(SECOND));
+        let days = self.0.div_euclid(DAY);
+        let seconds = self.0.rem_euclid(DAY) / SECOND;
+        let fraction = self.0.rem_euclid(SECOND);
 
         if days != 0 {
             write!(formatter, "{days} day{}, ", if days.abs() == 1 { "" } else { "s" })?;

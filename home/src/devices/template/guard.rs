@@ -99,7 +99,9 @@ pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), 
 }
 
 fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
-    let (mut output, mut copied, mut blocks) = (String::new(), 0, 0);
+    let mut output = String::new();
+    let mut copied = 0;
+    let mut blocks = 0;
 
     for tag in tags {
         let mut parser = Parser { rest: &tag.tokens, uses };
@@ -202,10 +204,12 @@ impl<'a> Parser<'a> {
 
     /// Reads operands and the binary operators between them.
     fn expression(&mut self) -> Text {
-        let (mut output, mut before) = (String::new(), "");
+        let mut output = String::new();
+        let mut before = "";
         // The engine cannot add dates, so in a template with dates each sum becomes a call of `_sum`. `sum` is the
         // offset in `output` at which that call would start, and `is_summing` is true while its arguments are written.
-        let (mut sum, mut is_summing) = (0, false);
+        let mut sum = 0;
+        let mut is_summing = false;
 
         loop {
             while self.skip("not") {

@@ -94,7 +94,8 @@ fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> R
     let replacement = argument(&arguments, 1, "replace").unwrap_or_default();
     let replacement = replacement.as_str().unwrap_or_default().as_bytes();
 
-    let (mut output, mut copied) = (Vec::new(), 0);
+    let mut output = Vec::new();
+    let mut copied = 0;
     for captures in search.matches(state) {
         let captures = captures?;
         output.extend(&search.text[copied..captures.get_match().start()]);

@@ -62,7 +62,8 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
     let closing = if statement { "%}" } else { "}}" };
     let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
 
-    let (mut tokens, mut depth) = (Vec::new(), 0);
+    let mut tokens = Vec::new();
+    let mut depth = 0;
     let mut rest = &source[start..];
     loop {
         rest = rest.trim_start();

@@ -111,7 +111,8 @@ fn a_template_light_gets_only_what_is_set() {
 
 #[test]
 fn a_tasmota_keeps_its_brightness() {
-    let (mut home, point) = (Home::default(), "light.1.color");
+    let mut home = Home::default();
+    let point = "light.1.color";
     home.send("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [2], "lt_st": 5})));
 
     assert!(

@@ -169,7 +169,8 @@ fn a_forgotten_device_leaves_nothing_behind() {
     let mut home = Home::with("button", json!({"cmd_t": "c"}));
     home.send("homeassistant/sensor/other/config", json!({"stat_t": "s"}));
 
-    let (handle, mut changes) = (home.handle("button.x"), Vec::new());
+    let handle = home.handle("button.x");
+    let mut changes = Vec::new();
     assert_eq!(home.devices.forget("d", &mut changes), [topic("button")]);
     home.follow(&changes);
     assert_eq!(home.restart().ids(), ["other/sensor.other"]);

@@ -180,7 +180,8 @@ fn a_number_stays_within_its_range() {
 #[test]
 fn a_select_takes_its_options_even_if_they_are_cut() {
     // Texts are limited to 255 bytes, and each `é` takes two.
-    let (long, cut) = ("é".repeat(200), "é".repeat(127));
+    let long = "é".repeat(200);
+    let cut = "é".repeat(127);
     let mut home = Home::with("select", json!({"cmd_t": "c", "stat_t": "s", "ops": ["none", 2, long]}));
 
     assert_eq!(home.after("s", "none", "select.x"), "none");

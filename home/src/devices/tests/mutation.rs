@@ -93,7 +93,9 @@ fn mutate(json: &mut Json, rng: &mut Rng) {
 
 #[test]
 fn mutated_messages_keep_the_invariants() {
-    let (corpus, mut rng, mut home) = (corpus(), Rng::seed_from_u64(31), Home::default());
+    let corpus = corpus();
+    let mut rng = Rng::seed_from_u64(31);
+    let mut home = Home::default();
     let mut commands = 0;
     let rounds = test_support::size(3000, 6000);
     for round in 0..rounds {

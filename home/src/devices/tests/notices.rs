@@ -48,7 +48,9 @@ fn a_template_that_has_worked_may_fail_for_a_while() {
 
 #[test]
 fn another_prefix_is_listed_or_used() {
-    let (mut home, other, config) = (Home::default(), "my/ha/sensor/d/x/config", json!({"stat_t": "s"}));
+    let mut home = Home::default();
+    let other = "my/ha/sensor/d/x/config";
+    let config = json!({"stat_t": "s"});
 
     home.send("my/light/hall/config", json!({"level": 3}));
     home.send(other, config.clone());

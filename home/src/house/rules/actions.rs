@@ -66,7 +66,8 @@ impl Entry {
             return;
         }
 
-        let (title, target) = (house.title(&command.device, &command.point), command.target());
+        let title = house.title(&command.device, &command.point);
+        let target = command.target();
         let detail = match command.reason.as_deref() {
             None => None,
             Some(NEVER_REPORTS) => Some(format!("{title}: {NEVER_REPORTS}")),
@@ -91,7 +92,8 @@ impl Entry {
         }
 
         house.warnings.push(format!("the rule {} fails: {detail}", self.name));
-        let (cause, title) = (Cause::Alert(Alert::Rule), format!("The rule {} fails", self.name));
+        let cause = Cause::Alert(Alert::Rule);
+        let title = format!("The rule {} fails", self.name);
         let notification = Notification::new(cause, title, detail.to_owned(), now.wall);
         let notification = Notification { rule: Some(self.name.clone()), ..notification };
         house.channels.post(&notification, |_, channel| channel.wants(Alert::Rule));

@@ -63,7 +63,8 @@ impl Goal {
     /// Processes the queued reports. Returns the goal's outcome and the reason for it, if the goal has now ended.
     fn review(&mut self, house: &House, now: Now) -> Option<(Outcome, &'static str)> {
         for (point, is_manual) in mem::take(&mut self.reports) {
-            let (is_own, has_value) = (point == self.target.point, house.has(&self.target));
+            let is_own = point == self.target.point;
+            let has_value = house.has(&self.target);
             if is_own && has_value && (self.tries > 0 || is_manual) && !self.is_open {
                 return Some((Outcome::Done, "it reported the value later"));
             }
@@ -160,7 +161,8 @@ impl Entry {
 
         let target = command.target();
         let Some(index) = episode.goals.iter().position(|goal| goal.target == target) else { return true };
-        let (goal, is_silent) = (&mut episode.goals[index], command.reason.as_deref() == Some(NO_REPORT));
+        let goal = &mut episode.goals[index];
+        let is_silent = command.reason.as_deref() == Some(NO_REPORT);
 
         if command.state == State::Confirmed {
             episode.goals.remove(index);
@@ -197,8 +199,8 @@ impl Entry {
         let has_left = episode.reached.extract_if(.., |it| is_contradicted(&it.target)).count() > 0;
         self.is_dirty |= has_left;
 
-        let (serial, lost) =
-            (episode.serial, Vec::from_iter(episode.goals.extract_if(.., |it| is_contradicted(&it.target))));
+        let serial = episode.serial;
+        let lost = Vec::from_iter(episode.goals.extract_if(.., |it| is_contradicted(&it.target)));
         for goal in &lost {
             let reason = format!("{} set it otherwise", command.by.replace("rule:", "the rule "));
             self.conclude(house, serial, goal, Outcome::Overridden, &reason);

@@ -255,7 +255,8 @@ impl House {
         self.calendar = self.settings.extended.place.calendar();
         self.rules.save(&mut self.unsaved);
 
-        let (rules, mut entries) = (self.settings.all_rules(), mem::take(&mut self.rules.entries));
+        let rules = self.settings.all_rules();
+        let mut entries = mem::take(&mut self.rules.entries);
         for Entry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
             self.unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }

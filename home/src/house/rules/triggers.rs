@@ -62,7 +62,8 @@ impl Entry {
     /// Starts, cancels or restores the timer of a rule whose `when` must hold for a duration.
     fn update_timer(&mut self, house: &House, is_triggered: bool, now: Now) {
         let Some(duration) = self.rule.duration() else { return };
-        let (truth, saved) = (house.truth(&self.rule.when, now), self.progress.timer);
+        let truth = house.truth(&self.rule.when, now);
+        let saved = self.progress.timer;
 
         if truth == Truth::False {
             (self.timer, self.progress.timer) = (None, None);
@@ -132,7 +133,8 @@ impl Entry {
 
     /// Records and reports a run that is too late to be carried out, and moves on to the next time that is not.
     fn miss(&mut self, house: &mut House, due: i64, now: Now) {
-        let (when, last) = (&self.rule.when, now.wall - DEFAULT_LIFETIME);
+        let when = &self.rule.when;
+        let last = now.wall - DEFAULT_LIFETIME;
         let others = if house.next_time(when, due).is_some_and(|it| it <= last) { " and later times" } else { "" };
         let detail = format!("it missed {}{others}: the module was down, or its clock jumped", house.show_time(due));
         self.progress.next = house.next_time(when, last);
@@ -209,7 +211,8 @@ impl Entry {
         (self.progress.episode, self.is_dirty) = (Some(Episode { period, ..Episode::default() }), true);
         self.check_loop(house, ROUNDS_MAX, now)?;
 
-        let (serial, mut goals) = (self.begin(house, now), Vec::new());
+        let serial = self.begin(house, now);
+        let mut goals = Vec::new();
         for step in self.steps.clone() {
             match step {
                 Action::Set(target) => goals.push(Goal::new(target)),

@@ -247,7 +247,8 @@ impl Household {
         }
 
         for outgoing in self.house.take_outbox().into_iter().filter(|_| crash != Some(1)) {
-            let (id, payload) = (outgoing.message.topic.trim_end_matches("/set"), outgoing.message.payload);
+            let id = outgoing.message.topic.trim_end_matches("/set");
+            let payload = outgoing.message.payload;
             if let Some(plug) = self.plugs.get_mut(id).filter(|plug| !plug.is_away && !plug.is_deaf) {
                 plug.is_on = payload == "ON";
                 self.reports.push((self.now.ticks + plug.delay, id.to_owned(), payload.clone()));

@@ -118,8 +118,11 @@ impl World {
     /// Requests a command that sets the number to `n`, with `n` as its id. Returns true if the command is new, and
     /// false if the request repeats an earlier one.
     fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Problem> {
-        let (device, point, value) = ("d".to_owned(), "number.n".to_owned(), Value::Number(n.into()));
-        let (id, order) = (n.to_string(), Order { device, point, value, expires_at: Some(expires_at) });
+        let device = "d".to_owned();
+        let point = "number.n".to_owned();
+        let value = Value::Number(n.into());
+        let id = n.to_string();
+        let order = Order { device, point, value, expires_at: Some(expires_at) };
         self.house.order(&id, order, &owner(), self.commands.get(&id), self.now)
     }
 
@@ -141,7 +144,8 @@ fn owner() -> Key {
 /// Runs a seeded mix of commands, commits, failures, restarts and clock steps, and asserts that no command is published
 /// late or twice. Returns the final state of each command.
 fn chaos(seed: u64) -> Vec<State> {
-    let (mut world, mut random) = (World::new(), Xoshiro256PlusPlus::seed_from_u64(seed));
+    let mut world = World::new();
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     // For each command: its `expires_at` on the wall clock, and its real deadline in ticks, which is known once the
     // house has accepted it.
     let mut orders: Vec<(i64, i64)> = Vec::new();

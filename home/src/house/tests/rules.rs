@@ -419,7 +419,8 @@ fn after_a_start_a_saved_value_waits_for_a_fresh_one() {
 #[test]
 fn a_motion_light_that_sees_its_own_light_lets_a_person_turn_it_off() {
     let mut home = Household::new();
-    let (when, dark) = (test("motion", json!({"is": true})), test("illuminance", json!({"below": 20})));
+    let when = test("motion", json!({"is": true}));
+    let dark = test("illuminance", json!({"below": 20}));
     home.rule("r", json!({"when": when, "if": [dark], "then": set("lamp", true), "keep": true}));
 
     let reports =

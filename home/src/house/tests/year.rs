@@ -51,8 +51,8 @@ impl Year {
         home.rule("early", json!({"when": {"at": "02:30"}, "then": set("kettle", true)}));
         home.rule("work", json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}));
 
-        let (random, summer) =
-            (Xoshiro256PlusPlus::seed_from_u64(seed), at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z"));
+        let random = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let summer = at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z");
         let (has_motion, is_overruled, outages, goals) = Default::default();
         Self { home, random, summer, temperature: 20, has_motion, is_overruled, outages, goals }
     }
@@ -138,7 +138,8 @@ impl Year {
     /// a crash prevented it. Returns the number of missed commands.
     fn judge_times(&self, days: i64) -> usize {
         let kettle = self.home.published.iter().filter(|(_, plug, _)| plug == "kettle");
-        let (mut sent, mut missed) = (Vec::from_iter(kettle.map(|(now, _, payload)| (now.wall, payload.as_str()))), 0);
+        let mut sent = Vec::from_iter(kettle.map(|(now, _, payload)| (now.wall, payload.as_str())));
+        let mut missed = 0;
 
         for day in 0..days {
             // The year starts on a Friday, so 0 is Friday and 3 is Monday.
@@ -184,7 +185,8 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
         let mut year = Year::new(seed);
         while year.home.now.wall < last_noon {
             year.disturb();
-            let (first, longest) = (year.home.published.len(), [500, 20_000, 8 * HOUR][year.random.random_range(0..3)]);
+            let first = year.home.published.len();
+            let longest = [500, 20_000, 8 * HOUR][year.random.random_range(0..3)];
             let pause = year.random.random_range(0..longest);
             year.home.run(pause);
             year.judge_commands(first);

@@ -48,7 +48,8 @@ impl TryFrom<ConditionFields> for Condition {
         let is_window = after.is_some() || before.is_some();
 
         if !(is_window || at.is_some() || offset.is_some() || days.is_some()) {
-            let (device, point) = (device.ok_or("missing field `device`")?, point.ok_or("missing field `point`")?);
+            let device = device.ok_or("missing field `device`")?;
+            let point = point.ok_or("missing field `point`")?;
             let comparison = comparisons.pop().filter(|_| comparisons.is_empty());
             let comparison = comparison.ok_or("use exactly one of `is`, `above` and `below`")?;
             return Ok(Self::Point(Test { device, point, comparison, duration }));

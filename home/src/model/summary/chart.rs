@@ -43,7 +43,8 @@ impl Chart {
     /// Adds hourly summaries to the buckets. `oldest` is the time of the point's oldest stored reading. Returns the
     /// ranges of time whose readings the caller must still add.
     pub(crate) fn add_summaries(&mut self, summaries: &Summaries, oldest: Option<i64>) -> Vec<Range<i64>> {
-        let (oldest, Range { start: from, end: to }) = (oldest.unwrap_or(i64::MAX), self.range.clone());
+        let oldest = oldest.unwrap_or(i64::MAX);
+        let Range { start: from, end: to } = self.range.clone();
         let (Some(first), Some(last)) = (summaries.hours().next(), summaries.hours().next_back()) else {
             return vec![self.range.clone()];
         };
@@ -52,7 +53,8 @@ impl Chart {
         let has_expired = summaries.progress.oldest.is_none_or(|kept| oldest < kept && first.first <= kept);
         let start = if has_expired { first.start() + HOUR } else { i64::MIN };
 
-        let (mut ranges, mut end) = (Vec::new(), last.last + 1);
+        let mut ranges = Vec::new();
+        let mut end = last.last + 1;
         join(&mut ranges, from..start.min(to));
         for hour in summaries.hours().filter(|hour| hour.first >= start && hour.last >= from && hour.first < to) {
             if ranges.len() >= RANGES_MAX {

@@ -110,7 +110,8 @@ impl Query {
             None => date_at(end - 1)?.checked_sub(earlier)?,
         };
 
-        let (mut periods, mut from) = (Vec::new(), start_of(date)?);
+        let mut periods = Vec::new();
+        let mut from = start_of(date)?;
         while from < end && periods.len() <= PAGE_MAX {
             let next = date.checked_add(length)?;
             let to = start_of(next)?;

@@ -127,8 +127,11 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
 }
 
 fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
-    let (first, last) = (day + i64::from(row.try_get_u32_le()?), day + i64::from(row.try_get_u32_le()?));
-    let (count, seen, present) = (row.try_get_u32_le()?.into(), row.try_get_u8()?, row.try_get_u16_le()?);
+    let first = day + i64::from(row.try_get_u32_le()?);
+    let last = day + i64::from(row.try_get_u32_le()?);
+    let count = row.try_get_u32_le()?.into();
+    let seen = row.try_get_u8()?;
+    let present = row.try_get_u16_le()?;
 
     let mut words = [0; WORDS];
     for (index, word) in words.iter_mut().enumerate() {

@@ -151,7 +151,8 @@ impl Summaries {
 
     /// Returns the summary of the hour that contains `at`, and creates it if it is missing.
     fn hour_mut(&mut self, at: i64) -> &mut Hour {
-        let (hours, start) = (self.days.entry(day_of(at)).or_default(), hour_of(at));
+        let hours = self.days.entry(day_of(at)).or_default();
+        let start = hour_of(at);
         let index = hours.partition_point(|hour| hour.first < start);
         if hours.get(index).is_none_or(|hour| hour.start() != start) {
             hours.insert(index, Hour::new(at));

@@ -73,7 +73,8 @@ impl Summaries {
 fn the_total_is_right_whichever_readings_were_missing() {
     // Each bit of `present` says whether one of six readings was summarised before the resynchronisation.
     for present in 0..64 {
-        let (mut summaries, has) = (Summaries::default(), |at: i64| present & (1 << at) != 0);
+        let mut summaries = Summaries::default();
+        let has = |at: i64| present & (1 << at) != 0;
         (0..6).filter(|&at| has(at)).for_each(|at| summaries.add(at, 100.0 + at as f64));
 
         summaries.progress.expect_replay();

@@ -66,7 +66,8 @@ impl Activity {
 
     /// Drops the tallies of silent modules, and returns a database row for each report that is due.
     fn due_rows(&self) -> Vec<Vec<Cell>> {
-        let (mut tallies, now) = (lock(&self.tallies), clock::now().ticks);
+        let mut tallies = lock(&self.tallies);
+        let now = clock::now().ticks;
         tallies.retain(|_, tally| !tally.is_silent(now));
 
         let row = |((name, id), tally): (&(String, String), &mut Tally)| {
@@ -159,9 +160,11 @@ pub(super) async fn check_contact(Context { database, activity, .. }: &Context, 
 
 /// Returns the last report of each home, by name.
 pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Report>, Problem> {
-    let (select, now) = ("SELECT home, at, program, backlog, rate, held FROM home_activity", clock::now().wall);
+    let select = "SELECT home, at, program, backlog, rate, held FROM home_activity";
+    let now = clock::now().wall;
     let read = |row: &Row| {
-        let (at, [program, held]) = (row.int(1), [2, 5].map(|column| row.maybe_text(column).map(str::to_owned)));
+        let at = row.int(1);
+        let [program, held] = [2, 5].map(|column| row.maybe_text(column).map(str::to_owned));
         let (rate, held) = if now - at < SILENCE_MAX { (row.maybe_float(4), held) } else { (Some(0.0), None) };
         (row.text(0), Report { at, program, backlog: row.maybe_int(3), rate, held })
     };

@@ -107,7 +107,8 @@ impl Tally {
 
 #[test]
 fn the_rate_includes_other_collectors_and_a_reason_fades() {
-    let (mut tally, at) = (Tally::default(), |ticks| Now { wall: ticks + 7, ticks });
+    let mut tally = Tally::default();
+    let at = |ticks| Now { wall: ticks + 7, ticks };
     tally.hear(at(0));
     tally.describe(Some("\u{1b}[2J".to_owned()), Some(100));
     assert_eq!(tally.report(1000), Some(Report { at: 7, backlog: Some(100), ..Report::default() }));

@@ -40,7 +40,8 @@ impl Route {
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse);
         let database = database.map_err(|_| "its path must be the number of a database, such as /0")?;
 
-        let (location, way) = (format!("{}/{database}", server.to_lowercase()), Way::Direct(server.clone()));
+        let location = format!("{}/{database}", server.to_lowercase());
+        let way = Way::Direct(server.clone());
         Ok(Self { location, dialler: Dialler { tls: tls::config(&address)?, login: address.login, database }, way })
     }
 
@@ -68,7 +69,8 @@ impl Route {
 
         let mut servers: Vec<_> = address.servers.iter().map(|server| server.to_lowercase()).collect();
         servers.sort();
-        let (location, tls) = (format!("{}/{service}/{database}", servers.join(",")), tls::config(&address)?);
+        let location = format!("{}/{service}/{database}", servers.join(","));
+        let tls = tls::config(&address)?;
 
         let dialler = Dialler { tls: tls.clone(), login: address.login.clone(), database };
         let question = Question { service, dialler: Dialler { tls, login, database: 0 }, spare_login: address.login };

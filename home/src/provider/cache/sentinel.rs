@@ -135,7 +135,8 @@ impl Question {
             let is_down = replica.get("flags").is_some_and(|it| it.contains("_down") || it.contains("disconnected"));
             !(is_down || is("slave-priority", "0") || (is("ip", &host) && is("port", &port)))
         };
-        let (replicas, epoch) = (replicas.iter().filter(is_candidate).count(), state.get("config-epoch"));
+        let replicas = replicas.iter().filter(is_candidate).count();
+        let epoch = state.get("config-epoch");
 
         let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
         Ok((link, Primary { server, epoch: epoch.and_then(|epoch| epoch.parse().ok()), replicas }))

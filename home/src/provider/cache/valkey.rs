@@ -76,7 +76,8 @@ impl Valkey {
     pub(super) async fn presence(&self, home: &str) -> Result<Option<Presence>, Problem> {
         type Fields = (Option<String>, Option<Vec<u8>>, Option<i64>, Option<i64>);
         let script = script!("return redis.call('HMGET', key, 'boot', 'status', 'arrival', 'epoch')");
-        let (primary, mut commands) = (self.primary().await?, self.call(script, home));
+        let primary = self.primary().await?;
+        let mut commands = self.call(script, home);
         let ((boot, status, arrival, epoch), (seconds, micros)): (Fields, (i64, i64)) =
             self.query(&primary, commands.cmd("TIME")).await?;
 
@@ -103,7 +104,8 @@ impl Valkey {
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
         // The first key is spared if it belongs to another provider's home of the same name.
         let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
-        let (primary, mut commands) = (self.primary().await?, self.call(script, home));
+        let primary = self.primary().await?;
+        let mut commands = self.call(script, home);
         self.query::<()>(&primary, commands.ignore()).await?;
 
         if primary.replicas == 0 {
@@ -127,7 +129,8 @@ impl Valkey {
     /// Returns a pipeline that runs `script` with the two possible keys of the home's hash: the usual one, and one with
     /// the provider's id.
     fn call(&self, script: &str, home: &str) -> Pipeline {
-        let (key, provider) = (format!("hearsay:home:{home}"), self.provider.get().map_or("", String::as_str));
+        let key = format!("hearsay:home:{home}");
+        let provider = self.provider.get().map_or("", String::as_str);
         let mut commands = redis::pipe();
         commands.cmd("EVAL").arg((script, 2, &key, format!("{key}:{provider}")));
         commands

@@ -71,7 +71,8 @@ pub(in crate::provider) async fn run(
     let allows_plain = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
     let server =
         Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default(), recent: Recent::default() });
-    let (room, limits) = (Arc::new(Semaphore::new(CONNECTIONS_MAX)), &server.collector.context.limits);
+    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let limits = &server.collector.context.limits;
 
     let forward = async {
         while let Some(Message { home, payload, .. }) = down.next().await {
@@ -114,7 +115,8 @@ impl Server {
     async fn serve(&self, socket: TcpStream) -> io::Result<()> {
         let (mut wire, home, login) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
 
-        let ((out, queue), context) = (mpsc::channel(QUEUE), &self.collector.context);
+        let (out, queue) = mpsc::channel(QUEUE);
+        let context = &self.collector.context;
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
             context.limits.exceed("client_id", format_args!("the home {home} replaced its connection: {remedy}"));
@@ -141,7 +143,9 @@ impl Server {
     /// password.
     async fn log_in(&self, socket: TcpStream) -> io::Result<(Wire, String, Arc<str>)> {
         socket.set_nodelay(true)?;
-        let (from, mut first, limits) = (socket.peer_addr()?.ip(), [0], &self.collector.context.limits);
+        let from = socket.peer_addr()?.ip();
+        let mut first = [0];
+        let limits = &self.collector.context.limits;
         let refuse = |reason: &str| {
             limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {reason}"));
             io::Error::other("refused")
@@ -162,7 +166,8 @@ impl Server {
         let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
         // A module appends its own id to the password, after a colon.
         let (password, module) = password.split_once(':').map_or((&*password, None), |(it, id)| (it, Some(id)));
-        let (name, login) = (connect.username.as_deref().unwrap_or_default(), secret::hash(password));
+        let name = connect.username.as_deref().unwrap_or_default();
+        let login = secret::hash(password);
         let refusal = self.admit(&connect, name, &login, module).await.err();
 
         let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
@@ -272,7 +277,8 @@ impl Session<'_> {
             }
 
             Packet::Subscribe { packet_id, topic_filters } => {
-                let (own, granted) = (down_topic(&self.home), SubscribeReturnCode::Success(QoS::AtMostOnce));
+                let own = down_topic(&self.home);
+                let granted = SubscribeReturnCode::Success(QoS::AtMostOnce);
                 let judge = |filter: &str| if filter == own { granted } else { SubscribeReturnCode::Failure };
                 let status: Vec<_> = topic_filters.iter().map(|(filter, _)| judge(filter)).collect();
                 let is_first = status.contains(&granted) && !std::mem::replace(&mut self.is_subscribed, true);

@@ -64,7 +64,8 @@ async fn serve(
     info!("connected to the broker {}", target.url);
     collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
 
-    let ((out, mut queue), mut end) = (mpsc::channel(QUEUE), Instant::now());
+    let (out, mut queue) = mpsc::channel(QUEUE);
+    let mut end = Instant::now();
     loop {
         let (home, payload) = tokio::select! {
             biased;

@@ -127,7 +127,8 @@ impl Collector {
     /// Validates a batch of readings, applies the quotas, saves it, and returns the acknowledgement.
     async fn readings(&self, home: &Home, payload: &[u8]) -> Result<Down, Problem> {
         home.check_active()?;
-        let (context, size) = (&*self.context, payload.len() as u32);
+        let context = &*self.context;
+        let size = payload.len() as u32;
         let shard = context.shard(&home.region)?;
         // The permits limit the bytes of the batches that are in progress for this store.
         let mut _permit = shard.room.acquire_many(size).await;
@@ -140,7 +141,8 @@ impl Collector {
         if let Some(delay) = delay {
             // Release the permits and the decoded batch while waiting, so that a slowed home neither holds up other
             // homes nor uses memory that the permits do not cover.
-            let (last, count) = (batch.last, batch.readings.len());
+            let last = batch.last;
+            let count = batch.readings.len();
             drop((_permit, batch));
             sleep(delay).await;
             _permit = shard.room.acquire_many(size).await;
@@ -152,7 +154,8 @@ impl Collector {
         // ones.
         let sent = batch.readings.len();
         batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
-        let (count, after) = (batch.readings.len(), batch.after);
+        let count = batch.readings.len();
+        let after = batch.after;
         let error = (count < sent).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
 
         if count > 0 {
@@ -172,7 +175,8 @@ impl Collector {
 
     /// Passes a live message to the registry and the commander, and returns the response for the module.
     async fn live(&self, mut home: Home, payload: &[u8]) -> Result<Down, Problem> {
-        let (Context { bus, database, .. }, mut down) = (&*self.context, Down::default());
+        let Context { bus, database, .. } = &*self.context;
+        let mut down = Down::default();
         let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
         live.check().map_err(|reason| self.malformed(&home, reason))?;
 
@@ -185,7 +189,8 @@ impl Collector {
         let has_settings = live.settings.is_some();
         if live.changes_points() || has_settings {
             // The registry needs no values or commands, and the commander needs no descriptions or settings.
-            let (values, commands) = (mem::take(&mut live.values), mem::take(&mut live.commands));
+            let values = mem::take(&mut live.values);
+            let commands = mem::take(&mut live.commands);
             down.error = bus.request(Subject::Devices, &home.name, &live).await?;
             live = Live { values, commands, points: Vec::new(), settings: None, ..live };
             home = database.home(&home.name).await?.unwrap_or(home);

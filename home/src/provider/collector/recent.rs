@@ -38,7 +38,8 @@ impl Recent {
         // A command with the deadline 0 only asks for that command's state.
         let Some(command) = down.and_then(|down| down.command).filter(|command| command.deadline > 0) else { return };
 
-        let (mut entries, arrival) = (lock(&self.0), clock::now().ticks);
+        let mut entries = lock(&self.0);
+        let arrival = clock::now().ticks;
         while entries.len() >= COMMANDS_MAX || entries.front().is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
         {
             entries.pop_front();
@@ -52,7 +53,8 @@ impl Recent {
     /// Returns the messages of the commands that follow the last one that the module is known to have, oldest first.
     /// Earlier commands are left out, because they could undo that one.
     pub(super) async fn missed(&self, database: &Database, home: &str) -> Result<VecDeque<Bytes>, Problem> {
-        let (now, mut missed) = (clock::now(), VecDeque::new());
+        let now = clock::now();
+        let mut missed = VecDeque::new();
         let is_wanted = |entry: &&Entry| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
         let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
 

@@ -61,7 +61,8 @@ impl Caller {
     /// Returns the status from the module's last message, or `None` if the module has been silent for too long. If the
     /// cache has no entry, it first asks the module to send everything again.
     async fn presence(&self) -> Result<Option<Presence>, Problem> {
-        let (Context { cache, bus, .. }, home) = (&*self.context, &self.home.name);
+        let Context { cache, bus, .. } = &*self.context;
+        let home = &self.home.name;
         let mut presence = cache.presence(home).await?;
         if presence.is_none() {
             bus.publish(Subject::Down, home, &Down::resend()).await;
@@ -106,7 +107,8 @@ impl Caller {
     /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
     /// command, and whether this call created it.
     pub(super) async fn order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        let (Context { database, bus, limits, totals, .. }, home) = (&*self.context, &self.home.name);
+        let Context { database, bus, limits, totals, .. } = &*self.context;
+        let home = &self.home.name;
         check_id("id", &id)?;
         if !self.key.sees(&order.device) {
             return Err(no_device(&order.device));
@@ -154,9 +156,13 @@ impl Caller {
 
 async fn session(caller: Caller) -> Reply {
     let presence = caller.presence().await?;
-    let (uplink, writable) = (Some(presence.is_some()), presence.as_ref().is_none_or(|it| it.writable));
-    let (now, outdated) = (clock::now().wall, caller.require_level().err().map(|_| "module"));
-    let (connected, name, role) = (presence.is_some_and(|it| it.connected), caller.key.name, caller.key.role);
+    let uplink = Some(presence.is_some());
+    let writable = presence.as_ref().is_none_or(|it| it.writable);
+    let now = clock::now().wall;
+    let outdated = caller.require_level().err().map(|_| "module");
+    let connected = presence.is_some_and(|it| it.connected);
+    let name = caller.key.name;
+    let role = caller.key.role;
     json(Ok(Session { name, role, now, connected, writable, server: "provider", uplink, outdated }))
 }
 
@@ -187,7 +193,8 @@ async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -
 /// Handles the values and the states of commands in a module's live message, which a collector has passed on. The
 /// results of commands are saved even if the cache fails.
 pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
-    let (Context { database, bus, cache, .. }, now) = (&*context, clock::now().wall);
+    let Context { database, bus, cache, .. } = &*context;
+    let now = clock::now().wall;
     let applied = cache_values(&context, &home, &live).await;
 
     // Only a full message, which replaces all values, creates an entry in the cache. If its home was deleted while the

@@ -112,11 +112,13 @@ impl Hub {
         caller: Caller,
         protocol: Protocol,
     ) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
-        let ((notices, room), now) = (self.subscribe(&caller.home.name), Instant::now());
+        let (notices, room) = self.subscribe(&caller.home.name);
+        let now = Instant::now();
         let permit = room.try_acquire_owned().map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
         let Context { streams, limits, drain, .. } = &*caller.context;
-        let (permits, end) = ((permit, streams.admit(protocol, limits)?), drain.reached(Phase::Closing));
+        let permits = (permit, streams.admit(protocol, limits)?);
+        let end = drain.reached(Phase::Closing);
 
         let watcher = Watcher {
             caller,
@@ -141,7 +143,8 @@ impl Hub {
         caller.require_presence().await?;
 
         let (mut notices, _) = self.subscribe(&caller.home.name);
-        let (id, end) = (random_text()?, Instant::now() + ANSWER_TIMEOUT);
+        let id = random_text()?;
+        let end = Instant::now() + ANSWER_TIMEOUT;
         let down = Down { question: Some(Question { id: id.clone(), inquiry }), ..Down::default() };
         caller.context.bus.publish(Subject::Down, &caller.home.name, &down).await;
 
@@ -156,7 +159,8 @@ impl Hub {
     /// Returns the command with `id` as soon as it has a result, or in its open state after a second.
     pub(super) async fn outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
         let (mut notices, _) = self.subscribe(&caller.home.name);
-        let (command, end) = (caller.command(&id).await?, Instant::now() + KEY_CHECK_INTERVAL);
+        let command = caller.command(&id).await?;
+        let end = Instant::now() + KEY_CHECK_INTERVAL;
 
         while command.state.is_open()
             && let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await

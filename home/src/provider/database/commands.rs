@@ -115,15 +115,21 @@ impl Database {
     /// Reads commands from rows of a `with_columns!` query. An open command that is overdue gets the state `Unknown`.
     fn commands(&self, rows: &[Row], now: i64) -> Result<Vec<Command>, Problem> {
         let read = |row: &Row| {
-            let (mut state, mut reason) = (State::parse(&row.text(6)).unwrap_or(State::Unknown), row.maybe_text(8));
+            let mut state = State::parse(&row.text(6)).unwrap_or(State::Unknown);
+            let mut reason = row.maybe_text(8);
             if state.is_open() && row.int(9) <= now {
                 (state, reason) =
                     (State::Unknown, Some("the module has sent no result, but the device may have acted"));
             }
 
-            let (id, device, point, by) = (row.text(0), row.text(1), row.text(2), row.text(7));
-            let (value, reason) = (self.parse(row, 3)?, reason.map(str::to_owned));
-            let (at, expires_at) = (row.int(4), row.int(5));
+            let id = row.text(0);
+            let device = row.text(1);
+            let point = row.text(2);
+            let by = row.text(7);
+            let value = self.parse(row, 3)?;
+            let reason = reason.map(str::to_owned);
+            let at = row.int(4);
+            let expires_at = row.int(5);
             Ok(Command { id, device, point, value, at, expires_at, confirm_by: None, state, by, reason })
         };
         rows.iter().map(read).collect()

@@ -231,7 +231,10 @@ fn note(name: &str, text: &str) -> Statement {
 
 /// Reads a home from a row of a `homes!` query.
 fn home(row: &Row) -> Home {
-    let (name, id, region, password_hash) = (row.text(0), row.text(1), row.text(2), row.text(3));
+    let name = row.text(0);
+    let id = row.text(1);
+    let region = row.text(2);
+    let password_hash = row.text(3);
     let level = row.maybe_text(7).and_then(|level| level.parse().ok()).unwrap_or_else(first_level);
     let marker = Marker { boot: row.text(5), n: row.int(6) };
 

@@ -118,8 +118,8 @@ impl Backend for Gateway {
     async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
         check_id("id", &id)?;
 
-        let (call, body) =
-            (get(Role::Commander, &authorization, format!("/api/commands/{id}")), serde_json::json!(order));
+        let call = get(Role::Commander, &authorization, format!("/api/commands/{id}"));
+        let body = serde_json::json!(order);
         let command: Command = self.fetch(&Call { method: Method::PUT, body: body.to_string().into(), ..call }).await?;
 
         let call = get(Role::Commander, &authorization, format!("/internal/outcomes/{id}"));

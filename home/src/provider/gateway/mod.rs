@@ -109,7 +109,8 @@ impl Gateway {
         peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
 
         let is_repeatable = !matches!(call.method, Method::POST | Method::DELETE);
-        let (mut may_have_acted, mut reason) = (false, "no replica is alive".to_owned());
+        let mut may_have_acted = false;
+        let mut reason = "no replica is alive".to_owned();
         let mut refusal: Option<(&str, Response)> = None;
         for peer in peers.iter().take(ATTEMPTS_MAX) {
             // After a 503, only a commander at another site is worth trying. The replicas of a site share their

@@ -46,7 +46,8 @@ impl Cluster {
         fs::write(&keyring, format!("1 {}\n", "5a".repeat(32))).unwrap();
         fs::set_permissions(&keyring, fs::Permissions::from_mode(0o600)).unwrap();
 
-        let (address, (peers, known)) = (SocketAddr::from(([127, 0, 0, 1], 0)), watch::channel(Vec::new()));
+        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let (peers, known) = watch::channel(Vec::new());
         let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway]).await.unwrap();
         tokio::spawn(cluster::follow(agent.clone(), events, peers));
 
@@ -54,7 +55,8 @@ impl Cluster {
         let context = Arc::new(Options::from_arg_matches(&flags).unwrap().context().await);
         let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
         let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
-        let (roles, local) = ([Role::Gateway].into(), Router::new());
+        let roles = [Role::Gateway].into();
+        let local = Router::new();
         let gateway = Gateway { context, roles, local, peers: known, http, turn: Arc::default() };
 
         Self { folder, certificate, gateway, agents: vec![agent] }
@@ -62,7 +64,8 @@ impl Cluster {
 
     /// Announces a replica by gossip, and returns its TCP listener once the gateway knows the replica.
     async fn announce(&mut self, site: &str, role: Role) -> TcpListener {
-        let (seeds, keyring) = ([self.agents[0].address().to_string()], self.folder.path().join("keyring"));
+        let seeds = [self.agents[0].address().to_string()];
+        let keyring = self.folder.path().join("keyring");
 
         // Gossip needs the UDP port with the same number as the TCP port. Another test may hold it, so try several.
         for _ in 0..10 {
@@ -80,13 +83,15 @@ impl Cluster {
 
     /// Starts a replica that answers every request with `status` and the name of its site.
     async fn add(&mut self, site: &'static str, role: Role, status: StatusCode) {
-        let (socket, routes) = (self.announce(site, role).await, Router::new().fallback(async move || (status, site)));
+        let socket = self.announce(site, role).await;
+        let routes = Router::new().fallback(async move || (status, site));
         tokio::spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
     }
 
     /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
-        let (protocol, path) = (super::Protocol::Http, "/api/x".to_owned());
+        let protocol = super::Protocol::Http;
+        let path = "/api/x".to_owned();
         let call = Call { role, protocol, method, path, headers: HeaderMap::new(), body: "".into() };
 
         match self.gateway.send(&call).await {
@@ -132,7 +137,8 @@ async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
 async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
     let mut cluster = Cluster::start().await;
     cluster.add("far", Role::Registry, StatusCode::OK).await;
-    let (socket, tls) = (cluster.announce("default", Role::Registry).await, cluster.certificate.acceptor());
+    let socket = cluster.announce("default", Role::Registry).await;
+    let tls = cluster.certificate.acceptor();
 
     // The preferred replica reads the first byte of each request, and closes the connection without a response.
     tokio::spawn(async move {

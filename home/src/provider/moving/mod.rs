@@ -72,7 +72,8 @@ pub(super) async fn between_steps<T>(
 /// Starts a move, unless the same move is already done or under way. A move to the home's present region cancels an
 /// unfinished move.
 pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
-    let (database, &Request { ref region, without_history, overwrite, .. }) = (&context.database, request);
+    let database = &context.database;
+    let &Request { ref region, without_history, overwrite, .. } = request;
     match database.note::<Move>(home).await? {
         Some(current) if current.to == *region && !without_history => return Ok(()),
         None if home.region != *region && !without_history => check(context, home, request).await?,
@@ -147,7 +148,8 @@ fn occupied(region: &str) -> Problem {
 ///
 /// Each move has a task of its own, so that an unresponsive store does not delay moves between other stores.
 pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
-    let (mut tasks, room) = (HashMap::<_, JoinHandle<_>>::new(), Arc::new(Semaphore::new(STEPS_MAX)));
+    let mut tasks = HashMap::<_, JoinHandle<_>>::new();
+    let room = Arc::new(Semaphore::new(STEPS_MAX));
     loop {
         tasks.retain(|_, task| !task.is_finished());
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
@@ -208,7 +210,8 @@ type Outcome = Result<Vec<Statement>, Problem>;
 /// Takes the first step: waits for writes in progress, empties the target store, and gives it the home's cursor (the
 /// position of the last stored reading). If both regions name the same store, the move finishes at once.
 async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -> Outcome {
-    let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
+    let source = context.shard(&state.from)?;
+    let target = context.shard(&state.to)?;
     source.keeper.await_writers(&home.id).await?;
 
     let has_history = !target.store.names(&home.id).await?.is_empty();
@@ -233,7 +236,8 @@ async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -
 
 /// Copies the next part of the history. After the last part, it verifies the copy and changes the home's region.
 async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) -> Outcome {
-    let (source, target) = (context.shard(&state.from)?, context.shard(&state.to)?);
+    let source = context.shard(&state.from)?;
+    let target = context.shard(&state.to)?;
     context.reserve.check(context, target).await?;
     if !state.position.advance(&home.id, &*source.store, &*target.store).await? {
         return Ok(vec![put(home, &state)]);
@@ -268,8 +272,8 @@ async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
 /// Returns the statements that end a move. If the former region has a store that was not emptied, the region is listed
 /// in the note `Left`, so that a later deletion of the home covers it.
 async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) -> Outcome {
-    let (Left(mut left), places) =
-        (context.database.note(home).await?.unwrap_or_default(), context.database.places().await?);
+    let Left(mut left) = context.database.note(home).await?.unwrap_or_default();
+    let places = context.database.places().await?;
     if context.shards.contains_key(from) && deletion::former_places(context, from, &places).is_empty() {
         left.remove(from);
     } else {

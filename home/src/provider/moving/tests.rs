@@ -85,7 +85,8 @@ impl Scene {
     }
 
     async fn content(&self, region: &str) -> Content {
-        let (store, name) = (&self.context.shards[region].store, ("d".to_owned(), "p".to_owned()));
+        let store = &self.context.shards[region].store;
+        let name = ("d".to_owned(), "p".to_owned());
         (
             store.readings("a.1", &name, 0..i64::MAX, 99_999).await.unwrap(),
             store.days("a.1", &name, 0..i64::MAX, 99_999).await.unwrap(),

@@ -74,13 +74,18 @@ impl Export {
 
     /// Writes all lines of the export. `names` are the points that have history, each as device and point.
     async fn write(&self, names: BTreeSet<Name>) -> Result<(), Problem> {
-        let (database, Home { name, region, .. }, now) = (&self.context.database, &self.home, clock::now().wall);
+        let database = &self.context.database;
+        let Home { name, region, .. } = &self.home;
+        let now = clock::now().wall;
         self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now })).await?;
         self.line(without_secrets(database.settings(name).await?.unwrap_or_default())).await?;
         let (_, catalog) = database.catalog(name).await?;
         self.line(json!({ "type": "descriptions", "devices": catalog })).await?;
 
-        let (mut after, mut commands, mut readings, mut hours) = (String::new(), 0, 0, 0);
+        let mut after = String::new();
+        let mut commands = 0;
+        let mut readings = 0;
+        let mut hours = 0;
         while let page @ [.., last] = &database.commands_after(name, &after, now).await?[..] {
             (after, commands) = (last.id.clone(), commands + page.len());
             self.line(json!({ "type": "commands", "commands": page })).await?;
@@ -109,7 +114,9 @@ impl Export {
 
     /// Writes the readings of one point, a page per line, and returns their number.
     async fn readings(&self, name: &Name) -> Result<usize, Problem> {
-        let (store, mut from, mut count) = (&self.context.shard(&self.home.region)?.store, 0, 0);
+        let store = &self.context.shard(&self.home.region)?.store;
+        let mut from = 0;
+        let mut count = 0;
         loop {
             let page = self.in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX)).await?;
             let Some((last, _)) = page.last() else { return Ok(count) };
@@ -121,7 +128,8 @@ impl Export {
     /// Writes the hourly summaries of one point, and returns the number of hours.
     async fn summaries(&self, name: &Name) -> Result<usize, Problem> {
         let reader = self.context.shard(&self.home.region)?.keeper.reader(&self.home, name);
-        let (mut from, mut count) = (0, 0);
+        let mut from = 0;
+        let mut count = 0;
         loop {
             let summaries = self.in_turn(reader.summaries(from, DAYS)).await?;
             let (Some(last), hours) = (summaries.last_day(), summaries.export()) else { return Ok(count) };

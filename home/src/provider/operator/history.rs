@@ -80,7 +80,8 @@ impl Operator {
 
 /// Asks the home's module to send all its readings, descriptions and values again.
 async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
-    let (home, context) = (operator.settled(&name).await?, &operator.context);
+    let home = operator.settled(&name).await?;
+    let context = &operator.context;
     context.shard(&home.region)?.keeper.rewind(&home).await?;
     context.database.commit(vec![clear::<Size>(&home)]).await?;
     context.database.outdate_catalog(&home).await?;
@@ -93,7 +94,9 @@ async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
 /// Starts a move and waits for its end. If the move takes longer than `MOVE_WAIT`, the response is 202, or 503 if its
 /// last step has failed.
 async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Body<moving::Request>) -> Reply {
-    let (home, context, end) = (operator.living(&name).await?, &operator.context, Instant::now() + MOVE_WAIT);
+    let home = operator.living(&name).await?;
+    let context = &operator.context;
+    let end = Instant::now() + MOVE_WAIT;
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
         return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them"));
@@ -130,7 +133,9 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
 
 /// Deletes the readings and summaries of one device from every store that may have history of the home.
 async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Selection>) -> Reply {
-    let (home, context, device) = (operator.settled(&name).await?, &operator.context, &query.device);
+    let home = operator.settled(&name).await?;
+    let context = &operator.context;
+    let device = &query.device;
     if device.is_empty() {
         return Err(invalid("device", "name the id of a device"));
     }
@@ -140,7 +145,8 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
         deletion::retire(context, places).await?;
     }
 
-    let (mut keepers, mut is_found) = (Vec::new(), false);
+    let mut keepers = Vec::new();
+    let mut is_found = false;
     for region in deletion::regions(context, &home).await? {
         let (more, reach) = deletion::stores(context, &region).await?;
         // `reach` is an error if a former store of the region is out of reach.

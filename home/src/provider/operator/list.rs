@@ -15,8 +15,10 @@ const LOOKUPS_MAX: usize = 64;
 
 /// Returns all homes as JSON. If the cache is unavailable, the field `connected` is null for every home.
 pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
-    let (homes, mut reports) = (context.database.homes().await?, activity::reports(&context.database).await?);
-    let (sizes, moves) = (context.database.notes::<Size>().await?, context.database.notes::<Move>().await?);
+    let homes = context.database.homes().await?;
+    let mut reports = activity::reports(&context.database).await?;
+    let sizes = context.database.notes::<Size>().await?;
+    let moves = context.database.notes::<Move>().await?;
 
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();

@@ -106,7 +106,9 @@ impl Operator {
     fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
         let Self { uplinks, certificate, .. } = self;
         let token = Token { home: name, password: password.to_owned(), uplinks, certificate };
-        let (text, name, uplinks) = (token.to_string(), token.home, token.uplinks);
+        let text = token.to_string();
+        let name = token.home;
+        let uplinks = token.uplinks;
         json!({ "name": name, "region": region, "token": text, "password": password, "uplinks": uplinks })
     }
 
@@ -144,7 +146,8 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     operator.check_region(&region)?;
 
     // The random suffix keeps the history apart from that of an earlier home with the same name.
-    let (id, password) = (format!("{name}.{:.12}", random_text()?), random_text()?);
+    let id = format!("{name}.{:.12}", random_text()?);
+    let password = random_text()?;
     let password_hash = secret::hash(&password);
     let home =
         Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1, is_suspended: false };
@@ -158,7 +161,8 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
 
 /// Replaces the token of a home, and returns the new token.
 async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
-    let (home, password) = (operator.home(&name).await?, random_text()?);
+    let home = operator.home(&name).await?;
+    let password = random_text()?;
     operator.lock_out(&home, &secret::hash(&password)).await?;
     info!("replaced the token of the home {name}");
     Ok(created((operator.credentials(home, &password), true)))

@@ -34,7 +34,8 @@ impl Position {
     ) -> Result<bool, Problem> {
         let mut names = from.names(home).await?.split_off(&self.point);
         // `room` holds how many more readings and days this step may copy.
-        let (mut updates, mut room) = (Vec::new(), (GROUP_READINGS, DAYS_MAX));
+        let mut updates = Vec::new();
+        let mut room = (GROUP_READINGS, DAYS_MAX);
         while let Some(name) = names.first().cloned() {
             if name != self.point {
                 (self.point, self.next_reading, self.next_day) = (name.clone(), 0, 0);
@@ -76,10 +77,12 @@ impl Position {
 ///
 /// It writes a random cursor for the home into `one`, looks for that cursor in `other`, and restores the original.
 pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dyn Store) -> Result<bool, Problem> {
-    let (cursor, mark) = (one.cursor(home).await?, (random_text()?, 0));
+    let cursor = one.cursor(home).await?;
+    let mark = (random_text()?, 0);
     one.set_cursor(home, &mark).await?;
 
-    let (seen, kept) = (other.cursor(home).await?, one.cursor(home).await?);
+    let seen = other.cursor(home).await?;
+    let kept = one.cursor(home).await?;
     if kept != Some(mark) {
         return Err(Problem::new(503, "busy", "another task changed the history at the same time"));
     }

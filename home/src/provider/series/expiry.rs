@@ -34,12 +34,15 @@ impl Keeper {
     /// Brings the summaries up to date, then deletes the history that is due. The history of homes that are not in the
     /// database is left alone.
     pub(in crate::provider) async fn pass(&self, pass: Pass<'_>) -> Result<(), Problem> {
-        let (present, mut homes) = (self.store.homes().await?, self.database.homes().await?);
+        let present = self.store.homes().await?;
+        let mut homes = self.database.homes().await?;
         homes.retain(|home| present.contains(&home.id));
 
         // The old readings of the homes in `ready` may be deleted. The homes in `behind` have only readings that are
         // due.
-        let (mut ready, mut behind, mut failures) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let mut ready = BTreeSet::new();
+        let mut behind = Vec::new();
+        let mut failures = Vec::new();
         for home in &homes {
             let cursor = self.store.cursor(&home.id).await?;
             let ends = self.store.ends(&home.id).await?;

@@ -193,7 +193,8 @@ fn during(home: &str, range: Range<i64>) -> String {
 /// Parses the chunks of a response into rows. Fails if the response reports an error or is incomplete.
 fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
     let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
-    let (mut rows, mut is_partial) = (Vec::new(), false);
+    let mut rows = Vec::new();
+    let mut is_partial = false;
     for chunk in chunks.ok().filter(|chunks| !chunks.is_empty()).ok_or("it is not InfluxDB 1")? {
         let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
         is_partial = outcome.partial;
@@ -250,7 +251,8 @@ impl Store for Influx {
     }
 
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
-        let (mut readings, mut cursors) = (String::new(), String::new());
+        let mut readings = String::new();
+        let mut cursors = String::new();
         for (home, _, batch) in batches {
             for (device, point, at, value) in &batch.readings {
                 write_reading(&mut readings, [home, device, point], *at, value);
@@ -332,7 +334,8 @@ impl Store for Influx {
     /// The row of a day is in the same InfluxDB shard as the day's readings, so the two are written together. The
     /// progress follows in a second request.
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
-        let (mut lines, mut marks) = (String::new(), String::new());
+        let mut lines = String::new();
+        let mut marks = String::new();
         for Update { name: (device, point), progress, days, readings, .. } in updates {
             let series = format!("summaries,device={},home={},point={}", encode(device), encode(home), encode(point));
             readings.iter().for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
@@ -388,7 +391,8 @@ impl Store for Influx {
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let ours = spared.iter().map(|home| format!(" AND home != '{}'", encode(home))).collect::<Vec<_>>().concat();
         let earlier = self.query("SELECT until FROM pruned").await?.first().and_then(|row| row.get(1)?.as_i64());
-        let (earlier, before) = (earlier.unwrap_or(0), before.max(0));
+        let earlier = earlier.unwrap_or(0);
+        let before = before.max(0);
 
         let due =
             format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms{ours} LIMIT 1");

@@ -82,9 +82,11 @@ impl Keeper {
         self.change(home, async { Ok(()) }).await?;
 
         loop {
-            let (mut progress, mut updates) = (self.store.progress(&home.id, None).await?, Vec::new());
+            let mut progress = self.store.progress(&home.id, None).await?;
+            let mut updates = Vec::new();
             for (name, &end) in ends {
-                let (reader, base) = (self.reader(home, name), progress.remove(name).unwrap_or_default());
+                let reader = self.reader(home, name);
+                let base = progress.remove(name).unwrap_or_default();
                 let mut rest = base.until..end.min(until);
                 if rest.is_empty() {
                     continue;

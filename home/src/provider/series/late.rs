@@ -111,13 +111,16 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
         points.entry((device, point)).or_default().push((*at, value));
     }
 
-    let (mut progress, mut updates) = (keeper.store.progress(&home.id, None).await?, Vec::new());
+    let mut progress = keeper.store.progress(&home.id, None).await?;
+    let mut updates = Vec::new();
     for name in &names {
-        let (reader, base) = (keeper.reader(home, name), progress.remove(name).unwrap_or_default());
+        let reader = keeper.reader(home, name);
+        let base = progress.remove(name).unwrap_or_default();
         let readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
-        let (stored, mut seen) = (stored_times(reader, &times).await?, BTreeSet::new());
+        let stored = stored_times(reader, &times).await?;
+        let mut seen = BTreeSet::new();
         let mut summaries = reader.load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS).await?;
         let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
 

@@ -173,7 +173,8 @@ pub(super) struct Shard {
 impl Shard {
     pub(super) fn start(store: Arc<dyn Store>, place: Option<Place>, database: &Database) -> Self {
         let (jobs, queue) = mpsc::channel(GROUP_BATCHES);
-        let (keeper, place) = (Keeper::new(Arc::clone(&store), database), place.map(Arc::new));
+        let keeper = Keeper::new(Arc::clone(&store), database);
+        let place = place.map(Arc::new);
         tokio::spawn(write(keeper.clone(), place.clone(), queue));
         Self { store, place, room: Semaphore::new(ROOM), jobs, keeper, late: late::Detector::default() }
     }
@@ -229,7 +230,8 @@ async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>
     // own, so that only the home that caused the failure fails again.
     let mut suspects = HashSet::new();
     while let Some(first) = queue.recv().await {
-        let (mut readings, mut group) = (first.batch.readings.len(), vec![first]);
+        let mut readings = first.batch.readings.len();
+        let mut group = vec![first];
         while readings < GROUP_READINGS
             && group.len() < GROUP_BATCHES
             && let Ok(job) = queue.try_recv()
@@ -265,7 +267,8 @@ async fn write_group(
     let active = database.active(&names).await?;
 
     let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
-    let (mut responses, mut batches) = (Vec::new(), Vec::new());
+    let mut responses = Vec::new();
+    let mut batches = Vec::new();
     for (Job { home, region, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
         if let Err(problem) = admit(&active, home, region) {
             responses.push(Err(problem));

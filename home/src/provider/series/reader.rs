@@ -116,7 +116,8 @@ impl Reader<'_> {
     async fn recompute(self, day: i64, until: i64) -> Result<Summaries, Problem> {
         let Self { home, name, .. } = self;
         warn!(home, ?name, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
-        let (mut new, mut rest) = (Summaries::default(), day - DAY..until.min(day + DAY));
+        let mut new = Summaries::default();
+        let mut rest = day - DAY..until.min(day + DAY);
         while !rest.is_empty() {
             self.numbers(&mut rest).await?.into_iter().for_each(|(at, number)| new.add(at, number));
         }
@@ -125,7 +126,8 @@ impl Reader<'_> {
 
     /// Returns the summaries of the first `most` stored days, starting at the time `from`.
     pub(in crate::provider) async fn summaries(self, from: i64, most: usize) -> Result<Summaries, Problem> {
-        let (progress, days) = (self.progress().await?.filter(|it| it.damaged.is_none()), from..i64::MAX);
+        let progress = self.progress().await?.filter(|it| it.damaged.is_none());
+        let days = from..i64::MAX;
         self.load(progress.unwrap_or_default(), vec![days], most).await
     }
 }

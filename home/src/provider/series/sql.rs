@@ -111,7 +111,9 @@ impl SqlStore {
     /// Deletes the rows of a table within the given ranges of time, each of which comes with the id of its series.
     async fn delete(&self, table: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
         // `room` is the number of rows that the current transaction may still delete.
-        let (sql, mut statements, mut room) = (self.sql.with_timeout(LONG_TIMEOUT), Vec::new(), table.most);
+        let sql = self.sql.with_timeout(LONG_TIMEOUT);
+        let mut statements = Vec::new();
+        let mut room = table.most;
         for (id, Range { mut start, end }) in ranges {
             while let Some(row) = self.read_long(table.measure, cells![id, start, end, room]).await?.pop()
                 && let Some(last) = row.maybe_int(1)
@@ -149,7 +151,8 @@ impl SqlStore {
 
     /// Returns for each batch the series ids of its home, and creates the series that are missing.
     async fn ids(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<Vec<Ids>, Problem> {
-        let (mut all, mut missing) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut missing = Vec::new();
         for (home, cursor, batch) in batches {
             let known = lock(&self.known).remove(*home).filter(|(saved, _)| Some(saved) == cursor.as_ref());
             let ids = known.map(|(_, ids)| ids).unwrap_or_default();
@@ -230,7 +233,8 @@ impl Store for SqlStore {
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
         let all = self.ids(batches).await?;
         let transaction = |insert: fn(Vec<Vec<Cell>>) -> Statement| {
-            let (mut readings, mut cursors) = (Vec::new(), Vec::new());
+            let mut readings = Vec::new();
+            let mut cursors = Vec::new();
             for ((home, _, batch), ids) in batches.iter().zip(&all) {
                 for (device, point, at, value) in &batch.readings {
                     let series = find(ids, device, point).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
@@ -282,7 +286,9 @@ impl Store for SqlStore {
             ) AS numbers GROUP BY start ORDER BY start";
 
         let bucket = |row: &Row| {
-            let (min, max, sum) = (row.maybe_float(2)?, row.maybe_float(3)?, row.maybe_float(4)?);
+            let min = row.maybe_float(2)?;
+            let max = row.maybe_float(3)?;
+            let sum = row.maybe_float(4)?;
             Some((row.int(0), Totals { count: row.int(1) as u64, min, max, sum }))
         };
         let cells = cells![home, device, point, range.start, range.end, chart.range.start, chart.step];
@@ -314,7 +320,10 @@ impl Store for SqlStore {
                 (SELECT sum(octet_length(hours)) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5)
             FROM home_series WHERE home = ?1 AND (device, point) > (?2, ?3) ORDER BY device, point LIMIT 10";
 
-        let (mut after, mut readings, mut days, mut bytes) = (Name::default(), 0, 0, 0);
+        let mut after = Name::default();
+        let mut readings = 0;
+        let mut days = 0;
+        let mut bytes = 0;
         loop {
             let rows = self.read_long(select, cells![home, &after.0, &after.1, range.start, range.end]).await?;
             let Some(last) = rows.last() else { break };
@@ -358,7 +367,10 @@ impl Store for SqlStore {
         ];
         let ids: HashMap<_, _> = self.sql.write(find).await?.iter().map(|row| (name(row), row.int(2))).collect();
 
-        let (mut statements, mut readings, mut days, mut progress) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut statements = Vec::new();
+        let mut readings = Vec::new();
+        let mut days = Vec::new();
+        let mut progress = Vec::new();
         for update in updates {
             let id = *ids.get(&update.name).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
             readings.extend(update.readings.iter().map(|(at, value)| reading(id, *at, value)));
@@ -404,7 +416,8 @@ impl Store for SqlStore {
 
     /// The cursor is deleted first, so that after a failed attempt the module sends the deleted readings again.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
-        let (sql, select) = (self.sql.with_timeout(LONG_TIMEOUT), "SELECT id FROM home_series WHERE home = ?1");
+        let sql = self.sql.with_timeout(LONG_TIMEOUT);
+        let select = "SELECT id FROM home_series WHERE home = ?1";
         let mut series = self.read(&self.sql, select, cells![home]).await?;
         lock(&self.known).remove(home);
 

@@ -118,7 +118,9 @@ async fn pruning_spares_the_homes_of_another_provider() {
 #[tokio::test]
 async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_process() {
     let folder = tempfile::tempdir().unwrap();
-    let ((sql, shard), home, name) = (open(&folder).await, home("a"), ("d".to_owned(), "p".to_owned()));
+    let (sql, shard) = open(&folder).await;
+    let home = home("a");
+    let name = ("d".to_owned(), "p".to_owned());
 
     shard.save(home.clone(), batch("1", 0, &[1, 2, 3])).await.unwrap();
     shard.keeper.pass(at(9 * HOUR, 0, 0)).await.unwrap();
@@ -146,7 +148,8 @@ async fn a_home_whose_history_is_busy_holds_up_no_other() {
     let folder = tempfile::tempdir().unwrap();
     let (sql, shard) = open(&folder).await;
 
-    let (busy, save) = (home("a"), |name, at| shard.enqueue(home(name), batch("1", 0, &[at])));
+    let busy = home("a");
+    let save = |name, at| shard.enqueue(home(name), batch("1", 0, &[at]));
     tokio::try_join!(shard.keeper.change(&busy, save("b", 1)), save("a", 2)).unwrap();
     assert_eq!(times(&sql).await, [1, 2]);
 }

@@ -109,7 +109,8 @@ fn only_an_explicit_limit_applies_to_grpc_streams() {
     for (max_streams, expected) in [(None, [3000, 2048]), (Some(5), [5, 0])] {
         let shares =
             Shares { quota_rate: None, quota_points: None, disk_reserve: None, max_database_size: None, max_streams };
-        let (streams, limits) = (shares.streams(), Limits::new(&[]));
+        let streams = shares.streams();
+        let limits = Limits::new(&[]);
         let open = |protocol| (0..3000).map_while(|_| streams.admit(protocol, &limits).ok()).collect::<Vec<_>>();
         assert_eq!([Protocol::Grpc, Protocol::Http].map(open).map(|permits| permits.len()), expected);
     }

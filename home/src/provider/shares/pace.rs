@@ -39,7 +39,8 @@ impl Pace {
             batch.last = batch.after + count;
         }
 
-        let (start, cost) = (self.0.max(now - BURST), count * SECOND / rate);
+        let start = self.0.max(now - BURST);
+        let cost = count * SECOND / rate;
         let delay = (start + cost.min(SLICE * SECOND) - now).max(0);
         (delay <= DELAY_MAX).then(|| {
             self.0 = start + cost;
@@ -56,7 +57,9 @@ mod tests {
     /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
     /// numbers are missing in each batch.
     fn taken(rate: i64, gap: i64) -> i64 {
-        let (mut pace, mut now, mut taken) = (Pace::RESTED, 0, 0);
+        let mut pace = Pace::RESTED;
+        let mut now = 0;
+        let mut taken = 0;
         let readings = vec![(String::new(), String::new(), 0, Value::Bool(true)); 500];
         loop {
             let mut batch = Readings { journal: String::new(), after: 7, last: 507 + gap, readings: readings.clone() };

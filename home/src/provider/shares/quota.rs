@@ -43,7 +43,8 @@ impl Quotas {
     ) -> Result<Option<(Duration, String)>, Problem> {
         let Some(rate) = self.shares.quota_rate else { return Ok(None) };
 
-        let (mut paces, now) = (lock(&self.paces), clock::now().ticks * 1000);
+        let mut paces = lock(&self.paces);
+        let now = clock::now().ticks * 1000;
         if paces.len() > HOMES_MAX {
             paces.retain(|_, pace| !pace.is_rested(now));
         }

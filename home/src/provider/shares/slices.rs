@@ -30,7 +30,8 @@ pub(in crate::provider) async fn save(
     mut rest: Readings,
     size: usize,
 ) -> Result<Stored, Problem> {
-    let (after, begun) = (rest.after, Instant::now());
+    let after = rest.after;
+    let begun = Instant::now();
     // The first condition holds while other batches amount to less than half the size of this one.
     while shard.waiting() < size + size / 2
         && company.has_others(&home.name, clock::now().ticks)
@@ -56,7 +57,8 @@ pub(in crate::provider) async fn save(
 /// so it never claims a reading that it lacks.
 fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
     (batch.readings.len() > count && batch.last - batch.after > count as i64).then(|| {
-        let (journal, after) = (batch.journal.clone(), batch.after);
+        let journal = batch.journal.clone();
+        let after = batch.after;
         batch.after += count as i64;
         Readings { journal, after, last: batch.after, readings: batch.readings.drain(..count).collect() }
     })

@@ -57,7 +57,8 @@ impl Turns {
         let _eager = if length > 1 { self.eager.acquire().await.ok() } else { None };
         let _place = self.room.acquire().await;
 
-        let (start, result) = (Instant::now(), query.await);
+        let start = Instant::now();
+        let result = query.await;
         if start.elapsed() >= HEAVY && company.has_others(home, clock::now().ticks) {
             let pause = sleep(pause_after(start.elapsed()));
             // The task holds the home's mutex during the pause, which delays the home's next query but not this
@@ -115,7 +116,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_heavy_query_is_followed_by_a_pause_only_in_company() {
-        let (turns, company) = (Turns::default(), Company::default());
+        let turns = Turns::default();
+        let company = Company::default();
         for (visitor, next) in [("noisy", Some(200)), ("quiet", None)] {
             company.note(visitor, clock::now().ticks);
             turns.take("noisy", &company, async { sleep(HEAVY).map(Ok).await }).await.unwrap();

@@ -88,9 +88,11 @@ impl Checkpoints {
     /// A first round copies most pages while commands can still write. Commands wait only for the second round, which
     /// copies the pages written in the meantime.
     async fn attempt(self: &Arc<Self>) -> bool {
-        let (this, history) = (Arc::clone(self), Arc::clone(&self.history).lock_owned().await);
+        let this = Arc::clone(self);
+        let history = Arc::clone(&self.history).lock_owned().await;
         let work = spawn_blocking(move || {
-            let (_history, connection) = (history, Connection::open(&this.file).ok()?);
+            let _history = history;
+            let connection = Connection::open(&this.file).ok()?;
             connection.execute_batch("PRAGMA synchronous = FULL").ok()?;
 
             let before = this.pages.load(Ordering::Relaxed);

@@ -95,8 +95,10 @@ impl Pool {
     /// wait for the connection, up to the time that a handshake with this server has taken.
     pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<Lease, Failure> {
         let term = self.term(deadline).await?;
-        let (start, latest) = (Instant::now(), *deadline + term.handshake);
-        let (pool, end) = (term.pools[lane as usize].clone(), term.end.clone());
+        let start = Instant::now();
+        let latest = *deadline + term.handshake;
+        let pool = term.pools[lane as usize].clone();
+        let end = term.end.clone();
         let limits = Timeouts { wait: Some(latest.saturating_duration_since(start)), ..Timeouts::new() };
 
         // The handshake runs in its own task, so that it survives a caller that times out, and serves the next caller.
@@ -114,7 +116,8 @@ impl Pool {
 
     /// Returns the current term. If there is none, it waits for the result of the monitor's next search.
     async fn term(&self, deadline: &mut Instant) -> Result<Arc<Term>, Failure> {
-        let (start, mut found) = (Instant::now(), self.monitor.found.subscribe());
+        let start = Instant::now();
+        let mut found = self.monitor.found.subscribe();
         let last = found.borrow_and_update().clone();
         let reason = match last {
             Some(Ok(term)) if !term.end.is_cancelled() => return Ok(term),
@@ -145,7 +148,8 @@ fn lost() -> Failure {
 impl Monitor {
     /// Begins a term with the best server, and a new term whenever that server is lost or a better one appears.
     async fn run(self: Arc<Self>) {
-        let (mut next, mut is_first) = (self.find().await, true);
+        let mut next = self.find().await;
+        let mut is_first = true;
         loop {
             let (session, fit) = next;
             if !std::mem::take(&mut is_first) {

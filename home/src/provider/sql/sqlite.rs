@@ -81,7 +81,8 @@ impl Pool {
     pub(super) fn new(file: &Path) -> Self {
         let slots = |count: usize| Slots::from((0..count).map(|_| None));
         let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.connections()));
-        let (writer, (history, scrubs, last_scrub)) = (slots(1), Default::default());
+        let writer = slots(1);
+        let (history, scrubs, last_scrub) = Default::default();
         let checkpoints = Arc::new(Checkpoints::new(file.into(), writer.clone(), Arc::clone(&history)));
         Self { file: file.into(), writer, history, checkpoints, readers, scrubs, last_scrub }
     }
@@ -102,7 +103,8 @@ impl Pool {
         statements: Vec<Statement>,
         writes: bool,
     ) -> Result<Vec<Row>, Failure> {
-        let (caller, start) = (Caller(Arc::default()), Instant::now());
+        let caller = Caller(Arc::default());
+        let start = Instant::now();
         let mut work = pin!(async {
             let (turn, file, fate) = (self.turn(lane, writes).await?, Arc::clone(&self.file), Arc::clone(&caller.0));
             let checkpoints = Arc::clone(&self.checkpoints);
@@ -135,8 +137,10 @@ impl Pool {
             sleep_until(*rests_until).await;
         }
 
-        let (turn, file) = (self.turn(Lane::Bulk, true).await?, Arc::clone(&self.file));
-        let (number, start) = (self.scrubs.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
+        let turn = self.turn(Lane::Bulk, true).await?;
+        let file = Arc::clone(&self.file);
+        let number = self.scrubs.fetch_add(1, Ordering::SeqCst) + 1;
+        let start = Instant::now();
         let work = spawn_blocking(move || {
             let result = scrub(&file, rewrite);
             drop(turn);

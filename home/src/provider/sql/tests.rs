@@ -63,7 +63,8 @@ async fn charts_leave_room_and_end_when_they_are_abandoned() {
 #[tokio::test]
 async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
     let (_folder, sql) = sqlite().await;
-    let (history, endless) = (sql.for_history(), || vec![note("never"), Statement::One(ENDLESS, cells![])]);
+    let history = sql.for_history();
+    let endless = || vec![note("never"), Statement::One(ENDLESS, cells![])];
     assert_eq!(sql.with_timeout(Duration::from_millis(20)).write(endless()).await.err().unwrap().status, 503);
 
     let running = start(history.write(endless()));
@@ -116,7 +117,8 @@ struct Fake {
 impl Fake {
     /// Starts `N` servers, and returns them with a client whose URL lists them all.
     async fn start<const N: usize>() -> ([Arc<Self>; N], Sql) {
-        let (fakes, mut hosts) = (std::array::from_fn(|_| Arc::<Self>::default()), Vec::new());
+        let fakes = std::array::from_fn(|_| Arc::<Self>::default());
+        let mut hosts = Vec::new();
         for fake in fakes.clone() {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             hosts.push(listener.local_addr().unwrap().to_string());

@@ -117,7 +117,8 @@ impl Api {
         // Readings that arrive within one millisecond are stored 1 ms apart, so the newest may be ahead of the clock.
         let to = self.now() + 60_000;
 
-        let (mut readings, mut from) = (Vec::new(), Some(0));
+        let mut readings = Vec::new();
+        let mut from = Some(0);
         while let Some(start) = from {
             let page = self.get(&history_path(device, point, &format!("&from={start}&to={to}")));
             readings.extend_from_slice(items(&page["readings"]));
@@ -194,7 +195,8 @@ impl Stream {
     /// Returns the events up to and including the first that matches `expected`. An event may have further fields.
     #[track_caller]
     pub(crate) fn through(&mut self, expected: &Value) -> Vec<Value> {
-        let (start, mut events) = (Instant::now(), Vec::new());
+        let start = Instant::now();
+        let mut events = Vec::new();
         while !events.last().is_some_and(|event| fits(event, expected)) {
             let Some(event) = self.event(start) else { panic!("the stream ended before {expected}: {events:?}") };
             events.push(event);

@@ -20,9 +20,12 @@ pub(crate) struct Counter {
 impl Counter {
     /// Starts counting at the level `first`.
     pub(crate) fn start(module: &Module, meter: &str, qos: QoS, first: i64) -> Self {
-        let (mut client, topic) = (module.connect(), format!("{meter}/level"));
-        let (acknowledged, stop) = (Arc::new(AtomicI64::new(first - 1)), Arc::new(AtomicBool::new(false)));
-        let (last, stopped) = (Arc::clone(&acknowledged), Arc::clone(&stop));
+        let mut client = module.connect();
+        let topic = format!("{meter}/level");
+        let acknowledged = Arc::new(AtomicI64::new(first - 1));
+        let stop = Arc::new(AtomicBool::new(false));
+        let last = Arc::clone(&acknowledged);
+        let stopped = Arc::clone(&stop);
 
         let thread = thread::spawn(move || {
             while !stopped.load(SeqCst) && client.offer(&topic, &(last.load(SeqCst) + 1).to_string(), qos, false) {

@@ -47,7 +47,8 @@ impl Mqtt {
 
         let (sender, replies) = mpsc::channel();
         let messages = Arc::new(Mutex::new(Vec::new()));
-        let (mut reader, received) = (BufReader::new(socket.try_clone().unwrap()), Arc::clone(&messages));
+        let mut reader = BufReader::new(socket.try_clone().unwrap());
+        let received = Arc::clone(&messages);
         thread::spawn(move || {
             while let Ok(packet) = read_packet(&mut reader) {
                 if let Packet::Publish(Publish { topic, payload, .. }) = packet {

@@ -99,7 +99,9 @@ impl Provider {
         let created = self.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let module = Module::with(&["--provider", created["token"].as_str().unwrap()]);
 
-        let (mut devices, meter, api) = (Devices::connect(&module), format!("{name}-meter"), self.api(&module));
+        let mut devices = Devices::connect(&module);
+        let meter = format!("{name}-meter");
+        let api = self.api(&module);
         devices.lamp(&format!("{name}-lamp"));
         devices.meter(&meter);
 

@@ -101,7 +101,8 @@ fn join(client: TcpStream, target: &str, gate: Arc<Mutex<()>>) -> io::Result<[Tc
 /// Copies data in one direction on a new thread.
 fn forward(from: &TcpStream, to: &TcpStream, gate: Arc<Mutex<()>>) -> io::Result<()> {
     to.set_nodelay(true)?;
-    let (mut from, mut to) = (from.try_clone()?, to.try_clone()?);
+    let mut from = from.try_clone()?;
+    let mut to = to.try_clone()?;
 
     thread::spawn(move || {
         let mut buffer = [0; 8192];

@@ -135,8 +135,11 @@ impl Target {
 /// The next attempt starts when one ends, or after `HEAD_START`. A result with `Fit::Fallback` is returned only after
 /// all other attempts have ended.
 async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>) -> Result<(T, Fit)> {
-    let (is_alone, mut waiting) = (attempts.len() == 1, attempts.into_iter());
-    let (mut running, mut fallback, mut reasons) = (FuturesUnordered::new(), None, Vec::new());
+    let is_alone = attempts.len() == 1;
+    let mut waiting = attempts.into_iter();
+    let mut running = FuturesUnordered::new();
+    let mut fallback = None;
+    let mut reasons = Vec::new();
 
     loop {
         if let Some((name, attempt)) = waiting.next() {

@@ -49,7 +49,8 @@ impl Wanted {
 
 #[test]
 fn each_value_ranks_a_primary_a_read_only_primary_and_a_standby() {
-    let (best, fallback) = (Some(Fit::Best), Some(Fit::Fallback));
+    let best = Some(Fit::Best);
+    let fallback = Some(Fit::Fallback);
     for (wanted, ranks) in [
         (Wanted::Any, [best, fallback, fallback]),
         (Wanted::ReadWrite, [best, None, None]),

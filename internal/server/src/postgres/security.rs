@@ -67,7 +67,8 @@ impl Security {
             return Err(Failure("sslrootcert=system needs sslmode=verify-full".to_owned()));
         }
 
-        let (certificate, key) = (given.take("sslcert"), given.take("sslkey"));
+        let certificate = given.take("sslcert");
+        let key = given.take("sslkey");
         if certificate.is_some() != key.is_some() {
             return Err(Failure("give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned()));
         }

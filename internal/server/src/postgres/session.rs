@@ -55,14 +55,16 @@ impl Session {
     /// Connects to a server, and asks for its role. The inner result says how well the server fits the URL, or why the
     /// URL excludes it.
     pub(super) async fn open(url: &Url, server: &Server) -> Result<(Self, Result<Fit>)> {
-        let (start, mut security) = (Instant::now(), url.security.clone());
+        let start = Instant::now();
+        let mut security = url.security.clone();
         if server.0.is_socket() {
             security.mode = Mode::Disable;
         }
         let connector = security.connector()?;
         let (client, connection) = negotiate(configure(url, &server.0)?, security.mode, &connector).await?;
 
-        let ((detach, detached), (running, receiver)) = (oneshot::channel(), watch::channel(()));
+        let (detach, detached) = oneshot::channel();
+        let (running, receiver) = watch::channel(());
         tokio::spawn(async move {
             let mut connection = std::pin::pin!(connection);
             tokio::select! {
@@ -75,7 +77,8 @@ impl Session {
         // This first statement is part of the handshake, because a connection pooler accepts a login at once, and only
         // then lets the statement wait for a free session.
         let fit = judge(&client, url.wanted).await?;
-        let (server, handshake) = (server.clone(), start.elapsed());
+        let server = server.clone();
+        let handshake = start.elapsed();
         Ok((Self { client, server, wanted: url.wanted, connector, handshake, detach, running }, fit))
     }
 
@@ -151,7 +154,8 @@ fn configure(url: &Url, host: &Host) -> Result<Config> {
 
     if let Some(file) = url.passfile.as_ref().filter(|_| config.get_password().is_none()) {
         let text = std::fs::read_to_string(file).map_err(|error| Failure(format!("passfile {file}: {error}")))?;
-        let (port, user) = (host.port.to_string(), url.config.get_user().unwrap_or_default());
+        let port = host.port.to_string();
+        let user = url.config.get_user().unwrap_or_default();
         let mut names = std::iter::once(&*host.name).chain(host.is_socket().then_some("localhost"));
         if let Some(password) = names.find_map(|name| find_password(&text, [name, &port, url.database(), user])) {
             config.password(password);

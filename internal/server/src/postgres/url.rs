@@ -111,7 +111,8 @@ impl Parameters {
         }
 
         let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
-        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let hosts = hosts.join(",");
+        let ports = ports.join(",");
 
         let mut all = BTreeMap::<_, Vec<u8>>::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
@@ -244,7 +245,8 @@ fn split_port(server: &str) -> (&str, &str) {
 /// database and the user, in this order.
 pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
     text.lines().find_map(|line| {
-        let (mut fields, mut characters) = (vec![String::new()], line.chars());
+        let mut fields = vec![String::new()];
+        let mut characters = line.chars();
         while let Some(character) = characters.next() {
             match character {
                 ':' => fields.push(String::new()),

@@ -40,14 +40,16 @@ impl Verifier {
 
     /// Returns whether `authority` has signed `certificate` directly, without an intermediate certificate.
     fn has_signed(&self, authority: &Certificate, certificate: &Certificate) -> bool {
-        let (issuer, signed) = (authority.tbs_certificate(), certificate.tbs_certificate());
+        let issuer = authority.tbs_certificate();
+        let signed = certificate.tbs_certificate();
         let key = issuer.subject_public_key_info();
         let is = |known: &[u8], named: &AlgorithmIdentifierOwned| {
             named.to_der().is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
         };
 
         let Ok(message) = signed.to_der() else { return false };
-        let (public, signature) = (key.subject_public_key.raw_bytes(), certificate.signature().raw_bytes());
+        let public = key.subject_public_key.raw_bytes();
+        let signature = certificate.signature().raw_bytes();
         issuer.subject() == signed.issuer()
             && self.algorithms.all.iter().any(|algorithm| {
                 is(&algorithm.public_key_alg_id(), &key.algorithm)
@@ -75,7 +77,8 @@ impl ServerCertVerifier for Verifier {
         };
 
         if !is_valid(&own, now) {
-            let (from, to) = (own.tbs_certificate().validity().not_before, own.tbs_certificate().validity().not_after);
+            let from = own.tbs_certificate().validity().not_before;
+            let to = own.tbs_certificate().validity().not_after;
             return refuse(format!("is valid only from {from} to {to}"));
         }
 
@@ -150,7 +153,8 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
     let signed = certificate.tbs_certificate();
     let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else { return BTreeSet::new() };
 
-    let (mut dns, mut ips) = (Vec::new(), Vec::new());
+    let mut dns = Vec::new();
+    let mut ips = Vec::new();
     for name in alternatives.into_iter().flat_map(|(_, names)| names.0) {
         match name {
             GeneralName::DnsName(name) => dns.push(name.to_string()),
@@ -185,7 +189,8 @@ mod tests {
     use super::*;
 
     fn authority() -> (CertificateDer<'static>, Issuer<'static, KeyPair>) {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         (params.self_signed(&key).unwrap().into(), Issuer::new(params, key))
     }
@@ -223,8 +228,10 @@ mod tests {
 
     #[test]
     fn an_authority_vouches_only_for_its_own_valid_certificates() {
-        let ((root, issuer), (other, _)) = (authority(), authority());
-        let (valid, expired) = (issue(&issuer, &["db"], 3000), issue(&issuer, &["db"], 2020));
+        let (root, issuer) = authority();
+        let (other, _) = authority();
+        let valid = issue(&issuer, &["db"], 3000);
+        let expired = issue(&issuer, &["db"], 2020);
         let [right, wrong] = [&root, &other].map(|root| Verifier::new(Some(vec![root.clone()]), false));
 
         assert!(accepts(&right, &valid, "any") && accepts(&right, &root, "any"));

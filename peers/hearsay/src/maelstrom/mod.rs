@@ -104,7 +104,8 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
         Err(error) => (None, Some(format!("cannot be started: {}", start_failure::explain(program, &error)))),
     };
 
-    let (schema, pid) = (event_log::SCHEMA, std::process::id());
+    let schema = event_log::SCHEMA;
+    let pid = std::process::id();
     let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
     let (messages, extended) = link::connect_extended(master, hello);
 
@@ -136,7 +137,8 @@ async fn serve(
 ) -> Result<(), NodeError> {
     // The time at which the node gives up if it is not connected to a master.
     let mut orphaned = now() + patience;
-    let (mut buffer, mut no_input) = (vec![0; DATAGRAM_MAX], Vec::new());
+    let mut buffer = vec![0; DATAGRAM_MAX];
+    let mut no_input = Vec::new();
 
     loop {
         let due = adapter.advance(&mut buffer);

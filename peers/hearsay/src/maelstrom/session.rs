@@ -224,7 +224,8 @@ impl Session {
             return self.send(now, to, &message);
         }
         if number('c').is_none() && message.dest != LABORATORY {
-            let (dest, last) = (excerpt(message.dest.as_bytes()), id(self.size - 1));
+            let dest = excerpt(message.dest.as_bytes());
+            let last = id(self.size - 1);
             return Err(format!("sent a message to {dest}: there are the nodes n0 to {last}, and no services"));
         }
 
@@ -320,7 +321,8 @@ impl Session {
     fn send(&mut self, now: Duration, to: u32, message: &Message<'_>) -> Result<Vec<Output>, String> {
         let datagram = serde_json::to_vec(message).expect("a message is plain data");
         if datagram.len() > DATAGRAM_MAX {
-            let (len, to) = (datagram.len(), id(to));
+            let len = datagram.len();
+            let to = id(to);
             return Err(format!("sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"));
         }
 
@@ -352,7 +354,8 @@ impl Session {
             _ => return Err("responded to read without a list in \"messages\"".to_owned()),
         };
 
-        let (mut values, mut again) = (BTreeSet::new(), Vec::new());
+        let mut values = BTreeSet::new();
+        let mut again = Vec::new();
         for value in list {
             let value = self.value(value).map_err(|value| format!("responded to read with {value}"))?;
             again.extend((!values.insert(value) && self.duplicated.insert(value)).then_some(value));

@@ -13,7 +13,8 @@ use gossip_core::{Bytes, Claim, ClusterTag, Command, Input, MemberState, Setup};
 /// `first`. Returns the datagram and the number of these members.
 fn forge(first: u32) -> (Vec<u8>, u32) {
     let message: Message<'_, SocketAddr> = Message::Nack { seq: 1 };
-    let (mut buffer, mut count) = ([0; 1400], 0);
+    let mut buffer = [0; 1400];
+    let mut count = 0;
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, ClusterTag::default(), sender, &message).unwrap();
 
@@ -52,7 +53,8 @@ fn forged_members_cause_a_bounded_number_of_lines() {
     let start = Instant::now();
     while member.node.live_members() <= 4_000 {
         assert!(start.elapsed().as_secs() < 60, "the agent does not believe it");
-        let (message, sent) = (Command::Send { to: there, payload: Bytes::new() }, Instant::now());
+        let message = Command::Send { to: there, payload: Bytes::new() };
+        let sent = Instant::now();
         member.node.handle(member.now(), Input::Command(message)).unwrap();
         member.run_until("a pause", |_| sent.elapsed().as_millis() > 200);
     }

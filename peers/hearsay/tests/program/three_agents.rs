@@ -281,7 +281,8 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     master.agents[0].order(&Order::StartEvent { index: 0, payload_bytes: 10 });
     master.wait_until("every agent knows the event", |agent| agent.known() == 1);
 
-    let (away, suspended) = (Duration::from_millis(2_500), &mut master.agents[3]);
+    let away = Duration::from_millis(2_500);
+    let suspended = &mut master.agents[3];
     // Holding the protocol's clock while the process is stopped imitates a suspended machine.
     suspended.order(&Order::HoldClock { duration: Span::new(away).unwrap() });
     suspended.collect();
@@ -334,7 +335,8 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
     let mut master = Master::with_agents(4);
     master.join_all();
 
-    let (leaver, killed) = (master.agents[1].addr, master.agents[2].addr);
+    let leaver = master.agents[1].addr;
+    let killed = master.agents[2].addr;
     master.agents[1].order(&Order::Leave);
     assert!(master.agents[1].exit_within(Duration::from_secs(10)).success());
     master.agents[2].child.kill().unwrap();

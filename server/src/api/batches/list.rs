@@ -93,7 +93,8 @@ fn next_chunks(
 ) -> Result<Vec<Chunk>, Problem> {
     let mut chunks = Vec::new();
     while chunks.len() < CHUNKS_MAX {
-        let (mut chunk, mut bytes) = (Chunk { list: list.to_owned(), start, items: Vec::new() }, 0);
+        let mut chunk = Chunk { list: list.to_owned(), start, items: Vec::new() };
+        let mut bytes = 0;
         while chunk.items.len() < CHUNK
             && bytes < CHUNK_BYTES
             && let Some(item) = items.next().transpose()?

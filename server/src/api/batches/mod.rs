@@ -195,7 +195,8 @@ async fn items(
     Parameters(filter): Parameters<ItemFilter>,
 ) -> Result<Json<Vec<Item>>, Problem> {
     let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
-    let (next, limit) = (progress.next, limit(filter.limit));
+    let next = progress.next;
+    let limit = limit(filter.limit);
     let mut items = app.read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit)).await?;
 
     // Cancelling or retrying a batch does not rewrite its items' rows, so their states are corrected here.

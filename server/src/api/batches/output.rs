@@ -79,7 +79,9 @@ pub(super) async fn page(
 ) -> Result<Json<Page>, Problem> {
     let saved = app.check_batch(&account, &id, Role::Viewer).await?;
 
-    let (id, progress, data) = (saved.batch.id, saved.progress.clone(), app.data.clone());
+    let id = saved.batch.id;
+    let progress = saved.progress.clone();
+    let data = app.data.clone();
     let items = app.read_in(Lane::List, move |store| store.items_with_tasks(id, from.number, ITEMS_MAX)).await?;
     let read = blocking(move || read(&data, &progress, items, from)).await;
     let (parts, next) = read.map_err(|error| disk_problem(&error))?;
@@ -97,7 +99,8 @@ fn read(
     items: Vec<(Item, Task)>,
     mut at: Position,
 ) -> io::Result<(Vec<Part>, Position)> {
-    let (mut parts, mut room) = (Vec::new(), BYTES_MAX);
+    let mut parts = Vec::new();
+    let mut room = BYTES_MAX;
     for (row, task) in items {
         let state = progress.state_of(row.number, Some(row.state));
         if state.is_open() {
@@ -114,12 +117,14 @@ fn read(
             let found = log.read(at.offset, room)?;
             // If nothing more can be read, the rest of the log counts as lost.
             let offset = if found.data.is_empty() { end.max(at.offset) } else { found.offset };
-            let (lost, length) = (offset - at.offset, found.data.len());
+            let lost = offset - at.offset;
+            let length = found.data.len();
             (at.offset, room) = (offset + length as u64, room - length);
 
             let data = String::from_utf8(found.data)
                 .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
-            let (Item { number, item, reason, job, host, .. }, last) = (row.clone(), at.offset >= end);
+            let Item { number, item, reason, job, host, .. } = row.clone();
+            let last = at.offset >= end;
             parts.push(Part { number, item, state, reason, job, host, lost, data, last });
             if last {
                 at = Position { number: number + 1, offset: 0 };

@@ -125,7 +125,8 @@ impl App {
         };
 
         let removed = || Problem::new(403, "not allowed", "the account was removed");
-        let (owner_since, now) = (self.account_since(&account.name).await?.ok_or_else(removed)?, wall());
+        let owner_since = self.account_since(&account.name).await?.ok_or_else(removed)?;
+        let now = wall();
         let mut schedule = Schedule {
             name,
             id: old

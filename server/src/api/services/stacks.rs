@@ -88,7 +88,8 @@ impl App {
     /// Reads a stack's artifact and compiles its templates. If the stack is invalid, the error points to the request's
     /// `field`.
     pub(super) async fn open_stack(&self, artifact: &Digest, field: &str) -> Result<(Folder, Templates), Problem> {
-        let (path, builtin) = (self.artifacts.path(artifact), builtin::archive(artifact));
+        let path = self.artifacts.path(artifact);
+        let builtin = builtin::archive(artifact);
         let read = move || {
             let folder = match builtin {
                 Some(archive) => Folder::read(archive),
@@ -122,7 +123,8 @@ pub(super) async fn archive(
 
     let missing = || Problem::new(404, "not found", no_stack(&name));
     let Stack { artifact, .. } = app.find_stack(&name).await?.ok_or_else(missing)?;
-    let (path, builtin) = (app.artifacts.path(&artifact), builtin::archive(&artifact));
+    let path = app.artifacts.path(&artifact);
+    let builtin = builtin::archive(&artifact);
     let read = move || match builtin {
         Some(archive) => Ok(archive.to_vec()),
         None => folder::expand(BufReader::new(File::open(path)?)),
@@ -148,7 +150,8 @@ pub(super) async fn add(
     app.check_artifact(&account, &artifact, "artifact").await?;
 
     let (folder, _) = app.open_stack(&artifact, "artifact").await?;
-    let (mut warnings, manifest) = (folder.warnings(), folder.manifest);
+    let mut warnings = folder.warnings();
+    let manifest = folder.manifest;
 
     let find = async || {
         Ok::<_, Problem>(app.stacks().await?.into_iter().find(|view| is_same_version(&view.manifest, &manifest)))

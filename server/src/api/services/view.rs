@@ -178,13 +178,15 @@ impl Rows {
             own => own,
         };
 
-        let (Report { state, detail, .. }, offset) = (report, service.offset(member));
+        let Report { state, detail, .. } = report;
+        let offset = service.offset(member);
         let storage = format!("services/{}/{}/storage", service.name, member.folder());
         MemberView { host, role, id, address, state, detail, settings_version, stale, joining, storage, offset }
     }
 
     async fn status(&self, app: &Arc<App>, service: &Service) -> Result<Status, Problem> {
-        let (id, manifest) = (service.operation, &service.version().recipe.stack.manifest);
+        let id = service.operation;
+        let manifest = &service.version().recipe.stack.manifest;
         let operation = app.read(move |store| store.operation(id)).await?;
 
         let mut members: Vec<MemberView> = service.members.iter().map(|it| self.member(app, service, it)).collect();
@@ -222,7 +224,8 @@ impl App {
 
     /// Returns a settings version of a service.
     pub(super) async fn version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
-        let (cluster, name) = (service.cluster.clone(), service.name.clone());
+        let cluster = service.cluster.clone();
+        let name = service.name.clone();
         let detail = format!("{name} has the settings versions 1 to {}, and no {number}", service.last_version);
         let versions = self.read(move |store| store.versions(&cluster, &name)).await?;
         let found = versions.into_iter().find(|version| version.number == number);
@@ -235,7 +238,8 @@ pub(super) async fn list(
     State(app): Shares,
     Extension(account): Extension<Account>,
 ) -> Result<Json<Vec<Status>>, Problem> {
-    let (rows, mut all) = (Rows::read(&app, &account).await?, Vec::new());
+    let rows = Rows::read(&app, &account).await?;
+    let mut all = Vec::new();
     for service in &rows.services {
         all.push(rows.status(&app, service).await?);
     }

@@ -27,7 +27,8 @@ pub(super) struct Found {
 /// Splits a model's text into the advice and the remaining text. It scans from left to right, so a tag within the
 /// advice is ordinary text, and an object within a thought is not advice.
 pub(super) fn find(mut rest: &str) -> Found {
-    let (mut found, mut misses) = (Found::default(), 0);
+    let mut found = Found::default();
+    let mut misses = 0;
     while let Some(character) = rest.chars().next().filter(|_| misses < MISSES_MAX) {
         if let Some((_, end)) = THOUGHTS.iter().find(|(begin, _)| rest.starts_with(begin)) {
             match rest.split_once(end) {

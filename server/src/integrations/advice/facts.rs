@@ -40,7 +40,8 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
         None => Vec::new(),
     };
 
-    let (name, filter) = (account.name.clone(), EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() });
+    let name = account.name.clone();
+    let filter = EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() };
     let read = move |store: &Store| {
         Ok((store.hosts()?, store.components()?, store.services()?, store.events(&filter, EVENTS, &name)?))
     };
@@ -91,7 +92,8 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
         });
         let mut lines: Vec<String> = problems.collect();
 
-        let (stack, count) = (&service.version().recipe.stack.manifest.name, members.len());
+        let stack = &service.version().recipe.stack.manifest.name;
+        let count = members.len();
         let wanted = if service.wanted == Wanted::Running { "should run" } else { "was stopped on purpose" };
         let healthy = count - lines.len();
         lines
@@ -105,7 +107,8 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
 }
 
 fn component(HostComponent { host, component, .. }: &HostComponent) -> String {
-    let (state, reason) = (component.state.name(), component.reason.as_deref().unwrap_or_default());
+    let state = component.state.name();
+    let reason = component.reason.as_deref().unwrap_or_default();
     format!("{} {} on {host}: {state} {reason}", component.name, component.version)
 }
 

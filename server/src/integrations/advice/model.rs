@@ -99,8 +99,8 @@ impl Endpoint {
                 "responds with {status}: check the server's HEARSAY_LLM_KEY, and ?key-header= in its --llm"
             )),
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != Format::Text => {
-                let (message, next) =
-                    (self.explain(&body), if self.format == Format::JsonSchema { "json_object" } else { "text" });
+                let message = self.explain(&body);
+                let next = if self.format == Format::JsonSchema { "json_object" } else { "text" };
                 let remedy = format!("If it refuses the `response_format`, add ?format={next} to the server's --llm");
                 Err(format!("responds with {status}: {}. {remedy}", message.trim_end_matches('.')))
             }

@@ -44,7 +44,8 @@ fn list(folder: &Path) -> io::Result<Vec<String>> {
 /// neither follows a link nor blocks on a pipe.
 fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
-    let (file, mut bytes) = (OpenOptions::new().read(true).custom_flags(flags).open(path)?, Vec::new());
+    let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+    let mut bytes = Vec::new();
     file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
 
@@ -70,7 +71,8 @@ impl Folder {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
                 made => made.and_then(|()| fs::set_permissions(&folder, Permissions::from_mode(mode))),
             };
-            let (found, shown) = (made.and_then(|()| fs::symlink_metadata(&folder)), folder.display());
+            let found = made.and_then(|()| fs::symlink_metadata(&folder));
+            let shown = folder.display();
             let found = found.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
 
             if !found.is_dir() {
@@ -112,7 +114,8 @@ impl Folder {
 
     /// Deletes the result and the logs that an earlier job of this name has left in `out/`.
     pub(super) fn forget(&self, name: &str) -> io::Result<()> {
-        let (out, prefix) = (self.0.join("out"), format!("{name}."));
+        let out = self.0.join("out");
+        let prefix = format!("{name}.");
         remove(&out.join(format!("{name}.json")))?;
 
         // `a.b.h1.log` may belong to the job `a` on the host `b.h1`, or to the job `a.b`.
@@ -204,12 +207,14 @@ impl Draft {
 
     /// Moves the logs into `out/`, and `NAME.json` last, so that its presence shows that the result is complete.
     pub(super) fn publish(&self, name: &str, json: &str) -> io::Result<()> {
-        let (mut files, result) = (list(&self.folder)?, format!("{name}.json"));
+        let mut files = list(&self.folder)?;
+        let result = format!("{name}.json");
         self.append(&result, format!("{json}\n").as_bytes())?;
         files.push(result);
 
         for file in files {
-            let (from, to) = (self.folder.join(&file), self.out.join(&file));
+            let from = self.folder.join(&file);
+            let to = self.out.join(&file);
             fs::set_permissions(&from, Permissions::from_mode(0o640))?;
             File::open(&from)?.sync_all()?;
             // A folder may be in the way.

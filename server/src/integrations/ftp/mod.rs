@@ -50,7 +50,8 @@ struct Watcher {
 pub(super) async fn run(inbox: Arc<Inbox>, folder: Folder) {
     let part = Part::new(&inbox, format!("use the drop folder {}", folder.path().display()));
     part.retry(|| {
-        let (inbox, folder) = (Arc::clone(&inbox), folder.clone());
+        let inbox = Arc::clone(&inbox);
+        let folder = folder.clone();
         Watcher { inbox, folder, open: BTreeSet::new(), results: JoinSet::new(), stuck: BTreeSet::new() }.run(&part)
     })
     .await;
@@ -84,7 +85,8 @@ impl Watcher {
     /// Handles a marker that was uploaded at the time `at`. Its job waits in `in/` if the name is in use or too many
     /// jobs are open. Returns false only if handling the marker has failed.
     async fn take(&mut self, at: Time, marked: Marked) -> Result<bool, Trouble> {
-        let (is_open, marker) = (self.open.contains(&marked.name), marked.marker.clone());
+        let is_open = self.open.contains(&marked.name);
+        let marker = marked.marker.clone();
         if marked.job.is_ok() && (is_open || self.open.len() >= OPEN_MAX) {
             return Ok(true);
         }
@@ -109,7 +111,8 @@ impl Watcher {
         let message = Message { id: work.key.clone(), sent_at: work.marked_at, was_waiting: true, content };
         let outcome = self.inbox.take(&message, None).await;
 
-        let (inbox, folder) = (Arc::clone(&self.inbox), self.folder.clone());
+        let inbox = Arc::clone(&self.inbox);
+        let folder = self.folder.clone();
         self.open.insert(work.name.clone());
         self.results.spawn(async move {
             let what = format!("write the result of {:?} into the drop folder", work.name);

@@ -50,7 +50,8 @@ async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Re
     let mut tail = Tail::open(inbox, job).await?;
     while !tail.has_ended() {
         tail.wait().await;
-        let (items, name) = (tail.poll().await?, name.to_owned());
+        let items = tail.poll().await?;
+        let name = name.to_owned();
         let copied = blocking(draft, move |draft| items.iter().try_for_each(|item| copy(draft, &name, item))).await;
         copied.map_err(|trouble| Problem::new(503, "not saved", trouble))?;
     }

@@ -127,7 +127,8 @@ impl Inbox {
 
     /// Returns the source's account, or an error if it does not exist or may not start jobs.
     async fn author(&self) -> Result<Account, Problem> {
-        let (name, account) = (self.account.clone(), self.account().await?);
+        let name = self.account.clone();
+        let account = self.account().await?;
         if self.app.read(move |store| store.accounts(Some(&name))).await?.is_empty() {
             let remedy = format!("`hearsay account add {} --role operator --no-password` adds it", self.account);
             let detail = format!("there is no account {}: {remedy}", self.account);
@@ -161,8 +162,10 @@ impl Inbox {
     /// outcome.
     async fn attempt(&self, message: &Message, position: Option<&Position>) -> Result<Outcome, Problem> {
         let _turn = self.turn.lock().await;
-        let (source, author) = (self.source, self.account.clone());
-        let (id, key) = (message.id.clone(), message.key().to_owned());
+        let source = self.source;
+        let author = self.account.clone();
+        let id = message.id.clone();
+        let key = message.key().to_owned();
         let read =
             move |store: &Store| Ok(Known { job: store.request(&author, &key)?, answer: store.answer(source, &id)? });
         let known = self.app.read(read).await?;
@@ -231,7 +234,8 @@ impl Inbox {
         detail: String,
         position: Option<&Position>,
     ) -> Result<(), Problem> {
-        let (key, who) = (message.key().to_owned(), self.account.clone());
+        let key = message.key().to_owned();
+        let who = self.account.clone();
         let answer = Answer { source: self.source, message: message.id.clone(), key, job, status, detail };
         self.ask(|reply| driver::inbox::Message::Answer(who, answer, position.cloned(), reply)).await.map(drop)
     }

@@ -96,7 +96,8 @@ impl Rules {
             }
         };
 
-        let (sent_at, max_age) = (message.sent_at, duration::format(self.max_age));
+        let sent_at = message.sent_at;
+        let max_age = duration::format(self.max_age);
         let detail = if now.since(sent_at) > self.max_age {
             format!("the message is from {sent_at}, more than {max_age} ago: send it again if it is still wanted")
         } else if sent_at.since(now) > self.max_age {
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_message_from_before_a_restore_is_refused() {
-        let (rules, before) = (Rules { restored: NOW, ..RULES }, message(REBOOT, NOW.0 - 1));
+        let rules = Rules { restored: NOW, ..RULES };
+        let before = message(REBOOT, NOW.0 - 1);
         assert!(matches!(rules.decide(NOW, &before, Known::default()), Decision::Refuse(_)));
         assert!(matches!(rules.decide(NOW, &message(REBOOT, NOW.0), Known::default()), Decision::Submit(..)));
     }
@@ -172,7 +174,9 @@ mod tests {
 
     #[test]
     fn a_refused_message_stays_refused() {
-        let (id, key, detail) = ("m".to_owned(), "k".to_owned(), "no host h1".to_owned());
+        let id = "m".to_owned();
+        let key = "k".to_owned();
+        let detail = "no host h1".to_owned();
         let answer = Some(Answer { source: "redis", message: id, key, job: None, status: 400, detail });
         let message = message(REBOOT, NOW.0);
 

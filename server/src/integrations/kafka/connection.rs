@@ -163,7 +163,8 @@ impl Connection {
 
     /// Returns the brokers in the order in which to ask them next: those in the URL, and those known from metadata.
     fn take_turn(&self) -> Vec<String> {
-        let (mut known, mut brokers) = (lock(&self.known), self.cluster.brokers.clone());
+        let mut known = lock(&self.known);
+        let mut brokers = self.cluster.brokers.clone();
         brokers.extend(known.brokers.values().filter(|it| !self.cluster.brokers.contains(it)).cloned());
 
         let first = known.turn % brokers.len();

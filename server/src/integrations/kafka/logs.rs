@@ -80,7 +80,8 @@ impl Progress {
         };
 
         let place = self.0.entry(stage).or_default().entry(host.clone()).or_insert(Some(0));
-        let (written, end) = ((*place)?, offset + data.len() as u64);
+        let written = (*place)?;
+        let end = offset + data.len() as u64;
         if !last && end <= written {
             return None;
         }
@@ -155,7 +156,8 @@ impl Writer<'_> {
 
     /// Writes the next output of each job. Returns whether any job had new items or has ended.
     async fn round(&mut self) -> Result<bool, Trouble> {
-        let (mut is_busy, mut ended) = (false, Vec::new());
+        let mut is_busy = false;
+        let mut ended = Vec::new();
         for (&job, (tail, progress)) in &mut self.jobs {
             let items = unless_gone(tail.poll().await)?;
             if items.is_none() || tail.has_ended() {

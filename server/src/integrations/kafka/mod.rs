@@ -60,7 +60,8 @@ pub(super) async fn run(inbox: Arc<Inbox>, cluster: Cluster) {
 async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, whole: &Part) -> Result<(), Trouble> {
     let connection = Connection::new(cluster);
     loop {
-        let (layout, mut parts) = (complete_layout(&connection).await?, JoinSet::new());
+        let layout = complete_layout(&connection).await?;
+        let mut parts = JoinSet::new();
         info!(brokers = cluster.brokers.join(","), "connected to Kafka");
         whole.succeed();
 
@@ -122,7 +123,8 @@ async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -
 /// the error names them.
 async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
     let missing = |layout: &Layout| Topic::ALL.into_iter().filter(|it| !layout.contains_key(it)).collect::<Vec<_>>();
-    let (mut layout, mut refusal) = (connection.layout().await?, None);
+    let mut layout = connection.layout().await?;
+    let mut refusal = None;
     for topic in missing(&layout) {
         refusal = connection.create(topic).await.err().or(refusal);
     }

@@ -140,7 +140,8 @@ impl Partition {
     /// Reads from an offset, and waits up to `wait_ms` if there is nothing to read. The broker holds back everything
     /// after the beginning of an open transaction.
     pub(super) async fn fetch(&self, offset: i64, wait_ms: i32) -> Result<Fetched, Trouble> {
-        let (soonest, mut bytes) = (Instant::now() + FETCH_MIN, FETCH_BYTES);
+        let soonest = Instant::now() + FETCH_MIN;
+        let mut bytes = FETCH_BYTES;
         loop {
             let data = self.fetch_up_to(offset, bytes, wait_ms).await?;
             if data.error_code == OffsetOutOfRange.code() {

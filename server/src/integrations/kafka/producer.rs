@@ -118,7 +118,8 @@ impl Producer {
 
 /// Writes pairs of key and value in order, split into batches. Returns the offset of the last record.
 async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for (key, value) in records {
         if bytes + key.len() + value.len() > BATCH_BYTES && !batch.is_empty() {
             produce(partition, std::mem::take(&mut batch)).await?;
@@ -133,7 +134,8 @@ async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result
 
 /// Sends one batch, and returns the offset of its last record.
 async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
-    let (last, batch) = (batch.len() as i64 - 1, encode(batch, i64::try_from(wall().0).unwrap_or_default())?);
+    let last = batch.len() as i64 - 1;
+    let batch = encode(batch, i64::try_from(wall().0).unwrap_or_default())?;
     let request = || {
         let data = PartitionProduceData::default().with_index(partition.number).with_records(Some(batch.clone()));
         let topic = TopicProduceData::default().with_name(partition.connection.topic_name(partition.topic));
@@ -168,7 +170,8 @@ fn encode(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, Troubl
         headers: Default::default(),
     };
 
-    let (records, mut bytes) = (batch.into_iter().zip(0..).map(record).collect::<Vec<_>>(), Vec::new());
+    let records = batch.into_iter().zip(0..).map(record).collect::<Vec<_>>();
+    let mut bytes = Vec::new();
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
     RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| Trouble(error.to_string()))?;
     Ok(bytes.into())

@@ -80,7 +80,8 @@ impl Login {
         pbkdf2::derive(stretch, iterations, &salt, self.password.as_bytes(), &mut salted);
 
         // `biws` is `n,,`, the header of the first message, in base64.
-        let (reply, key) = (format!("c=biws,r={nonces}"), sign(&salted, "Client Key"));
+        let reply = format!("c=biws,r={nonces}");
+        let key = sign(&salted, "Client Key");
         let dialogue = format!("{},{challenge},{reply}", self.introduction(nonce));
         let mask = sign(digest::digest(mac.digest_algorithm(), &key).as_ref(), &dialogue);
         let proof: Vec<u8> = key.iter().zip(mask).map(|(key, mask)| key ^ mask).collect();

@@ -91,7 +91,8 @@ pub(super) fn id_without_time(topic: &str, partition: i32, offset: i64) -> Strin
 
 /// Passes the messages of `partition` to the inbox, starting after the saved position. Returns only with an error.
 pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> Result<(), Trouble> {
-    let (topic, number) = (partition.connection.name(partition.topic), partition.number);
+    let topic = partition.connection.name(partition.topic);
+    let number = partition.number;
     let name = format!("read {topic}/{number}");
     let mut saved = inbox.positions().await?.get(&name).and_then(|text| Last::parse(text));
 
@@ -104,7 +105,8 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
     let mut watermark = Watermark::default();
 
     loop {
-        let (fetched, last) = (partition.fetch(next, WAIT).await?, saved.take());
+        let fetched = partition.fetch(next, WAIT).await?;
+        let last = saved.take();
 
         let needed = last.map_or(next, |last| last.offset + 1);
         let is_lost = match &fetched {

@@ -121,7 +121,8 @@ impl Wire {
     pub(super) async fn call<R: Api>(&mut self, build: impl FnOnce(i16) -> R) -> Result<R::Response, Trouble> {
         let theirs = self.versions.get(&R::KEY);
         let Some(version) = R::USABLE.rev().find(|version| theirs.is_some_and(|it| it.contains(version))) else {
-            let (name, (min, max)) = (R::NAME, R::USABLE.into_inner());
+            let name = R::NAME;
+            let (min, max) = R::USABLE.into_inner();
             return Err(Trouble(format!("the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4")));
         };
 

@@ -34,15 +34,19 @@ struct Mirror {
 
 /// Keeps the copy in Redis up to date. Returns only with an error.
 pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
-    let (feed, mut connection) = (&inbox.app.shared.feed, redis.connect().await?);
-    let (mut events, mut hosts) = (feed.events.subscribe(), feed.hosts.subscribe());
-    let (mut written, mut refresh_at) = (Mirror::default(), Instant::now());
+    let feed = &inbox.app.shared.feed;
+    let mut connection = redis.connect().await?;
+    let mut events = feed.events.subscribe();
+    let mut hosts = feed.hosts.subscribe();
+    let mut written = Mirror::default();
+    let mut refresh_at = Instant::now();
 
     loop {
         // Clear the marks before reading, so that a change during the read causes another round.
         events.mark_unchanged();
         hosts.mark_unchanged();
-        let (mirror, is_complete) = (Mirror::read(inbox).await?, Instant::now() >= refresh_at);
+        let mirror = Mirror::read(inbox).await?;
+        let is_complete = Instant::now() >= refresh_at;
 
         let commands = mirror.commands(&written, is_complete, &redis.prefix);
         if !commands.is_empty() {
@@ -66,7 +70,9 @@ pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(
 impl Mirror {
     /// Takes a snapshot of the hosts and open jobs that the source's account may see.
     async fn read(inbox: &Inbox) -> Result<Self, Problem> {
-        let (app, account, name) = (&inbox.app, inbox.account().await?, inbox.account.clone());
+        let app = &inbox.app;
+        let account = inbox.account().await?;
+        let name = inbox.account.clone();
         let (hosts, queue) =
             app.read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?))).await?;
         let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();

@@ -92,7 +92,8 @@ pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
 
 /// Appends the server's events to the stream `status`. Returns only with an error.
 async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<(), Trouble> {
-    let (mut connection, mut outbox) = (redis.connect().await?, Outbox::open(inbox, "status").await?);
+    let mut connection = redis.connect().await?;
+    let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
         let mut commands = redis::pipe();
         for status in outbox.next(part).await? {

@@ -42,15 +42,18 @@ impl fmt::Display for Id {
 
 /// Passes the entries of the stream to the inbox, starting after the saved position. Returns only with an error.
 pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
-    let (mut connection, stream) = (redis.connect().await?, redis.key("tasks"));
-    let (name, tally_name) = (format!("read {stream}"), format!("tally of {stream}"));
+    let mut connection = redis.connect().await?;
+    let stream = redis.key("tasks");
+    let name = format!("read {stream}");
+    let tally_name = format!("tally of {stream}");
 
-    let (positions, at_start) = (inbox.positions().await?, facts(&mut connection, &stream).await?);
+    let positions = inbox.positions().await?;
+    let at_start = facts(&mut connection, &stream).await?;
     let position = positions.get(&name).map(|saved| Id::parse(saved)).transpose()?;
     // `waiting` is the last entry that already existed when reading began from the oldest entry. The inbox skips an
     // entry up to that ID if it was sent before Redis was first configured as a source of jobs.
-    let (mut after, mut waiting) =
-        (position.unwrap_or_default(), at_start.filter(|_| position.is_none()).map(|it| it.last));
+    let mut after = position.unwrap_or_default();
+    let mut waiting = at_start.filter(|_| position.is_none()).map(|it| it.last);
 
     let mut tally = match positions.get(&tally_name).and_then(|saved| Tally::parse(saved)) {
         Some(tally) => tally,
@@ -68,7 +71,8 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
         let entries: Vec<_> = streams.into_iter().flatten().flat_map(|(_, entries)| entries).collect();
         let ids = entries.iter().map(|(id, _)| Id::parse(id)).collect::<Result<Vec<_>, _>>()?;
 
-        let (facts, before) = (facts(&mut connection, &stream).await?, tally);
+        let facts = facts(&mut connection, &stream).await?;
+        let before = tally;
         let loss = tally.add(&ids, facts);
         // Save the tally before the entries are handled, so that no entry is handled without being counted.
         if tally != before {
@@ -88,7 +92,8 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
 
         for (id, (_, fields)) in ids.into_iter().zip(entries) {
             after = id;
-            let (id, was_waiting) = (format!("redis-{after}"), Some(after) <= waiting);
+            let id = format!("redis-{after}");
+            let was_waiting = Some(after) <= waiting;
             let message = Message { id, sent_at: Time(after.0), was_waiting, content: content(&fields) };
             inbox.take(&message, Some(inbox.position(&name, after))).await;
         }

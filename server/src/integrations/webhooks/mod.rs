@@ -47,7 +47,8 @@ const UNSAVED_MAX: u64 = 10_000;
 /// Keeps a task running for each webhook, for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
     let mut changed = app.shared.feed.webhooks.subscribe();
-    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, (Option<Webhook>, AbortHandle)>::new());
+    let mut tasks = JoinSet::new();
+    let mut running = BTreeMap::<String, (Option<Webhook>, AbortHandle)>::new();
 
     loop {
         let Ok(stored) = app.read(Store::webhooks).await else {
@@ -76,7 +77,8 @@ pub(crate) async fn run(app: Arc<App>) {
 /// Sends a test message immediately, without retrying.
 pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
     let now = wall();
-    let (id, body) = (format!("msg_{}_test_{}", webhook.id, now.0), Notice::test(now, &webhook.name, who));
+    let id = format!("msg_{}_test_{}", webhook.id, now.0);
+    let body = Notice::test(now, &webhook.name, who);
     Receiver::new(webhook)?.send(&id, &body.body(webhook.text_only)).await.map_err(|failure| failure.detail)?;
     app.webhooks.change(&webhook.name, |health| health.on_success("test"));
     Ok(())

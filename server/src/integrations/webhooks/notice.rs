@@ -87,7 +87,8 @@ impl Notice {
     /// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
     /// item, and has a notice of its own.
     pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Self>> {
-        let (job, host) = (event.job.unwrap_or(0), event.host.as_deref().unwrap_or_default());
+        let job = event.job.unwrap_or(0);
+        let host = event.host.as_deref().unwrap_or_default();
         let (noun, verb) = event.what.split_once('.').unwrap_or_default();
         let mut words = event.detail.split([' ', ':']);
         let mut word = || words.next().unwrap_or_default();
@@ -102,7 +103,8 @@ impl Notice {
             }
             Kind::Rollback => rollback(store, noun, job, &event.who)?,
             Kind::Unhealthy if noun == "service" => {
-                let (name, role) = (word(), word());
+                let name = word();
+                let role = word();
                 let text = format!("The {role} of the service {name} is {verb} on {host}");
                 (text, json!({ "service": name, "role": role, "state": verb, "host": host }))
             }

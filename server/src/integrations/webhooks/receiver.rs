@@ -84,7 +84,8 @@ impl Receiver {
         let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
 
         let login = address.login.as_ref().map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
-        let (login, key) = (login.map(|login| format!("Basic {login}")), hmac::Key::new(HMAC_SHA256, &key));
+        let login = login.map(|login| format!("Basic {login}"));
+        let key = hmac::Key::new(HMAC_SHA256, &key);
         Ok(Self { server: server.clone(), tls, path, login, key })
     }
 

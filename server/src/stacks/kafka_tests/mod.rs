@@ -316,7 +316,8 @@ fn the_data_of_version_1_stays_where_it_is() {
 
 #[test]
 fn a_healthy_broker_is_listed_at_its_port_in_its_cluster() {
-    let (node, other) = (Node::new(), Node::new());
+    let node = Node::new();
+    let other = Node::new();
     let broker = Member::broker(node.port);
     node.respond(BROKERS, &[&metadata(CLUSTER, &[(5, other.port), (4, node.port)], &[])]);
     broker.expect("check", 0, "broker");
@@ -360,7 +361,8 @@ fn silence_differs_from_a_closed_port() {
 #[test]
 fn a_response_that_is_not_understood_is_left_to_the_tools() {
     let node = Node::new();
-    let (broker, good) = (Member::broker(node.port), metadata(CLUSTER, &[(4, node.port)], &[]));
+    let broker = Member::broker(node.port);
+    let good = metadata(CLUSTER, &[(4, node.port)], &[]);
     let longer = format!("{good} 00");
     for response in [&good[..good.len() - 3], longer.as_str()] {
         node.respond(BROKERS, &[response]);
@@ -381,8 +383,10 @@ fn a_response_that_is_not_understood_is_left_to_the_tools() {
 
 #[test]
 fn a_controller_asks_the_leader_who_keeps_up() {
-    let (node, leader) = (Node::new(), Node::new());
-    let (first, second) = (Member::controller(node.port, 1), Member::controller(node.port, 2));
+    let node = Node::new();
+    let leader = Node::new();
+    let first = Member::controller(node.port, 1);
+    let second = Member::controller(node.port, 2);
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, leader.port)]);
     // The first response has the error 6 (`NOT_LEADER_OR_FOLLOWER`), as during an election.
     leader.respond(QUORUM, &[&quorum(6, &[]), &quorum(0, &[(1, END - 3, NOW - 400), (2, END, NOW), (3, END, NOW)])]);
@@ -423,8 +427,10 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
     node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
     let broker = Member::broker(node.port);
 
-    let (two, three) = ("min.insync.replicas=2", "cleanup.policy=compact,min.insync.replicas=3,segment.bytes=100");
-    let (good, remedy) = (topic("a", two, "4,5,6", "6,4,5"), "add replicas with kafka-reassign-partitions.sh");
+    let two = "min.insync.replicas=2";
+    let three = "cleanup.policy=compact,min.insync.replicas=3,segment.bytes=100";
+    let good = topic("a", two, "4,5,6", "6,4,5");
+    let remedy = "add replicas with kafka-reassign-partitions.sh";
     let internal = topic("__consumer_offsets", three, "4,5,6", "4,5,6");
 
     for output in [
@@ -458,7 +464,8 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
 
 #[test]
 fn the_minimum_of_the_broker_that_takes_over_counts() {
-    let (node, other) = (Node::new(), Node::new());
+    let node = Node::new();
+    let other = Node::new();
     let broker = Member::broker(node.port);
     let partitions: [Partition<'_>; 1] = [(4, &[4, 5], &[4, 5])];
     node.respond(PARTITIONS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &partitions)]);

@@ -35,7 +35,8 @@ pub(crate) struct Batch {
 
 /// Encodes a number as a zigzag varint.
 fn varint(number: i64) -> Vec<u8> {
-    let (mut rest, mut bytes) = (((number << 1) ^ (number >> 63)).cast_unsigned(), Vec::new());
+    let mut rest = ((number << 1) ^ (number >> 63)).cast_unsigned();
+    let mut bytes = Vec::new();
     while rest >= 0x80 {
         bytes.push(rest as u8 | 0x80);
         rest >>= 7;

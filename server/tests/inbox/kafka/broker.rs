@@ -76,12 +76,15 @@ impl Kafka {
         let kafka = Self(Arc::new(Mutex::new(State { versions, ..State::default() })));
 
         for node in 0..2 {
-            let (listener, kafka, tls) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), kafka.clone(), tls.clone());
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let kafka = kafka.clone();
+            let tls = tls.clone();
             kafka.state().ports.push(listener.local_addr().unwrap().port());
 
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    let (kafka, tls) = (kafka.clone(), tls.clone());
+                    let kafka = kafka.clone();
+                    let tls = tls.clone();
                     tokio::spawn(async move {
                         match tls {
                             Some(tls) => kafka.serve(node, tls.accept(stream).await.ok()?).await,
@@ -181,7 +184,8 @@ impl State {
         request: &kafka::SaslAuthenticateRequest,
         login: &mut Option<Instant>,
     ) -> kafka::SaslAuthenticateResponse {
-        let (response, (password, lifetime)) = (kafka::SaslAuthenticateResponse::default(), self.login.unwrap());
+        let response = kafka::SaslAuthenticateResponse::default();
+        let (password, lifetime) = self.login.unwrap();
         if request.auth_bytes != format!("\0ci\0{password}") {
             return response
                 .with_error_code(SaslAuthenticationFailed.code())
@@ -211,7 +215,8 @@ impl State {
     }
 
     fn create(&mut self, request: &kafka::CreateTopicsRequest, version: i16) -> kafka::CreateTopicsResponse {
-        let (topic, mut result) = (&request.topics[0], CreatableTopicResult::default());
+        let topic = &request.topics[0];
+        let mut result = CreatableTopicResult::default();
         // Two brokers allow at most two replicas. The value -1, which selects the default, exists from version 4 on.
         if matches!((topic.replication_factor, version), (1 | 2, _) | (-1, 4..)) {
             self.topics.entry(topic.name.to_string()).or_default();
@@ -231,7 +236,8 @@ impl State {
     }
 
     fn offsets(&mut self, node: i32, request: &kafka::ListOffsetsRequest) -> kafka::ListOffsetsResponse {
-        let (topic, result) = (&request.topics[0], ListOffsetsPartitionResponse::default());
+        let topic = &request.topics[0];
+        let result = ListOffsetsPartitionResponse::default();
         // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records.
         let result = match (self.log(node, &topic.name), topic.partitions[0].timestamp, request.isolation_level) {
             (Err(code), ..) => result.with_error_code(code),
@@ -245,7 +251,8 @@ impl State {
     }
 
     fn fetch(&mut self, node: i32, request: &kafka::FetchRequest) -> kafka::FetchResponse {
-        let (topic, response) = (&request.topics[0], kafka::FetchResponse::default());
+        let topic = &request.topics[0];
+        let response = kafka::FetchResponse::default();
         if self.throttled > 0 {
             self.throttled -= 1;
             return response.with_throttle_time_ms(10);
@@ -259,7 +266,8 @@ impl State {
     }
 
     fn produce(&mut self, node: i32, request: &kafka::ProduceRequest) -> kafka::ProduceResponse {
-        let (topic, result) = (&request.topic_data[0], PartitionProduceResponse::default());
+        let topic = &request.topic_data[0];
+        let result = PartitionProduceResponse::default();
         let mut bytes = topic.partition_data[0].records.clone().unwrap();
         let records = RecordBatchDecoder::decode(&mut bytes).unwrap().records;
         assert!(bytes.is_empty() && request.acks == -1, "one batch, for all replicas");

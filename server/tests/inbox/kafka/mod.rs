@@ -115,7 +115,8 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     let (site, data) = kafka.site().await;
 
     let of = |producer, keys| jobs(keys).in_transaction_of(producer);
-    let (commit, abort) = (|it| Batch::marker(now(), it, true), |it| Batch::marker(now(), it, false));
+    let commit = |it| Batch::marker(now(), it, true);
+    let abort = |it| Batch::marker(now(), it, false);
 
     // The keys `c1` to `c4` belong to committed transactions, and `no1` to `no5` to aborted ones.
     kafka.send([of(1, "no1"), of(2, "c1 c2"), of(1, "no2 no3"), jobs("plain"), commit(2), of(2, "c3")]);
@@ -174,7 +175,8 @@ async fn compacted_topics_take_and_keep_all_messages() {
     }
 
     let (site, _data) = kafka.site().await;
-    let (mut session, mut client) = (site.h1.session(0, &[]).await.unwrap(), Client::new(&kafka.url()).unwrap());
+    let mut session = site.h1.session(0, &[]).await.unwrap();
+    let mut client = Client::new(&kafka.url()).unwrap();
 
     for message in [json!({ "key": "wrong" }), message("k"), json!({ "cancel": 99 })] {
         client.send(&message).await.unwrap();
@@ -224,7 +226,8 @@ async fn gaps_empty_batches_and_tombstones_are_passed() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
 
-    let (mut thinned, empty) = (jobs("a deleted gone"), || Batch { records: Vec::new(), ..jobs("x y") });
+    let mut thinned = jobs("a deleted gone");
+    let empty = || Batch { records: Vec::new(), ..jobs("x y") };
     thinned.records.pop();
     thinned.records[1].value = None;
 
@@ -355,7 +358,8 @@ async fn a_login_over_tls_is_renewed_before_it_expires() {
         kafka.topic(name, |_| ());
     }
 
-    let (address, ca) = (kafka.address(), authority.path().display());
+    let address = kafka.address();
+    let ca = authority.path().display();
     let url = format!("kafkas://ci:secret@{address}?sasl=plain&ca={ca}");
 
     for (url, reason) in [

@@ -38,7 +38,8 @@ struct Unpacked(PathBuf);
 
 /// Downloads and unpacks the archive, and applies its differences to the destination. A dry run only reports them.
 pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
-    let (to, root) = (&put.file.to, Target::find(&put.file.to)?);
+    let to = &put.file.to;
+    let root = Target::find(&put.file.to)?;
     let is_new = stored::is_missing(&root.path);
     if is_new && !root.folder().is_dir() && !(put.parents && put.file.dry_run) {
         return Err(format!("there is no folder {}: create it first, or add --parents", root.folder().display()).into());
@@ -50,10 +51,12 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
         return Err(format!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
     }
 
-    let (exclusions, deletes) = (&Exclusions::new(&put.exclude)?, put.delete);
+    let exclusions = &Exclusions::new(&put.exclude)?;
+    let deletes = put.delete;
     let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
     let unpacked = Unpacked::fetch(put, task)?;
-    let (from, mode) = (unpacked.0.join("content"), put.file.mode_bits()?);
+    let from = unpacked.0.join("content");
+    let mode = put.file.mode_bits()?;
     let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner, exclusions, deletes };
 
     if put.file.dry_run {
@@ -106,11 +109,13 @@ fn cannot_write(path: &str, error: &io::Error) -> String {
 /// Applies all differences under the lock, and runs the user's check. Commits the change if that succeeds, and undoes
 /// it otherwise. `is_new` is true if the destination was created for this change.
 fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), Stop> {
-    let (to, anchor) = (&put.file.to, anchor(survey.to));
+    let to = &put.file.to;
+    let anchor = anchor(survey.to);
     let lock = wait_for_lock(&anchor, task, |journal| plan::end_abandoned(&anchor, journal, &mut false))?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
 
-    let (differences, surplus) = (survey.differences(task)?, survey.surplus(task)?);
+    let differences = survey.differences(task)?;
+    let surplus = survey.surplus(task)?;
     let plan =
         Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
 
@@ -131,7 +136,8 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
 /// Logs the deleted entries, warnings about private files, and a summary. A dry run also lists each difference.
 fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
     for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
-        let (path, slash) = (base::terminal::escape(&path.to_string_lossy()), if *is_folder { "/" } else { "" });
+        let path = base::terminal::escape(&path.to_string_lossy());
+        let slash = if *is_folder { "/" } else { "" };
         task.say(&format!("{} {path}{slash}", if is_dry_run { "delete " } else { "deleted" }));
     }
     if surplus.len() > NAMED_MAX {
@@ -171,7 +177,8 @@ impl Unpacked {
     /// Downloads the archive from the server, and unpacks it.
     fn fetch(put: &Put, task: &mut Task<'_>) -> Result<Self, Stop> {
         let unpacked = Self(task.folder.path().join("unpacked"));
-        let (archive, content) = (unpacked.0.join("archive"), unpacked.0.join("content"));
+        let archive = unpacked.0.join("archive");
+        let content = unpacked.0.join("content");
         let create = || {
             plan::create_folder(&unpacked.0, 0o700, Owner::default())?;
             fs::create_dir(&content)?;

@@ -149,7 +149,8 @@ impl Plan {
             if stored::is_missing(&path) {
                 fs::rename(kept, path)?;
             } else {
-                let (path, kept) = (path.display(), kept.display());
+                let path = path.display();
+                let kept = kept.display();
                 warnings
                     .push(format!("{path} was written after an unchecked change, and stays: the former one is {kept}"));
             }
@@ -234,7 +235,8 @@ fn read(path: &Path) -> io::Result<Option<Plan>> {
 
 /// Backs up the old file or link and writes the new one, both under temporary names.
 fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, journal: &Journal) -> io::Result<()> {
-    let (from, [new, kept]) = (survey.from.join(&difference.path), journal.paths(target));
+    let from = survey.from.join(&difference.path);
+    let [new, kept] = journal.paths(target);
     let is_link = target.path.is_symlink();
     let old = if difference.exists && !is_link { Old::open(&target.path)? } else { None };
     let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());

@@ -47,7 +47,8 @@ impl Search<'_> {
     fn visit(&self, folder: &Path, device: u64, found: &mut Vec<Surplus>) -> Result<bool, Stop> {
         let place = self.survey.to.join(folder);
         let cannot = |error: io::Error| format!("cannot delete in {}: {error}", place.display());
-        let (mut is_all, mut has_surplus) = (true, false);
+        let mut is_all = true;
+        let mut has_surplus = false;
 
         for entry in fs::read_dir(&place).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(cannot)? {
             self.task.check_stop()?;
@@ -55,7 +56,9 @@ impl Search<'_> {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 old => old.map_err(cannot)?,
             };
-            let (path, is_folder, start) = (folder.join(entry.file_name()), old.is_dir(), found.len());
+            let path = folder.join(entry.file_name());
+            let is_folder = old.is_dir();
+            let start = found.len();
             if is_own(&entry.file_name()) || self.exclusions.has(&path, is_folder) {
                 is_all = false;
                 continue;

@@ -55,13 +55,15 @@ pub(super) enum Kind {
 impl Survey<'_> {
     /// Returns the differences, each folder before its entries.
     pub(super) fn differences(&self, task: &Task<'_>) -> Result<Vec<Difference>, Stop> {
-        let (mut differences, mut folders) = (Vec::new(), vec![PathBuf::new()]);
+        let mut differences = Vec::new();
+        let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
             let unreadable = |error| format!("cannot read {}: {error}", self.from.join(&folder).display());
             for entry in fs::read_dir(self.from.join(&folder)).map_err(unreadable)? {
                 task.check_stop()?;
                 let entry = entry.map_err(unreadable)?;
-                let (path, new) = (folder.join(entry.file_name()), entry.metadata().map_err(unreadable)?);
+                let path = folder.join(entry.file_name());
+                let new = entry.metadata().map_err(unreadable)?;
                 if self.exclusions.has(&path, new.is_dir()) {
                     continue;
                 }
@@ -130,7 +132,8 @@ impl Survey<'_> {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (verb, path) = (if self.exists { "replace" } else { "create " }, self.path.display().to_string());
+        let verb = if self.exists { "replace" } else { "create " };
+        let path = self.path.display().to_string();
         write!(
             f,
             "{verb} {}{}",

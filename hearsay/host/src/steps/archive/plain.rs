@@ -69,7 +69,8 @@ struct Places {
 
 impl Places {
     fn new(release: &Release, ticket: &Ticket) -> Self {
-        let (top, version) = (Path::new(release.into.as_deref().unwrap_or_default()), &release.version);
+        let top = Path::new(release.into.as_deref().unwrap_or_default());
+        let version = &release.version;
         let (releases, target) = (top.join("releases"), Path::new("releases").join(version));
         let [staged, displaced] = ["new", "before"].map(|role| releases.join(format!(".{version}-{role}-{ticket}")));
         Self { link: top.join("current"), installed: top.join(&target), releases, target, staged, displaced }
@@ -105,7 +106,8 @@ impl Kind for Plain {
         places.check()?;
         refuse_shared(at, new)?;
 
-        let (link, displaced) = (fs::read_link(&places.link).ok(), Identity::of(&places.installed));
+        let link = fs::read_link(&places.link).ok();
+        let displaced = Identity::of(&places.installed);
         let old = places.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
         let linked = link.as_ref().and_then(|link| link.file_name()).map(|name| name.to_string_lossy().into_owned());
 
@@ -138,7 +140,8 @@ impl Kind for Plain {
     }
 
     fn confirm(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let (places, Details { link, new, displaced, .. }) = (Places::of(record), details(record)?);
+        let places = Places::of(record);
+        let Details { link, new, displaced, .. } = details(record)?;
         places.check()?;
         let found = (fs::read_link(&places.link).ok(), Identity::of(&places.staged), Identity::of(&places.installed));
         if found == (link, new, displaced) { Ok(()) } else { Err(changed(record)) }
@@ -163,7 +166,8 @@ impl Kind for Plain {
     }
 
     fn confirm_way_back(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let (places, Details { link, old, .. }) = (Places::of(record), details(record)?);
+        let places = Places::of(record);
+        let Details { link, old, .. } = details(record)?;
         let Some(folder) = link.filter(|_| old.is_some()).map(|link| places.link.with_file_name("").join(link)) else {
             return Ok(());
         };
@@ -175,7 +179,8 @@ impl Kind for Plain {
     }
 
     fn restore(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let (places, Details { link, new, .. }) = (Places::of(record), details(record)?);
+        let places = Places::of(record);
+        let Details { link, new, .. } = details(record)?;
         places.check()?;
         point(&places.link, link.as_deref())?;
 
@@ -202,7 +207,8 @@ impl Kind for Plain {
         let all = kept.iter().map(|record| details::<Details>(record)).collect::<Result<Vec<_>, _>>()?;
         let needed = Vec::from_iter(all.iter().flat_map(|it| [it.new, it.displaced, it.old]).flatten());
 
-        let (owned, mut staying) = (owned(at), Vec::new());
+        let owned = owned(at);
+        let mut staying = Vec::new();
         for name in list(&places.releases).map_err(cannot("read", &places.releases))? {
             let path = places.releases.join(name);
             match Identity::of(&path).filter(|folder| owned.contains(folder)) {

@@ -86,7 +86,8 @@ impl Container {
     /// Returns all containers, ordered by id.
     pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>, String> {
         let ids = ask(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
-        let (mut ids, mut all) = (Vec::from_iter(ids.lines()), Vec::new());
+        let mut ids = Vec::from_iter(ids.lines());
+        let mut all = Vec::new();
         ids.sort_unstable();
 
         for some in ids.chunks(100) {

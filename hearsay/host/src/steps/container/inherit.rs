@@ -120,7 +120,8 @@ fn is_same(a: &Value, b: &Value) -> bool {
 
 /// Returns the key of an entry in one of the `CUMULATIVE` lists. A new entry replaces an old one with the same key.
 fn entry_key(list: &str, entry: &Value) -> String {
-    let (whole, before) = (text(entry), |signs: &[char]| text(entry).split(signs).next().unwrap_or_default());
+    let whole = text(entry);
+    let before = |signs: &[char]| text(entry).split(signs).next().unwrap_or_default();
     match list {
         "/CapAdd" | "/CapDrop" => return whole.to_uppercase().trim_start_matches("CAP_").to_owned(),
         "/Devices" => text(&entry["PathInContainer"]),
@@ -186,8 +187,9 @@ impl Blueprint {
 
     /// Adds one of `container`'s mounts. It replaces an anonymous volume at the same destination.
     fn mount(&mut self, container: &Value, mount: &Value) {
-        let (from, own, destination) =
-            (&container["HostConfig"], &mut self.create["HostConfig"], &mount["Destination"]);
+        let from = &container["HostConfig"];
+        let own = &mut self.create["HostConfig"];
+        let destination = &mount["Destination"];
         own["Mounts"] = items(&own["Mounts"]).filter(|spec| spec["Target"] != *destination).cloned().collect();
 
         if let Some(bind) = items(&from["Binds"]).find(|bind| is_bind_at(bind, destination)) {
@@ -213,7 +215,8 @@ fn is_short_id(container: &Value, name: &str) -> bool {
 /// Returns whether somebody has chosen the container's host name. A container that shares the network of the host or of
 /// another container gets its name from there.
 fn has_own_hostname(container: &Value) -> bool {
-    let (name, settings) = (text(&container["Config"]["Hostname"]), &container["HostConfig"]);
+    let name = text(&container["Config"]["Hostname"]);
+    let settings = &container["HostConfig"];
     let is_shared = text(&settings["NetworkMode"]).starts_with("container:") || settings["NetworkMode"] == "host";
     !name.is_empty() && !is_short_id(container, name) && !is_shared && settings["UTSMode"] != "host"
 }
@@ -230,7 +233,8 @@ fn is_bind_at(bind: &Value, destination: &Value) -> bool {
 
 /// Returns whether a mount is an anonymous volume: it has a random name, and no option of the container asks for it.
 pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
-    let (settings, name) = (&container["HostConfig"], source(mount));
+    let settings = &container["HostConfig"];
+    let name = source(mount);
     let is_named = items(&settings["Binds"]).any(|bind| is_bind_at(bind, &mount["Destination"]))
         || items(&settings["Mounts"]).any(|spec| spec["Source"] == name);
     let is_random = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -284,7 +288,8 @@ impl Comparison<'_> {
 
     /// Adds the old published and exposed ports, unless the options use the same container port or host port.
     fn ports(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let (new, mut names) = (&self.new["HostConfig"]["PortBindings"], Vec::new());
+        let new = &self.new["HostConfig"]["PortBindings"];
+        let mut names = Vec::new();
         for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
             let protocol = port.rsplit('/').next().unwrap_or_default();
             let taken = fields(new).filter(|(other, _)| other.ends_with(protocol)).flat_map(|(_, all)| items(all));
@@ -318,7 +323,8 @@ impl Comparison<'_> {
 
         let given = own(self.new, self.new_bare);
         let given = given.iter().map(String::as_str).chain(self.options.values(&["-e", "--env"]));
-        let (given, mut names) = (Vec::from_iter(given.map(name)), Vec::new());
+        let given = Vec::from_iter(given.map(name));
+        let mut names = Vec::new();
         for variable in own(self.old, self.old_bare).into_iter().filter(|it| !given.contains(&name(it))) {
             let all = &mut blueprint.create["Env"];
             *all = items(all).filter(|other| name(text(other)) != name(&variable)).cloned().collect();
@@ -339,10 +345,12 @@ impl Comparison<'_> {
 
     /// Adds the old networks, and takes over the old network mode if the options name no network.
     fn networks(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let (old, mut names) = (Blueprint::of(self.old), Vec::new());
+        let old = Blueprint::of(self.old);
+        let mut names = Vec::new();
         // These modes cannot be combined with any other network.
         let is_exclusive = |mode: &str| matches!(mode, "host" | "none") || mode.starts_with("container:");
-        let (is_given, mut known) = (!self.options.networks().is_empty(), &self.new["NetworkSettings"]["Networks"]);
+        let is_given = !self.options.networks().is_empty();
+        let mut known = &self.new["NetworkSettings"]["Networks"];
 
         if !is_given && old.mode() != blueprint.mode() {
             blueprint.create["HostConfig"]["NetworkMode"] = old.mode().into();
@@ -391,7 +399,9 @@ impl Comparison<'_> {
 
     /// Adds the old entries of the `CUMULATIVE` lists and maps, unless the options have an entry with the same key.
     fn entries(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let (old, given, mut names) = (&self.old["HostConfig"], &self.new["HostConfig"], Vec::new());
+        let old = &self.old["HostConfig"];
+        let given = &self.new["HostConfig"];
+        let mut names = Vec::new();
         let keys = |settings: &Value, list| {
             Vec::from_iter(settings.pointer(list).into_iter().flat_map(items).map(|entry| entry_key(list, entry)))
         };
@@ -400,7 +410,8 @@ impl Comparison<'_> {
         for list in CUMULATIVE {
             let settings = &mut blueprint.create["HostConfig"];
             let is_other_driver = list.starts_with("/Log") && settings["LogConfig"]["Type"] != old["LogConfig"]["Type"];
-            let (mut taken, setting) = (keys(settings, list), list.split('/').nth(1).unwrap_or_default());
+            let mut taken = keys(settings, list);
+            let setting = list.split('/').nth(1).unwrap_or_default();
             let Some((old, new)) = old.pointer(list).zip(settings.pointer_mut(list)) else { continue };
 
             if list.starts_with("/Cap") {
@@ -474,8 +485,8 @@ mod tests {
 
     #[test]
     fn only_what_somebody_has_set_and_the_options_leave_out_is_inherited() {
-        let (usual, bridge) =
-            (json!({ "NetworkMode": "default", "RestartPolicy": { "Name": "no" } }), json!({ "bridge": {} }));
+        let usual = json!({ "NetworkMode": "default", "RestartPolicy": { "Name": "no" } });
+        let bridge = json!({ "bridge": {} });
         let ports = json!({ "80/tcp": [{ "HostPort": "8080" }], "81/tcp": [{ "HostPort": "8081" }] });
         let settings = json!({ "NetworkMode": "front", "RestartPolicy": { "Name": "always" }, "PortBindings": ports });
         let networks = json!({ "front": { "Aliases": ["0123456789ab", "www"] }, "back": {} });
@@ -535,7 +546,8 @@ mod tests {
             "max-size in the setting LogConfig",
         ];
         assert_eq!(names[1..], expected);
-        let (settings, front) = (&create["HostConfig"], &create["NetworkingConfig"]["EndpointsConfig"]["front"]);
+        let settings = &create["HostConfig"];
+        let front = &create["NetworkingConfig"]["EndpointsConfig"]["front"];
         assert_eq!(
             (&front["Aliases"], &front["IPAMConfig"]),
             (&json!(["extra", "www"]), &networks["front"]["IPAMConfig"])

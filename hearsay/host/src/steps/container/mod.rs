@@ -106,7 +106,8 @@ impl Kind for Containers {
     }
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Details { old, blueprint, sidecars, .. }, name) = (details(record)?, &record.release.name);
+        let Details { old, blueprint, sidecars, .. } = details(record)?;
+        let name = &record.release.name;
 
         // Sidecars stop in reverse order, each before the containers that it depends on.
         sidecars.iter().rev().try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
@@ -140,7 +141,8 @@ impl Kind for Containers {
     }
 
     fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Details { old, sidecars, .. }, name) = (details(record)?, &record.release.name);
+        let Details { old, sidecars, .. } = details(record)?;
+        let name = &record.release.name;
         old.iter().try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
 
         let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
@@ -156,7 +158,8 @@ impl Kind for Containers {
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (name, Details { old, image, sidecars, .. }) = (&record.release.name, details(record)?);
+        let name = &record.release.name;
+        let Details { old, image, sidecars, .. } = details(record)?;
         // Docker lists the newest container first, so a sidecar is removed before the container that it depends on.
         for id in labelled(at, &record.ticket)? {
             // The label is not proof enough, because `docker commit` passes it on to an image, and so to other people's
@@ -174,7 +177,8 @@ impl Kind for Containers {
     }
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
-        let (name, Details { image, old, sidecars, .. }) = (&record.release.name, details(record)?);
+        let name = &record.release.name;
+        let Details { image, old, sidecars, .. } = details(record)?;
         let found = Container::find(&mut at.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
         let is_right = if side == Side::New { found.image == image } else { old.is_some_and(|old| old.id == found.id) };
         if !is_right {

@@ -39,7 +39,8 @@ pub(super) struct Options<'a> {
 impl<'a> Options<'a> {
     pub(super) fn parse(arguments: &'a [String]) -> Self {
         let mut parts = arguments.splitn(2, |argument| argument == "--");
-        let (mut words, command) = (parts.next().unwrap_or_default().iter(), parts.next().unwrap_or_default());
+        let mut words = parts.next().unwrap_or_default().iter();
+        let command = parts.next().unwrap_or_default();
 
         let mut pairs = Vec::new();
         while let Some(word) = words.next() {

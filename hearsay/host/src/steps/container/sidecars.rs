@@ -72,7 +72,8 @@ pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
     }
 
     // Sort the containers so that each comes after those that it depends on.
-    let (mut waiting, mut tied) = (reached[1..].to_vec(), Tied::default());
+    let mut waiting = reached[1..].to_vec();
+    let mut tied = Tied::default();
     while !waiting.is_empty() {
         let found = waiting.remove(waiting.iter().position(|it| !needs_any(it, &waiting)).unwrap_or_default());
         if found.is_started() {

@@ -61,7 +61,8 @@ impl Old {
     /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
     /// container if it was running.
     pub(super) fn revive(&self, at: &mut Bench, name: &str) -> Result<(), String> {
-        let (Self { id, policy, was_started }, found) = (self, self.find(at)?);
+        let Self { id, policy, was_started } = self;
+        let found = self.find(at)?;
         if found.name() != name {
             ask(&mut at.shell, &mut docker(&["rename", id, name]))?;
         } else if found.policy() != *policy {

@@ -49,7 +49,8 @@ pub(super) fn compare(
     [old, trial]: [&Container; 2],
 ) -> Result<(Blueprint, Vec<String>), String> {
     let name = name(new, ticket);
-    let (old_bare, new_bare) = (&bare(at, &name, &old.image)?, &bare(at, &name, &trial.image)?);
+    let old_bare = &bare(at, &name, &old.image)?;
+    let new_bare = &bare(at, &name, &trial.image)?;
 
     let options = &Options::parse(&new.arguments);
     let (blueprint, names) =

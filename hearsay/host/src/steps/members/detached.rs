@@ -83,7 +83,8 @@ fn run(folder: &Folder) -> Result<String, String> {
     // The command still owns the writing ends of the pipe, which would keep the pipe from ever ending.
     drop(command);
 
-    let (log, (drained, is_drained)) = (folder.state("output.log"), std::sync::mpsc::channel::<()>());
+    let log = folder.state("output.log");
+    let (drained, is_drained) = std::sync::mpsc::channel::<()>();
     std::thread::spawn(move || {
         output::drain(pipe, &log);
         drop(drained);
@@ -126,7 +127,8 @@ fn signal(processes: &[Process]) {
 
 /// Stops the member's processes with SIGTERM, and kills those that remain after `STOP_TIMEOUT`.
 pub(super) fn stop(folder: &Folder) -> Result<(), String> {
-    let (mark, supervisor) = (mark(folder), lock::holder(&folder.state("running")));
+    let mark = mark(folder);
+    let supervisor = lock::holder(&folder.state("running"));
     let find = || processes::of_step(&mark);
     let mut left = find().map_err(|error| format!("cannot list the processes: {error}"))?;
     left.sort();

@@ -98,7 +98,8 @@ fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) 
 pub(super) fn guard(path: &Path) -> Result<(), Failure> {
     let folder = Folder::at(path.to_owned());
     // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
-    let (record, is_asked) = (folder.record().unwrap_or_default(), lock::is_held(&folder.lock()));
+    let record = folder.record().unwrap_or_default();
+    let is_asked = lock::is_held(&folder.lock());
     if record.current.is_none() {
         return Ok(());
     }
@@ -127,7 +128,8 @@ pub(super) fn check(path: &Path) -> Result<(), Failure> {
     let _ = rustix::process::setsid();
 
     let folder = Folder::at(path.to_owned());
-    let (record, before) = (folder.record()?, folder.verdict());
+    let record = folder.record()?;
+    let before = folder.verdict();
     let mut site = Site::new(folder.clone(), None)?;
     site.add_guard();
 

@@ -23,7 +23,8 @@ use crate::unpack::unpack;
 /// of the server's order for this step.
 pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), String> {
     // Only the paths that all roles share are used, so the name of the role does not matter.
-    let (shared, host) = (Folder::new(data, &step.service, "any"), super::host());
+    let shared = Folder::new(data, &step.service, "any");
+    let host = super::host();
     shared.create_shared()?;
     let mut members = read_bundle(&shared, &step.config)?.members;
     members.retain(|member| member.host == host);
@@ -39,7 +40,8 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     step.package.iter().try_for_each(|package| store(&shared, package, "the package", false))?;
 
     for (Rendered { release, files, .. }, folder) in members.iter().zip(&folders) {
-        let (mut site, mut record) = (Site::new(folder.clone(), Some((order, step)))?, folder.record()?);
+        let mut site = Site::new(folder.clone(), Some((order, step)))?;
+        let mut record = folder.record()?;
         if site.is_cancelled() {
             return Err("cancelled".to_owned());
         }

@@ -144,7 +144,8 @@ impl Site {
         command.env("HEARSAY_NEXT_CONFIG", self.folder.config(next)).envs(self.variables.clone()).envs(more);
 
         let is_shown = matches!(name, "init.sh" | "join.sh" | "leave.sh" | "promote.sh");
-        let (shell, begin) = (&mut self.shell, Instant::now());
+        let shell = &mut self.shell;
+        let begin = Instant::now();
         shell.allow(limit);
         let run = |command: &mut _| shell.execute(name, command, if is_shown { Mode::Shown } else { Mode::Asked });
         let ended = scripts::as_user(scripts::user(&self.folder, release), &mut command, run);

@@ -51,7 +51,8 @@ fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
 
 /// Writes the member's environment file, which systemd reads at each start.
 pub(super) fn write_environment(folder: &Folder, release: &Release) -> Result<(), String> {
-    let (variables, path) = (scripts::variables(folder, release)?, folder.state("environment"));
+    let variables = scripts::variables(folder, release)?;
+    let path = folder.state("environment");
     let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
 
     let draft = path.with_extension("new");
@@ -129,8 +130,11 @@ fn quote(value: &str) -> String {
 /// Returns the content of a member's unit file.
 fn describe(folder: &Folder, user: Option<&str>) -> String {
     let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
-    let (service, role, environment) = (folder.service(), folder.role(), path(folder.state("environment")));
-    let (storage, stop) = (path(folder.storage()), STOP_TIMEOUT.as_secs());
+    let service = folder.service();
+    let role = folder.role();
+    let environment = path(folder.state("environment"));
+    let storage = path(folder.storage());
+    let stop = STOP_TIMEOUT.as_secs();
     let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
 
     format!(
@@ -178,8 +182,8 @@ pub(super) fn stop(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
 
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
 pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, String> {
-    let (unit, properties) =
-        (name(folder), "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID");
+    let unit = name(folder);
+    let properties = "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID";
     let shown = systemctl(shell, &["show", properties, &unit])?;
     let field = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
 

@@ -257,7 +257,8 @@ fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String>
 
 /// Returns the name of the unit that a package's file defines, or `None` if the file is no unit file or init script.
 fn unit_in(file: &str) -> Option<String> {
-    let (folder, name) = (Path::new(file).parent()?, Path::new(file).file_name()?.to_str()?);
+    let folder = Path::new(file).parent()?;
+    let name = Path::new(file).file_name()?.to_str()?;
     if folder == Path::new("/etc/init.d") {
         return Some(format!("{}.service", name.trim_end_matches(".sh")));
     }

@@ -62,7 +62,8 @@ impl Seeds {
 
 /// Returns the names of the `first` units, and of all units that can be reached from them through these properties.
 fn closure<'a>(units: &'a [Unit], first: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
-    let (mut found, mut waiting) = (BTreeSet::new(), Vec::from_iter(first));
+    let mut found = BTreeSet::new();
+    let mut waiting = Vec::from_iter(first);
     while let Some(unit) = waiting.pop() {
         if found.insert(&*unit.name) {
             let next = properties.iter().flat_map(|property| unit.list(property));

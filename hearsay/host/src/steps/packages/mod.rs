@@ -241,7 +241,8 @@ impl Kind for Packages {
     }
 
     fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (Details { changes, .. }, store) = (details(record)?, Store::new(self.0, at, &record.ticket));
+        let Details { changes, .. } = details(record)?;
+        let store = Store::new(self.0, at, &record.ticket);
         if store.old_files(&changes).iter().all(|file| file.exists()) {
             return Ok(());
         }

@@ -54,7 +54,8 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
 
     let refreshed = if scan.no_refresh { Ok(()) } else { manager.refresh(at) };
     let database = manager.database(at)?;
-    let (modified, mut pending) = (modified(&database), Pending::default());
+    let modified = modified(&database);
+    let mut pending = Pending::default();
     pending.packages = manager.pending(at)?;
 
     if !has_other_root() {
@@ -74,7 +75,8 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     pending.checked_at = Time(now.as_millis().try_into().unwrap_or_default());
     at.shell.say(&format!("pending updates: {count}"));
 
-    let (problem, path) = (pending.problem.clone(), path(data));
+    let problem = pending.problem.clone();
+    let path = path(data);
     reserved::write(&path, &Stored { pending, database, modified }).map_err(cannot("write", &path))?;
     problem.map_or(Ok(()), Err)
 }

@@ -102,7 +102,8 @@ impl Packages {
         changes: &[Change],
         is_whole: bool,
     ) -> Result<Transaction, String> {
-        let (installed, store) = (self.0.state(at, changes)?, Store::new(self.0, at, &record.ticket));
+        let installed = self.0.state(at, changes)?;
+        let store = Store::new(self.0, at, &record.ticket);
         let mut transaction = Transaction::default();
         for change in changes {
             match &change.old {
@@ -120,7 +121,8 @@ impl Packages {
 
     /// Returns the changes that a restore undoes, and the packages that it leaves in place, each with the reason.
     fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
-        let (Details { mut changes, .. }, name) = (details(record)?, &record.release.name);
+        let Details { mut changes, .. } = details(record)?;
+        let name = &record.release.name;
         let store = Store::new(self.0, at, &record.ticket);
 
         // A repeated restore considers only the packages that the first one left, because somebody may have upgraded
@@ -145,7 +147,8 @@ impl Packages {
         let reason_to_stay = |change: &Change| {
             let is_other = |it: &Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
             let is_changed = change.found(&installed).iter().any(|it| it.is_complete && (it.is_held || is_other(it)));
-            let (new, is_added) = (&change.new, change.old.is_none());
+            let new = &change.new;
+            let is_added = change.old.is_none();
             let is_kernel =
                 new.name.ends_with(&kernel()) || format!("{}.{}", new.version, new.architecture) == kernel();
 

@@ -158,7 +158,8 @@ impl Store {
     /// Hard-links the file of an installed package from the pool or from an earlier update. Returns whether the store
     /// has the file afterwards.
     fn reuse(&self, at: &Bench, current: Option<&Record>, package: &Package) -> bool {
-        let (releases, file) = (at.component.releases(), self.file(Side::Old, package));
+        let releases = at.component.releases();
+        let file = self.file(Side::Old, package);
         let others = list(&releases).unwrap_or_default();
         let others = || others.iter().map(|name| releases.join(name)).filter(|other| *other != self.path);
 

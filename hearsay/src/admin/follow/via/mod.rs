@@ -106,7 +106,8 @@ impl Via {
 
     /// Prints the output of a job, as far as the topics still have it.
     pub(in crate::admin) async fn log(&self, id: JobId, filter: Filter, json: bool) -> Result<(), Error> {
-        let (follow, host) = (filter.follow, filter.host.clone());
+        let follow = filter.follow;
+        let host = filter.host.clone();
         let mut follower = Follower::new(self.connect(Start::Oldest).await?, id, filter, json);
         while !follower.client.has_caught_up() && follower.unprinted.is_none() {
             follower.step().await?;
@@ -236,7 +237,9 @@ impl Follower {
     /// Reads until the job has ended and its output is complete. `own` is given if this process has started the job,
     /// and only then may it be cancelled.
     async fn run(&mut self, own: Option<Own>) -> Result<(), Error> {
-        let (mut heard_at, mut closed_at, mut has_cancelled) = (Instant::now(), None, false);
+        let mut heard_at = Instant::now();
+        let mut closed_at = None;
+        let mut has_cancelled = false;
         while self.track.end.is_none() || !self.track.has_all_output() {
             if self.unprinted.is_some() && closed_at.is_none() {
                 let Some(Own { needs_reader, .. }) = own else { break };

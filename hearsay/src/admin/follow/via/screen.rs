@@ -50,7 +50,8 @@ impl Screen {
     /// Prints a piece of output, after a note if `missing` bytes before it are lost. The output of a single chosen host
     /// is written unchanged, unless standard output is a terminal.
     fn print_output(&mut self, log: &Log, missing: u64) -> Result<(), Error> {
-        let (prefix, mut out) = (self.prefix(&log.host), String::new());
+        let prefix = self.prefix(&log.host);
+        let mut out = String::new();
         if self.filter.host.is_some() && !io::stdout().is_terminal() {
             if missing > 0 {
                 output::print(format_args!("\n[{missing} bytes are missing]"))?;

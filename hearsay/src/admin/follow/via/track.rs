@@ -92,7 +92,8 @@ impl Track {
     /// Returns the part of a piece of output that has not been seen yet, or `None` for a duplicate.
     fn output(&mut self, mut log: Log) -> Option<News> {
         let place = self.hosts.entry(log.host.clone()).or_default().offsets.entry(log.stage).or_insert(Some(0));
-        let (next, end) = ((*place)?, log.offset.saturating_add(log.data.len() as u64));
+        let next = (*place)?;
+        let end = log.offset.saturating_add(log.data.len() as u64);
         if !log.last && end <= next {
             return None;
         }

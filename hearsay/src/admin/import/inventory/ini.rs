@@ -13,9 +13,11 @@ enum Section {
 
 /// Adds the hosts and groups of an INI file to an inventory. An error has the number of its line.
 pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
-    let (mut group, mut section) = ("ungrouped", Section::Hosts);
+    let mut group = "ungrouped";
+    let mut section = Section::Hosts;
     // A group may be mentioned before its own section, so such references are collected and checked at the end.
-    let (mut children, mut named) = (Vec::new(), Vec::new());
+    let mut children = Vec::new();
+    let mut named = Vec::new();
 
     for (line, number) in text.lines().map(str::trim).zip(1..) {
         let at = |detail| (number, detail);
@@ -112,7 +114,10 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
 /// Splits a line into words at spaces and tabs, up to a `#`. Quotes and backslashes make these characters literal.
 /// Returns `None` if a quote is not closed or a backslash ends the line.
 fn words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote, mut characters) = (Vec::new(), None::<String>, None, line.chars());
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
+    let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match (quote, character) {
             (None, '#') => break,

@@ -17,7 +17,8 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     }
 
     let invalid = || format!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
-    let (mut names, mut rest) = (vec![String::new()], without_port(pattern));
+    let mut names = vec![String::new()];
+    let mut rest = without_port(pattern);
     while let Some((before, after)) = rest.split_once('[') {
         let (range, after) = after.split_once(']').ok_or_else(invalid)?;
         let values = values(range).filter(|values| !values.is_empty()).ok_or_else(invalid)?;

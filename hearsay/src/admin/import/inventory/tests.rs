@@ -111,7 +111,8 @@ fn aliases_cannot_multiply_without_limit() {
 
 #[test]
 fn a_damaged_inventory_is_refused_or_consistent() {
-    let (mut random, alphabet) = (SmallRng::seed_from_u64(1), Vec::from_iter("[]:#;'\"\\ \n-&*{}0aä".chars()));
+    let mut random = SmallRng::seed_from_u64(1);
+    let alphabet = Vec::from_iter("[]:#;'\"\\ \n-&*{}0aä".chars());
     let mut accepted = 0;
 
     for round in 0..4000 {

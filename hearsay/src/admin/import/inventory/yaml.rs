@@ -125,7 +125,8 @@ impl Loader<'_> {
     /// Builds a mapping from alternating keys and values. As in Ansible, the last of several equal keys wins, and `<<`
     /// merges other mappings into this one.
     fn entries(&mut self, nodes: &[Node]) -> Result<Entries, Note> {
-        let (mut entries, mut merged) = (Entries::new(), Entries::new());
+        let mut entries = Entries::new();
+        let mut merged = Entries::new();
         for [key, node] in nodes.as_chunks().0 {
             // A key that is not a text becomes the empty name, because variables may have any keys. As the name of a
             // host or group, it is refused later.

@@ -66,7 +66,8 @@ impl Hadoop {
         let first = format!("{}={}", ports[0], self.pages.port);
         let second = format!("{}={}", ports[1], self.pages.port - 10);
 
-        let (package, env) = (self.package(-66), self.cluster.path("env"));
+        let package = self.package(-66);
+        let env = self.cluster.path("env");
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
         let all = [&add, flags, &["--set", &first, "--set", &second]].concat();
         self.cluster.ends(&all, 0, &format!("add {name} SUCCESSFUL"));
@@ -129,7 +130,8 @@ impl Hadoop {
 fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_roll_back() {
     let hadoop = Hadoop::up();
     hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
-    let (cluster, new) = (&hadoop.cluster, hadoop.package(-67));
+    let cluster = &hadoop.cluster;
+    let new = hadoop.package(-67);
     let name = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
 
     let refused = |arguments: &[&str], reason: &str| {

@@ -128,7 +128,8 @@ pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Pag
 /// Splits off the next batch, and returns its base offset and its remaining bytes. Returns `None` if the batch is
 /// incomplete. All message formats begin with these two fields, offset and length.
 fn split_batch(data: &mut Bytes) -> Option<(i64, Bytes)> {
-    let (base_offset, length) = (data.try_get_i64().ok()?, data.try_get_i32().ok()?);
+    let base_offset = data.try_get_i64().ok()?;
+    let length = data.try_get_i32().ok()?;
     Some((base_offset, split(data, length.max(0).into()).ok()?))
 }
 
@@ -167,7 +168,8 @@ impl Reader {
         let mut records = decompress(batch.attributes & CODEC, batch.records.clone())?;
         self.bytes += records.len();
 
-        let (mut next, mut left_out) = (self.page.next, None);
+        let mut next = self.page.next;
+        let mut left_out = None;
         for _ in 0..batch.count {
             let Record { offset, time: created_at, key, value } = batch.take_record(&mut records)?;
             if batch.has(CONTROL) && key.is_some_and(|key| key.get(2..4) == Some(&ABORT)) {
@@ -202,7 +204,8 @@ impl Reader {
 
 impl Batch {
     fn parse(base_offset: i64, mut bytes: Bytes) -> io::Result<Self> {
-        let (_leader_epoch, magic) = (bytes.try_get_i32()?, bytes.try_get_i8()?);
+        let _leader_epoch = bytes.try_get_i32()?;
+        let magic = bytes.try_get_i8()?;
         if magic != 2 {
             let remedy = "set message.format.version of the topic to 0.11.0 or later";
             return Err(io::Error::other(format!("it has the message format {magic}, not 2: {remedy}")));
@@ -211,9 +214,14 @@ impl Batch {
             return Err(io::Error::other("its checksum is wrong"));
         }
 
-        let (attributes, last_delta) = (bytes.try_get_i16()?, bytes.try_get_i32()?);
-        let (base_time, max_time, producer) = (bytes.try_get_i64()?, bytes.try_get_i64()?, bytes.try_get_i64()?);
-        let (_epoch, _sequence, count) = (bytes.try_get_i16()?, bytes.try_get_i32()?, bytes.try_get_i32()?);
+        let attributes = bytes.try_get_i16()?;
+        let last_delta = bytes.try_get_i32()?;
+        let base_time = bytes.try_get_i64()?;
+        let max_time = bytes.try_get_i64()?;
+        let producer = bytes.try_get_i64()?;
+        let _epoch = bytes.try_get_i16()?;
+        let _sequence = bytes.try_get_i32()?;
+        let count = bytes.try_get_i32()?;
         let last_offset = base_offset.saturating_add(last_delta.max(0).into());
         Ok(Self { base_offset, last_offset, attributes, base_time, max_time, producer, count, records: bytes })
     }

@@ -108,7 +108,8 @@ fn reading_passes_what_compaction_has_removed() {
 
 #[test]
 fn a_batch_that_is_cut_off_is_left_for_the_next_fetch() {
-    let (first, second) = (Batch::new(1, ["a"]).encode(0), Batch::new(1, ["b"]).encode(1));
+    let first = Batch::new(1, ["a"]).encode(0);
+    let second = Batch::new(1, ["b"]).encode(1);
     for length in 0..second.len() {
         let page = page(&[first.clone(), second[..length].to_vec()], 0);
         assert_eq!((shown(&page), page.next), (vec!["0 a".to_owned()], 1), "{length}");
@@ -117,7 +118,8 @@ fn a_batch_that_is_cut_off_is_left_for_the_next_fetch() {
 
 #[test]
 fn a_wrong_batch_costs_only_itself() {
-    let (good, batch) = (|offset| Batch::new(1, ["good"]).encode(offset), Batch::new(1, ["a", "b"]));
+    let good = |offset| Batch::new(1, ["good"]).encode(offset);
+    let batch = Batch::new(1, ["a", "b"]);
     let around = |wrong| shown(&page(&[good(0), wrong, good(3)], 0)).join(", ");
 
     let shortened = batch.encode_with(1, 0, |records| records[..records.len() - 1].to_vec());
@@ -125,7 +127,8 @@ fn a_wrong_batch_costs_only_itself() {
     assert!(around(batch.encode_with(1, 5, gzip)).ends_with("unknown number 5), 3 good"));
 
     // Byte 30 is covered by the checksum, and byte 16 is the version of the message format.
-    let (mut damaged, mut old) = (batch.encode(1), batch.encode(1));
+    let mut damaged = batch.encode(1);
+    let mut old = batch.encode(1);
     (damaged[30], old[16]) = (0xff, 1);
     assert_eq!(around(damaged), "0 good, 1 (its checksum is wrong)");
     assert!(around(old).starts_with("0 good, 1 (it has the message format 1"));
@@ -163,11 +166,14 @@ impl History {
     /// Builds a partition from steps, each of which is a producer and an action. The action 0 aborts, 1 commits, and
     /// any higher `n` writes `n - 1` records. Producer 0 uses no transactions, and always writes records.
     fn new(steps: Vec<(usize, usize)>) -> Self {
-        let (mut history, mut open, mut next) = (Self::default(), [const { Vec::new() }; 4], 0);
+        let mut history = Self::default();
+        let mut open = [const { Vec::new() }; 4];
+        let mut next = 0;
 
         // The three extra steps end all open transactions.
         for (index, deed) in steps.into_iter().chain([(1, 0), (2, 1), (3, 0)]) {
-            let (producer, records) = (index as i64, Batch::new(1, vec!["job"; deed.max(2) - 1]));
+            let producer = index as i64;
+            let records = Batch::new(1, vec!["job"; deed.max(2) - 1]);
             let offsets = next..=next + i64::from(records.last_delta);
 
             let batch = if index == 0 {

@@ -70,7 +70,8 @@ fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
 
 /// Summarises the log and the snapshot in a storage.
 pub(super) fn read(storage: &Path) -> io::Result<Files> {
-    let (mut files, mut written) = (Files::default(), None);
+    let mut files = Files::default();
+    let mut written = None;
     for (path, number) in parts(storage)? {
         let Some((file, found)) = open(&path)? else { continue };
         let (base, has_data) = describe(&head(&path)?, found.len());
@@ -96,7 +97,8 @@ pub(super) fn read(storage: &Path) -> io::Result<Files> {
         // A snapshot is late if it is older than the log, and was put beside the log afterwards. `saving` is the
         // longest time in seconds that Redis itself would take to write it, since Redis saves faster than 1 MiB a
         // second.
-        let (made_at, saving) = (snapshot.made_at.cast_signed(), (found.len() >> 20).cast_signed());
+        let made_at = snapshot.made_at.cast_signed();
+        let saving = (found.len() >> 20).cast_signed();
         let is_late = |log: Metadata| made_at < log.mtime() && found.ctime() > log.ctime() + saving + 1;
         (files.snapshot, files.is_snapshot_late) = (Some(snapshot), written.is_some_and(is_late));
         files.has_data |= has_data;
@@ -108,7 +110,9 @@ pub(super) fn read(storage: &Path) -> io::Result<Files> {
 /// Parses the RDB header at the start of a file of `length` bytes. The returned flag is true if any data follows the
 /// header, or if the file has another format and is not empty.
 fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
-    let (mut made_at, mut id, mut offset) = (0, String::new(), String::new());
+    let mut made_at = 0;
+    let mut id = String::new();
+    let mut offset = String::new();
     let is_rdb = head.starts_with(b"REDIS") || head.starts_with(b"VALKEY");
     // The magic word and the format version take 9 bytes.
     let mut rest = head.get(9..).filter(|_| is_rdb).unwrap_or_default();

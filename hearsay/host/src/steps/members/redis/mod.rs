@@ -58,7 +58,8 @@ pub(super) fn is_side_file(name: &str) -> bool {
 impl Redis {
     /// Reads the member's files, and queries its server if `is_running` is true.
     pub(super) fn read(folder: &Folder, is_running: bool) -> Result<Self, String> {
-        let (storage, is_primary) = (folder.storage(), folder.present_role() == "primary");
+        let storage = folder.storage();
+        let is_primary = folder.present_role() == "primary";
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
         let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
 
@@ -96,7 +97,8 @@ impl Redis {
         }
         self.write(&note)?;
 
-        let (mark, path) = (self.mark.after(&self.look), self.folder.state(MARK));
+        let mark = self.mark.after(&self.look);
+        let path = self.folder.state(MARK);
         if mark == self.mark { Ok(()) } else { reserved::write(&path, &mark).map_err(cannot("write", &path)) }
     }
 
@@ -113,8 +115,8 @@ impl Redis {
     /// Prepares the storage for a start: records the files as they are now, and arranges for Redis to load a restored
     /// snapshot.
     pub(super) fn before_start(&self, site: &mut Site) -> Result<(), String> {
-        let (storage, mut note) =
-            (self.folder.storage(), Note { since: Since::Unknown, ..self.note.after(&self.look) });
+        let storage = self.folder.storage();
+        let mut note = Note { since: Since::Unknown, ..self.note.after(&self.look) };
 
         if self.note.has_foreign_snapshot(&self.look) {
             self.set_aside(site, &[files::SNAPSHOT])?;
@@ -149,7 +151,8 @@ impl Redis {
 
     /// Fails if the primary has a snapshot that Redis would ignore and overwrite.
     fn check_snapshot(&self) -> Result<(), String> {
-        let (storage, files) = (self.folder.storage(), &self.look.files);
+        let storage = self.folder.storage();
+        let files = &self.look.files;
         let is_alone = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
         if !(self.note.has_foreign_snapshot(&self.look) || is_alone && files.snapshot.is_some()) {
             return Ok(());
@@ -191,7 +194,8 @@ impl Redis {
         let primary: Option<Extent> = std::env::var(VARIABLE).ok().and_then(|it| serde_json::from_str(&it).ok());
         primary.iter().try_for_each(|primary| self.check_former_role(site, step, primary))?;
 
-        let (own, mut record) = (self.note.extent(&self.look, &self.mark), self.folder.record()?);
+        let own = self.note.extent(&self.look, &self.mark);
+        let mut record = self.folder.record()?;
         let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
         let problem = match primary {
             Some(primary) if primary.covers(&own) => return Ok(()),

@@ -86,7 +86,9 @@ fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
 pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
     let mut policies: BTreeMap<&str, Policy> = BTreeMap::new();
     // apt lists the newest version first, so each version before the installed one (marked `***`) is newer.
-    let (mut name, mut version, mut is_newer) = ("", "", true);
+    let mut name = "";
+    let mut version = "";
+    let mut is_newer = true;
     for line in text.lines() {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [heading] if !line.starts_with(' ') => (name, is_newer) = (heading.trim_end_matches(':'), true),

@@ -62,7 +62,8 @@ pub(super) fn fetch(
     specs: &[OsString],
     folder: &Path,
 ) -> Result<(Vec<Package>, String), String> {
-    let (incoming, frontend) = (folder.join("incoming"), Frontend::find());
+    let incoming = folder.join("incoming");
+    let frontend = Frontend::find();
     delete(&incoming)?;
     create_folder(&incoming, 0o755)?;
 

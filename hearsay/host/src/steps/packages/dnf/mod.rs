@@ -133,7 +133,8 @@ impl Manager for Dnf {
     }
 
     fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
-        let (all, installed) = (check_update(at, &[])?, self.installed(at, &[])?);
+        let all = check_update(at, &[])?;
+        let installed = self.installed(at, &[])?;
         let security = if all.is_empty() { Vec::new() } else { check_update(at, &["--security"])? };
 
         let upgrade = |new: &Package| {
@@ -193,13 +194,15 @@ impl Manager for Dnf {
         let installed = self.state(at, &added)?;
         let added: Vec<Installed> = added.iter().flat_map(|change| change.found(&installed)).collect();
 
-        let (mut erase, mut downgrade) = (tool("rpm", &["--erase", "--test", "--"]), tool("rpm", &UPGRADE));
+        let mut erase = tool("rpm", &["--erase", "--test", "--"]);
+        let mut downgrade = tool("rpm", &UPGRADE);
         let mut errors = String::new();
         for trial in [erase.args(added.iter().map(|it| label(&it.package))), downgrade.arg("--test").args(old)] {
             errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
         }
 
-        let (mut needs, is_undone) = (Vec::new(), |name: &str| changes.iter().any(|change| change.new.name == name));
+        let mut needs = Vec::new();
+        let is_undone = |name: &str| changes.iter().any(|change| change.new.name == name);
         for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
             let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
             let words = capability

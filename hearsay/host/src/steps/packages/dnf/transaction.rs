@@ -64,7 +64,8 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
         return Ok(());
     }
 
-    let (name, (verb, _)) = (Frontend::find().name(), examine(at, transaction)?);
+    let name = Frontend::find().name();
+    let (verb, _) = examine(at, transaction)?;
     let mut trial = tool(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS, verb]);
     let ended = at.shell.execute(name, trial.args(transaction.files()), Mode::Quiet)?;
 
@@ -83,9 +84,11 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
 
 /// Runs a transaction, and marks the packages that it adds as dependencies.
 pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    let (frontend, (verb, added)) = (Frontend::find(), examine(at, transaction)?);
+    let frontend = Frontend::find();
+    let (verb, added) = examine(at, transaction)?;
     let removed: Vec<String> = transaction.removed.iter().map(label).collect();
-    let (mut install, mut remove) = (offline(&[verb]), offline(&["remove"]));
+    let mut install = offline(&[verb]);
+    let mut remove = offline(&["remove"]);
     install.args(transaction.files());
     remove.args(&removed);
 
@@ -99,7 +102,8 @@ pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), Strin
             vec![install, remove]
         }
         (false, false) => {
-            let (script, files) = (at.component.state("transaction"), transaction.files());
+            let script = at.component.state("transaction");
+            let files = transaction.files();
             let files = Vec::from_iter(files.map(|file| format!("'{}'", file.display()))).join(" ");
             let text = format!("{verb} {files}\nremove {}\nrun\n", removed.join(" "));
             fs::write(&script, text).map_err(cannot("write", &script))?;
