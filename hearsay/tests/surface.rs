@@ -68,7 +68,7 @@ fn routes_without_an_openapi_file_still_have_a_handler() {
         "",
         |path| path.contains("/src/") && path.ends_with(".rs"),
         |text| {
-            let calls = text.split(".route(\"").skip(1).filter_map(|rest| rest.lines().next()?.split_once('"'));
+            let calls = text.split(".route(").skip(1).filter_map(path_and_handlers);
             let mut routes = Vec::new();
             for (path, handlers) in calls {
                 for method in ["DELETE", "GET", "PATCH", "POST", "PUT"] {
@@ -80,6 +80,24 @@ fn routes_without_an_openapi_file_still_have_a_handler() {
             routes
         },
     );
+}
+
+/// Takes the source text after `.route(`, and returns the call's path and the text of its handlers.
+fn path_and_handlers(arguments: &str) -> Option<(&str, &str)> {
+    let (path, rest) = arguments.trim_start().strip_prefix('"')?.split_once('"')?;
+
+    // The call may span lines, so it ends at the parenthesis that closes it.
+    let mut depth = 1;
+    let end = rest.find(|character| {
+        match character {
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            _ => {}
+        }
+        depth == 0
+    })?;
+
+    Some((path, &rest[..end]))
 }
 
 /// This test reads only the `.proto` files. `tests/generated.rs` of each package checks that the code matches them.
