@@ -16,7 +16,10 @@ fn main() {
 
     let options = if variable("PROFILE") == "release" {
         let layout = Path::new(&variable("CARGO_MANIFEST_DIR")).join("layout.ld");
-        vec![format!("-T{}", layout.display()), "-Wl,-z,pack-relative-relocs".to_owned()]
+        vec![
+            format!("-T{}", layout.display()),
+            "-Wl,-z,pack-relative-relocs".to_owned(),
+        ]
     } else {
         // The tests start the program thousands of times. At a fixed address, the loader need not apply the 300,000
         // relocations of unoptimised code at each start.
@@ -38,9 +41,17 @@ fn is_supported(option: &str) -> Result<bool, Box<dyn std::error::Error>> {
     std::fs::write(&source, "fn main() {}")?;
 
     let mut rustc = Command::new(env::var("RUSTC")?);
-    rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
+    rustc.args(
+        env::var("CARGO_ENCODED_RUSTFLAGS")?
+            .split('\x1f')
+            .filter(|flag| !flag.is_empty()),
+    );
     rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
-    rustc.arg(format!("-Clink-arg={option}")).arg(&source).arg("-o").arg(&program);
+    rustc
+        .arg(format!("-Clink-arg={option}"))
+        .arg(&source)
+        .arg("-o")
+        .arg(&program);
 
     Ok(rustc.output()?.status.success() && Command::new(&program).output()?.status.success())
 }

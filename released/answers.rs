@@ -10,8 +10,14 @@ use serde_json::Value;
 
 use super::times::Shift;
 
-pub(crate) const RELEASE_0_1_2: Release = Release { folder: "a4a1164", written_before: 1_798_452_000_000 };
-pub(crate) const RELEASE_0_1_3: Release = Release { folder: "7f75236", written_before: 1_798_773_000_000 };
+pub(crate) const RELEASE_0_1_2: Release = Release {
+    folder: "a4a1164",
+    written_before: 1_798_452_000_000,
+};
+pub(crate) const RELEASE_0_1_3: Release = Release {
+    folder: "7f75236",
+    written_before: 1_798_773_000_000,
+};
 
 /// A release that has stored dumps of its databases, each with an `answers.json` beside it.
 #[derive(Clone, Copy, Debug)]
@@ -24,7 +30,10 @@ pub(crate) struct Release {
 
 impl Release {
     pub(crate) fn path(self, file: &str) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../released").join(self.folder).join(file)
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../released")
+            .join(self.folder)
+            .join(file)
     }
 
     pub(crate) fn read(self, file: &str) -> String {
@@ -34,7 +43,13 @@ impl Release {
     /// Unpacks an archive into a folder, which it creates if necessary.
     pub(crate) fn unpack(self, archive: &str, folder: &Path) {
         fs::create_dir_all(folder).unwrap();
-        let output = Command::new("tar").arg("xozf").arg(self.path(archive)).arg("-C").arg(folder).output().unwrap();
+        let output = Command::new("tar")
+            .arg("xozf")
+            .arg(self.path(archive))
+            .arg("-C")
+            .arg(folder)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "cannot unpack {archive}: {output:?}");
     }
 
@@ -55,7 +70,10 @@ impl Release {
 pub(crate) fn create_database(dump: &str, database: &Path) {
     // A dump has its tables in alphabetical order, so a row may come before the one that it refers to.
     let statements = format!("PRAGMA foreign_keys = OFF; {dump}");
-    rusqlite::Connection::open(database).unwrap().execute_batch(&statements).unwrap();
+    rusqlite::Connection::open(database)
+        .unwrap()
+        .execute_batch(&statements)
+        .unwrap();
 }
 
 /// Returns a stored response with its times moved.
@@ -69,7 +87,11 @@ pub(crate) fn assert_kept(place: &str, today: &Value, stored: &Value) {
         (Value::Object(today), Value::Object(stored)) => {
             for (name, stored) in stored {
                 let place = format!("{place} .{name}");
-                assert_kept(&place, today.get(name).unwrap_or_else(|| panic!("{place} is gone")), stored);
+                assert_kept(
+                    &place,
+                    today.get(name).unwrap_or_else(|| panic!("{place} is gone")),
+                    stored,
+                );
             }
         }
         (Value::Array(today), Value::Array(stored)) if today.len() == stored.len() => {

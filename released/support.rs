@@ -17,22 +17,33 @@ pub(crate) const EARLY_LABS: [&str; 3] = ["ac33f68", "5318529/lab", "a4a1164/lab
 
 /// Returns the folder `released`.
 pub(crate) fn root() -> PathBuf {
-    let mut candidates = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|folder| folder.join("released"));
-    candidates.find(|folder| folder.is_dir()).expect("the tests run in a checkout")
+    let mut candidates = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .map(|folder| folder.join("released"));
+    candidates
+        .find(|folder| folder.is_dir())
+        .expect("the tests run in a checkout")
 }
 
 /// Returns a private copy of a folder in `released`, with its archives unpacked.
 pub(crate) fn unpack(folder: &str) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     let script = r#"cp -R "$0/." . && gzip -dr . && tar xof plans.tar && chmod 600 node/keys"#;
-    let status = Command::new("sh").args(["-c", script]).arg(root().join(folder)).current_dir(&copy).status();
+    let status = Command::new("sh")
+        .args(["-c", script])
+        .arg(root().join(folder))
+        .current_dir(&copy)
+        .status();
     assert!(status.unwrap().success(), "cannot unpack {folder}");
     copy
 }
 
 /// Returns the entries of a folder, which must have some.
 pub(crate) fn entries(folder: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut paths: Vec<PathBuf> = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     assert!(!paths.is_empty(), "{} is empty", folder.display());
     paths.sort();
     paths
@@ -41,7 +52,11 @@ pub(crate) fn entries(folder: &Path) -> Vec<PathBuf> {
 /// Runs a program in a folder and checks its exit code. Returns standard output followed by standard error.
 #[track_caller]
 pub(crate) fn run(program: &str, folder: impl AsRef<Path>, arguments: &str, code: i32) -> String {
-    let output = Command::new(program).args(arguments.split_whitespace()).current_dir(&folder).output().unwrap();
+    let output = Command::new(program)
+        .args(arguments.split_whitespace())
+        .current_dir(&folder)
+        .output()
+        .unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{program} {arguments}\n{text}");
     text
@@ -56,8 +71,13 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
 pub(crate) fn surface(first_word: &str) -> BTreeSet<String> {
     let releases = entries(&root()).into_iter().filter(|path| path.is_dir());
     let more = |release: &Path| fs::read_to_string(release.join("surface-more.txt")).unwrap_or_default();
-    let text: String = releases.map(|it| fs::read_to_string(it.join("surface.txt")).unwrap() + &more(&it)).collect();
-    let lines = text.lines().filter_map(|line| line.split_once(' ')).filter(|(word, _)| *word == first_word);
+    let text: String = releases
+        .map(|it| fs::read_to_string(it.join("surface.txt")).unwrap() + &more(&it))
+        .collect();
+    let lines = text
+        .lines()
+        .filter_map(|line| line.split_once(' '))
+        .filter(|(word, _)| *word == first_word);
     let lines: BTreeSet<String> = lines.map(|(_, rest)| rest.to_owned()).collect();
     assert!(!lines.is_empty(), "no release has {first_word}");
     lines
@@ -74,9 +94,13 @@ pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
         if command.split(' ').next().is_some_and(|first| removed.contains(&first)) {
             return false;
         }
-        let help = helps.entry(command.to_owned()).or_insert_with(|| run(program, ".", &format!("{command} -h"), 0));
+        let help = helps
+            .entry(command.to_owned())
+            .or_insert_with(|| run(program, ".", &format!("{command} -h"), 0));
         // A description that mentions a flag is indented further than the flag's own line.
-        let options = help.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+        let options = help
+            .lines()
+            .filter(|line| line.starts_with("  -") || line.starts_with("      --"));
         let mut flags = options.filter_map(|line| line.split([' ', '[', '=']).find(|word| word.starts_with("--")));
         !(help.contains(&format!("Usage: {name} {command}")) && (flag.is_empty() || flags.any(|found| found == flag)))
     });
@@ -86,7 +110,13 @@ pub(crate) fn assert_surface(program: &str, removed: &[&str]) {
             .flat_map(|help| help.split("[env:").skip(1))
             .any(|rest| rest.trim_start().split(['=', ']']).next() == Some(variable))
     };
-    let is_gone = |line: &String| line.split_once(' ').is_some_and(|(owner, it)| owner == name && !is_named(it));
+    let is_gone = |line: &String| {
+        line.split_once(' ')
+            .is_some_and(|(owner, it)| owner == name && !is_named(it))
+    };
     missing.extend(surface("env").into_iter().filter(is_gone));
-    assert!(missing.is_empty(), "{name} no longer offers {missing:#?}: see docs/compatibility.md");
+    assert!(
+        missing.is_empty(),
+        "{name} no longer offers {missing:#?}: see docs/compatibility.md"
+    );
 }

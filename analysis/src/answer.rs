@@ -35,7 +35,11 @@ pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathB
 
     fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
     let mut paths = Vec::new();
-    for figure in [answer::informed(&containers), answer::rounds(&rounds), answer::cost(&cost)] {
+    for figure in [
+        answer::informed(&containers),
+        answer::rounds(&rounds),
+        answer::cost(&cost),
+    ] {
         let figure = figure.map_err(|error| error.to_string())?;
         let path = out.join(format!("{}.svg", figure.name));
         fs::write(&path, &figure.with(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -47,10 +51,19 @@ pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathB
 
 /// Parses `contents` as the table of rounds against the number of nodes. `file` names the table in error messages.
 pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> {
-    input::parse(file, contents, &["strategy", "loss", "nodes", "rounds", "low", "high"], |row| {
-        let point = point(row, ["nodes", "rounds", "low", "high"])?;
-        if point.x < 2.0 { Err(format!("nodes = {}: a cluster has at least 2", point.x)) } else { Ok(point) }
-    })
+    input::parse(
+        file,
+        contents,
+        &["strategy", "loss", "nodes", "rounds", "low", "high"],
+        |row| {
+            let point = point(row, ["nodes", "rounds", "low", "high"])?;
+            if point.x < 2.0 {
+                Err(format!("nodes = {}: a cluster has at least 2", point.x))
+            } else {
+                Ok(point)
+            }
+        },
+    )
 }
 
 /// Reads one point of a figure from `row`. The array names the columns that hold its coordinates and the two ends of
@@ -62,7 +75,13 @@ fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {
     }
 
     let interval = Interval { low: row.finite(low)?, high: row.finite(high)? };
-    Ok(Point { strategy: row.text("strategy").to_owned(), loss, x: row.finite(x)?, y: row.finite(y)?, interval })
+    Ok(Point {
+        strategy: row.text("strategy").to_owned(),
+        loss,
+        x: row.finite(x)?,
+        y: row.finite(y)?,
+        interval,
+    })
 }
 
 /// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting (a
@@ -83,7 +102,10 @@ fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
     for ((size, _, event), mut reached_ms) in events {
         reached_ms.sort_unstable_by(f64::total_cmp);
         let expected = reached_ms.len().max(size as usize);
-        sizes.entry(size).or_default().push(Curve { event, expected, reached_ms, all_ms: Vec::new() });
+        sizes
+            .entry(size)
+            .or_default()
+            .push(Curve { event, expected, reached_ms, all_ms: Vec::new() });
     }
 
     Ok(sizes)

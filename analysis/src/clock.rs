@@ -54,7 +54,10 @@ impl Offsets {
             let above = list.partition_point(|(place, _)| *place <= position);
             list[above.saturating_sub(1)].1
         });
-        Nanos::try_from(at_ns).unwrap_or(Nanos::MAX).saturating_add(offset).clamp(-STAMP_MAX, STAMP_MAX)
+        Nanos::try_from(at_ns)
+            .unwrap_or(Nanos::MAX)
+            .saturating_add(offset)
+            .clamp(-STAMP_MAX, STAMP_MAX)
     }
 
     /// Counts the nodes that have a clock of their own, that is, whose offset or error bound is not zero.
@@ -84,20 +87,37 @@ mod tests {
 
     fn offset(name: &str, offset_ns: i64, error_ns: u64) -> Line {
         let what = RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns };
-        Line { run: 0, node: MASTER.to_owned(), record: Record { number: 0, at_ns: 0, what } }
+        Line {
+            run: 0,
+            node: MASTER.to_owned(),
+            record: Record { number: 0, at_ns: 0, what },
+        }
     }
 
     #[test]
     fn a_stamp_gets_the_latest_offset_above_it_and_the_first_when_none_is_above() {
-        let stopped =
-            Line { run: 0, node: "a".into(), record: Record { number: 0, at_ns: 0, what: RecordBody::NodeStopped } };
-        let lines = [stopped.clone(), offset("a", 10, 3), stopped.clone(), offset("a", -20, 5), stopped];
+        let stopped = Line {
+            run: 0,
+            node: "a".into(),
+            record: Record { number: 0, at_ns: 0, what: RecordBody::NodeStopped },
+        };
+        let lines = [
+            stopped.clone(),
+            offset("a", 10, 3),
+            stopped.clone(),
+            offset("a", -20, 5),
+            stopped,
+        ];
         let offsets = Offsets::of(&lines);
 
         assert_eq!(offsets.correct(0, "a", 100), 110);
         assert_eq!(offsets.correct(2, "a", 100), 110);
         assert_eq!(offsets.correct(4, "a", 100), 80);
-        assert_eq!(offsets.correct(4, "b", 100), 100, "a node without a measurement shares the master's clock");
+        assert_eq!(
+            offsets.correct(4, "b", 100),
+            100,
+            "a node without a measurement shares the master's clock"
+        );
     }
 
     #[test]
@@ -110,10 +130,19 @@ mod tests {
 
     #[test]
     fn two_clocks_can_differ_by_the_sum_of_the_two_largest_errors() {
-        let lines = [offset("a", 0, 3), offset("b", 0, 7), offset("c", 0, 5), offset("b", 0, 1)];
+        let lines = [
+            offset("a", 0, 3),
+            offset("b", 0, 7),
+            offset("c", 0, 5),
+            offset("b", 0, 1),
+        ];
         assert_eq!(Offsets::of(&lines).pair_error_ns(), 12);
         assert_eq!(Offsets::of(&lines).foreign(), 3);
-        assert_eq!(Offsets::of(&[offset("a", 0, 0), offset("b", 5, 0)]).foreign(), 1, "a shares the master's clock");
+        assert_eq!(
+            Offsets::of(&[offset("a", 0, 0), offset("b", 5, 0)]).foreign(),
+            1,
+            "a shares the master's clock"
+        );
         assert_eq!(Offsets::default().pair_error_ns(), 0);
     }
 }

@@ -99,7 +99,10 @@ impl Group {
         let times: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
         let count = times.len();
         let is_partial = 0 < count && count < self.clusters.len();
-        is_partial.then(|| FinishedClusters { count, all_know_ms: times.iter().sum::<f64>() / count as f64 })
+        is_partial.then(|| FinishedClusters {
+            count,
+            all_know_ms: times.iter().sum::<f64>() / count as f64,
+        })
     }
 
     /// Returns the 95 % interval of the mean of the clusters' values. Returns `None` if there are too few clusters, or
@@ -128,14 +131,19 @@ impl Group {
 
 /// Returns the group of each setting at its largest size. `groups` must be in the order that `Group::all` returns.
 pub(crate) fn largest_of_each_setting(groups: &[Group]) -> Vec<&Group> {
-    groups.chunk_by(|a, b| a.setting == b.setting).filter_map(<[Group]>::last).collect()
+    groups
+        .chunk_by(|a, b| a.setting == b.setting)
+        .filter_map(<[Group]>::last)
+        .collect()
 }
 
 /// Returns the mean of `values` and its squared standard error. Returns `None` if there are fewer than `CLUSTERS_MIN`
 /// values, or if one is not finite.
 fn moments(values: &[f64]) -> Option<(f64, f64)> {
     let is_usable = values.len() >= CLUSTERS_MIN && values.iter().all(|value| value.is_finite());
-    mean_sd(values).filter(|_| is_usable).map(|(mean, sd)| (mean, sd * sd / values.len() as f64))
+    mean_sd(values)
+        .filter(|_| is_usable)
+        .map(|(mean, sd)| (mean, sd * sd / values.len() as f64))
 }
 
 /// Returns the 95 % confidence interval of the mean: mean ± t · s / √C, for C values with standard deviation s and
@@ -161,7 +169,13 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
 
     let difference = mean_b - mean_a;
     let half = student(freedom.max(1), 0.95) * variance.sqrt();
-    Some((difference.exp(), Interval { low: (difference - half).exp(), high: (difference + half).exp() }))
+    Some((
+        difference.exp(),
+        Interval {
+            low: (difference - half).exp(),
+            high: (difference + half).exp(),
+        },
+    ))
 }
 
 /// Returns the range in which the mean of `further` new clusters lies with probability `level`, if they are of the same
@@ -170,7 +184,10 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
 pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<Interval> {
     let (mean, variance) = moments(&known.iter().map(|value| value.ln()).collect::<Vec<f64>>())?;
     let half = student(known.len() - 1, level) * (variance * (1.0 + known.len() as f64 / further as f64)).sqrt();
-    Some(Interval { low: (mean - half).exp(), high: (mean + half).exp() })
+    Some(Interval {
+        low: (mean - half).exp(),
+        high: (mean + half).exp(),
+    })
 }
 
 /// Returns the two-sided quantile of Student's distribution with `freedom` ≥ 1 degrees of freedom: the t for which the
@@ -184,7 +201,9 @@ fn student(freedom: usize, level: f64) -> f64 {
         (first..freedom)
             .step_by(2)
             .map(|power| power as f64)
-            .fold(start, |lower, power| (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power)
+            .fold(start, |lower, power| {
+                (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power
+            })
     };
 
     // Bisection finds the angle at which the integral reaches the wanted share.
@@ -208,17 +227,30 @@ mod tests {
 
     #[test]
     fn students_quantiles_are_those_of_the_tables() {
-        for (freedom, expected) in
-            [(1, 12.706), (2, 4.303), (3, 3.182), (4, 2.776), (9, 2.262), (39, 2.023), (1000, 1.962)]
-        {
-            assert!((student(freedom, 0.95) - expected).abs() < 6e-4, "{freedom}: {}", student(freedom, 0.95));
+        for (freedom, expected) in [
+            (1, 12.706),
+            (2, 4.303),
+            (3, 3.182),
+            (4, 2.776),
+            (9, 2.262),
+            (39, 2.023),
+            (1000, 1.962),
+        ] {
+            assert!(
+                (student(freedom, 0.95) - expected).abs() < 6e-4,
+                "{freedom}: {}",
+                student(freedom, 0.95)
+            );
         }
     }
 
     #[test]
     fn an_interval_needs_three_finished_clusters() {
         let interval = mean_interval(&[90.0, 100.0, 110.0]).expect("three clusters");
-        assert!((interval.high - 124.84).abs() < 0.01 && (interval.low - 75.16).abs() < 0.01, "{interval:?}");
+        assert!(
+            (interval.high - 124.84).abs() < 0.01 && (interval.low - 75.16).abs() < 0.01,
+            "{interval:?}"
+        );
         assert_eq!(mean_interval(&[90.0, 100.0]), None);
         assert_eq!(mean_interval(&[90.0, 100.0, f64::INFINITY]), None);
     }
@@ -227,7 +259,11 @@ mod tests {
     fn the_interval_of_a_ratio_covers_the_truth_in_about_95_of_100_cases() {
         let mut rng = rng(1, "coverage");
         let mut draw = |median: f64, sigma, count| -> Vec<f64> {
-            LogNormal::new(median.ln(), sigma).expect("a distribution").sample_iter(&mut rng).take(count).collect()
+            LogNormal::new(median.ln(), sigma)
+                .expect("a distribution")
+                .sample_iter(&mut rng)
+                .take(count)
+                .collect()
         };
 
         let covered = (0..2000).filter(|_| {
@@ -241,8 +277,18 @@ mod tests {
     #[test]
     fn the_tail_is_the_slowest_event_until_there_are_a_hundred() {
         let group = |events: u32| {
-            let curve = |ms| Curve { event: 0, expected: 2, reached_ms: vec![0.0, f64::from(ms)], all_ms: Vec::new() };
-            let events = Timely { curves: (0..events).map(curve).collect(), due: 0, in_time: 0, late: 0 };
+            let curve = |ms| Curve {
+                event: 0,
+                expected: 2,
+                reached_ms: vec![0.0, f64::from(ms)],
+                all_ms: Vec::new(),
+            };
+            let events = Timely {
+                curves: (0..events).map(curve).collect(),
+                due: 0,
+                in_time: 0,
+                late: 0,
+            };
             let key = RunKey { size: 2, setting: String::new() };
             Group {
                 lost_to_sleepers: 0,

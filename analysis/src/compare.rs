@@ -102,7 +102,11 @@ impl Comparison {
     /// Panics if a side has no result.
     #[must_use]
     pub fn of(sides: [&[Experiment]; 2]) -> Self {
-        let extras: Vec<Extras> = sides.into_iter().flatten().map(|result| Extras::plain(&result.manifest)).collect();
+        let extras: Vec<Extras> = sides
+            .into_iter()
+            .flatten()
+            .map(|result| Extras::plain(&result.manifest))
+            .collect();
         Self::with(sides, &extras.iter().collect::<Vec<_>>())
     }
 
@@ -131,7 +135,10 @@ impl Comparison {
         commits.sort_unstable();
         commits.dedup();
         if commits.len() > 1 {
-            notes.push(format!("The programs were built from different commits: {}.", commits.join(", ")));
+            notes.push(format!(
+                "The programs were built from different commits: {}.",
+                commits.join(", ")
+            ));
         }
         notes.extend(all().map(circumstances));
 
@@ -156,7 +163,11 @@ impl Comparison {
         }
 
         for (side, name) in names.iter_mut().enumerate() {
-            let clusters = runs.iter().map(|run| run.clusters[side]).max().unwrap_or(sides[side].len());
+            let clusters = runs
+                .iter()
+                .map(|run| run.clusters[side])
+                .max()
+                .unwrap_or(sides[side].len());
             if clusters > 1 {
                 *name = format!("{name} ({clusters} clusters)");
             }
@@ -176,19 +187,32 @@ fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
             .iter()
             .map(|(_, it)| it)
             .filter(|it| it.plan.plan.setting(name).is_some() && it.program(name).is_none());
-        let all: Vec<_> = all.map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it))).collect();
+        let all: Vec<_> = all
+            .map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it)))
+            .collect();
         all.windows(2).any(|pair| pair[0] != pair[1])
     };
 
     let mut notes = Vec::new();
-    if results[0].1.plan.plan.settings.iter().any(|setting| differs(&setting.name)) {
+    if results[0]
+        .1
+        .plan
+        .plan
+        .settings
+        .iter()
+        .any(|setting| differs(&setting.name))
+    {
         notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
     }
 
     for (Experiment { manifest, .. }, extras) in results {
         notes.extend(removed(extras).map(|it| format!("{} was made with {it}, which was removed.", manifest.name)));
         notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
-            Some(format!("{}: the nodes of \"{name}\" ran {}.", manifest.name, extras.program(name)?))
+            Some(format!(
+                "{}: the nodes of \"{name}\" ran {}.",
+                manifest.name,
+                extras.program(name)?
+            ))
         }));
     }
 
@@ -233,7 +257,9 @@ impl RunComparison {
         let curves_of = |Cluster { result, run }: &Cluster<'_>| -> Vec<Curve> {
             run.events.iter().map(|event| Curve::of(result, run, event)).collect()
         };
-        let curves = sides.each_ref().map(|side| side.iter().map(curves_of).collect::<Vec<Vec<Curve>>>());
+        let curves = sides
+            .each_ref()
+            .map(|side| side.iter().map(curves_of).collect::<Vec<Vec<Curve>>>());
         let [a, b] = &curves;
 
         let mut times: Vec<TimeComparison> = std::iter::once(("mean", None))
@@ -250,7 +276,9 @@ impl RunComparison {
         times.iter_mut().zip(adjusted).for_each(|(time, p)| time.adjusted_p = p);
 
         let spent_by = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
-        let spent = sides.each_ref().map(|side| side.iter().map(spent_by).collect::<Vec<Vec<NodeTraffic>>>());
+        let spent = sides
+            .each_ref()
+            .map(|side| side.iter().map(spent_by).collect::<Vec<Vec<NodeTraffic>>>());
 
         Some(Self {
             title,
@@ -303,9 +331,11 @@ impl TimeComparison {
             test,
             adjusted_p: test.p,
             of_clusters: columns.each_ref().map(|side| range_of_medians(side)),
-            lag_one: columns
-                .each_ref()
-                .map(|side| side.first().filter(|_| unit == Unit::Event).and_then(|one| lag_one(one))),
+            lag_one: columns.each_ref().map(|side| {
+                side.first()
+                    .filter(|_| unit == Unit::Event)
+                    .and_then(|one| lag_one(one))
+            }),
         })
     }
 }
@@ -313,7 +343,9 @@ impl TimeComparison {
 /// Returns the least and the greatest of the clusters' medians, or `None` if there is only one cluster.
 fn range_of_medians(clusters: &[Vec<f64>]) -> Option<Interval> {
     let medians = clusters.iter().map(|cluster| median_of(&mut cluster.clone()));
-    let (low, high) = medians.fold((f64::INFINITY, 0.0_f64), |(low, high), median| (low.min(median), high.max(median)));
+    let (low, high) = medians.fold((f64::INFINITY, 0.0_f64), |(low, high), median| {
+        (low.min(median), high.max(median))
+    });
     (clusters.len() > 1).then_some(Interval { low, high })
 }
 
@@ -324,16 +356,26 @@ type Rate = fn(&NodeTraffic) -> Option<f64>;
 /// side, cluster and node.
 fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
     let all: [(&'static str, Rate); 4] = [
-        ("datagrams per node and second", |node| Some(node.datagrams as f64 / node.seconds)),
-        ("bytes per node and second", |node| Some(node.bytes as f64 / node.seconds)),
-        ("datagrams per node and event", |node| node.events.map(|events| node.datagrams as f64 / events)),
-        ("bytes per node and event", |node| node.events.map(|events| node.bytes as f64 / events)),
+        ("datagrams per node and second", |node| {
+            Some(node.datagrams as f64 / node.seconds)
+        }),
+        ("bytes per node and second", |node| {
+            Some(node.bytes as f64 / node.seconds)
+        }),
+        ("datagrams per node and event", |node| {
+            node.events.map(|events| node.datagrams as f64 / events)
+        }),
+        ("bytes per node and event", |node| {
+            node.events.map(|events| node.bytes as f64 / events)
+        }),
     ];
 
     all.into_iter()
         .filter_map(|(name, rate)| {
             let of = |nodes: &Vec<NodeTraffic>| nodes.iter().filter_map(rate).collect::<Vec<f64>>();
-            let [a, b] = spent.each_ref().map(|side| side.iter().map(of).collect::<Vec<Vec<f64>>>());
+            let [a, b] = spent
+                .each_ref()
+                .map(|side| side.iter().map(of).collect::<Vec<Vec<f64>>>());
             let mut all_a = a.concat();
             let mut all_b = b.concat();
             if all_a.is_empty() || all_b.is_empty() {
@@ -341,7 +383,11 @@ fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> V
             }
 
             let means = [mean_of(&mut all_a), mean_of(&mut all_b)];
-            Some(RateComparison { name, means, distance: distance(&a, &b, mean_of, REPLICATES, rng) })
+            Some(RateComparison {
+                name,
+                means,
+                distance: distance(&a, &b, mean_of, REPLICATES, rng),
+            })
         })
         .collect()
 }

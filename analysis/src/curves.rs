@@ -32,7 +32,11 @@ pub struct Audience {
 /// not record that time, returns the end of the run.
 #[must_use]
 pub fn waited_until(run: &Run, event: &Event) -> Nanos {
-    event.settled.as_ref().map_or(run.to, |settled| settled.at).max(event.t0)
+    event
+        .settled
+        .as_ref()
+        .map_or(run.to, |settled| settled.at)
+        .max(event.t0)
 }
 
 /// Returns the time after which a delivery of `event` is late: the plan's `limit` after the event's start, or the end
@@ -50,13 +54,19 @@ pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nan
 #[must_use]
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     let until = deadline(experiment, run, event);
-    let naps = run.naps().into_iter().filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
+    let naps = run
+        .naps()
+        .into_iter()
+        .filter(|nap| nap.from <= until && nap.to.is_none_or(|to| to >= event.t0));
 
     // If the plan sets `every`, the wait does not end when all nodes know the event. An outage long after a node's
     // receipt must not remove that receipt from the curve.
     let is_stream = experiment.manifest.plan.events.every.is_some();
     let had_it = |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
-    let sleepers: BTreeSet<StayId> = naps.filter(|nap| !had_it(nap.node, nap.from)).map(|nap| nap.node).collect();
+    let sleepers: BTreeSet<StayId> = naps
+        .filter(|nap| !had_it(nap.node, nap.from))
+        .map(|nap| nap.node)
+        .collect();
 
     let mut audience = Audience::default();
     for (id, stay) in experiment.stays.iter().enumerate() {
@@ -114,26 +124,53 @@ impl Curve {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let received = |id: &StayId| event.learnt.get(id).map(|learning| learning.at);
-        Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
+        Self::build(experiment, run, event, |id| {
+            if *id == event.origin {
+                Some(event.t0)
+            } else {
+                received(id)
+            }
+        })
     }
 
     /// Builds the curve of `event` from the deliveries up to its deadline. A node that the master listed as missing at
     /// the end of its wait counts as late, even if it received the event while the master was writing that record.
     pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let until = deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
-        let missed =
-            |id: &StayId| event.settled.as_ref().is_some_and(|end| end.missing.contains(&experiment.stays[*id].name));
-        let received =
-            |id: &StayId| event.learnt.get(id).map(|learning| learning.at).filter(|at| *at <= until && !missed(id));
+        let missed = |id: &StayId| {
+            event
+                .settled
+                .as_ref()
+                .is_some_and(|end| end.missing.contains(&experiment.stays[*id].name))
+        };
+        let received = |id: &StayId| {
+            event
+                .learnt
+                .get(id)
+                .map(|learning| learning.at)
+                .filter(|at| *at <= until && !missed(id))
+        };
 
-        Self::build(experiment, run, event, |id| if *id == event.origin { Some(event.t0) } else { received(id) })
+        Self::build(experiment, run, event, |id| {
+            if *id == event.origin {
+                Some(event.t0)
+            } else {
+                received(id)
+            }
+        })
     }
 
     /// Builds the curve of the applications that run on the nodes. An application counts as informed when it first
     /// records a note between the start of `event` and the start of the next event.
     #[must_use]
     pub fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {
-        let next = run.events.iter().map(|event| event.t0).filter(|t0| *t0 > event.t0).min().unwrap_or(Nanos::MAX);
+        let next = run
+            .events
+            .iter()
+            .map(|event| event.t0)
+            .filter(|t0| *t0 > event.t0)
+            .min()
+            .unwrap_or(Nanos::MAX);
 
         let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
         for (id, at) in run.notes.iter().filter(|(_, at)| (event.t0..next).contains(at)) {
@@ -159,7 +196,13 @@ impl Curve {
             expected: audience.awake.len(),
             reached_ms: sorted(audience.awake.iter().filter_map(time).collect()),
             all_ms: sorted(
-                audience.awake.iter().chain(&audience.asleep).chain(&audience.gone).filter_map(time).collect(),
+                audience
+                    .awake
+                    .iter()
+                    .chain(&audience.asleep)
+                    .chain(&audience.gone)
+                    .filter_map(time)
+                    .collect(),
             ),
         }
     }
@@ -202,7 +245,12 @@ pub struct Band {
 impl Band {
     /// Takes the quantiles of `value(curve, time)` over `curves` at `points + 1` times from 0 to `until_ms`.
     pub fn of(curves: &[Curve], until_ms: f64, points: u32, value: impl Fn(&Curve, f64) -> f64) -> Self {
-        let mut band = Self { at_ms: Vec::new(), low: Vec::new(), median: Vec::new(), high: Vec::new() };
+        let mut band = Self {
+            at_ms: Vec::new(),
+            low: Vec::new(),
+            median: Vec::new(),
+            high: Vec::new(),
+        };
         if curves.is_empty() {
             return band;
         }
@@ -210,7 +258,10 @@ impl Band {
         let mut column = vec![0.0; curves.len()];
         for point in 0..=points {
             let at = until_ms * f64::from(point) / f64::from(points);
-            column.iter_mut().zip(curves).for_each(|(cell, curve)| *cell = value(curve, at));
+            column
+                .iter_mut()
+                .zip(curves)
+                .for_each(|(cell, curve)| *cell = value(curve, at));
             let mut take = |q| quantile(&mut column, q).expect("there is a curve");
             let low = take(0.1);
             let median = take(0.5);
@@ -231,8 +282,13 @@ impl Band {
 /// three times the median of the events' last receipts, so that one late event does not compress all others.
 #[must_use]
 pub fn axis_end(curves: &[Curve]) -> (f64, usize) {
-    let mut ends: Vec<f64> = curves.iter().filter_map(|curve| curve.reached_ms.last().copied()).collect();
-    let Some(median) = quantile(&mut ends, 0.5) else { return (1.0, 0) };
+    let mut ends: Vec<f64> = curves
+        .iter()
+        .filter_map(|curve| curve.reached_ms.last().copied())
+        .collect();
+    let Some(median) = quantile(&mut ends, 0.5) else {
+        return (1.0, 0);
+    };
     let end = ends.last().copied().unwrap_or(1.0).min(3.0 * median).max(1.0);
     (end * 1.04, ends.iter().filter(|last| **last > end * 1.04).count())
 }
@@ -242,14 +298,27 @@ mod tests {
     use super::*;
 
     fn curve(expected: usize, reached_ms: &[f64]) -> Curve {
-        Curve { event: 0, expected, reached_ms: reached_ms.to_vec(), all_ms: reached_ms.to_vec() }
+        Curve {
+            event: 0,
+            expected,
+            reached_ms: reached_ms.to_vec(),
+            all_ms: reached_ms.to_vec(),
+        }
     }
 
     #[test]
     fn the_time_to_a_share_is_the_time_of_the_node_that_completes_it() {
         let times: Vec<f64> = (0..10).map(f64::from).collect();
         let curve = curve(10, &times);
-        for (q, expected) in [(0.5, 4.0), (0.9, 8.0), (0.91, 9.0), (0.99, 9.0), (1.0, 9.0), (0.1, 0.0), (0.0, 0.0)] {
+        for (q, expected) in [
+            (0.5, 4.0),
+            (0.9, 8.0),
+            (0.91, 9.0),
+            (0.99, 9.0),
+            (1.0, 9.0),
+            (0.1, 0.0),
+            (0.0, 0.0),
+        ] {
             assert_eq!(curve.time_to(q), expected, "share {q}");
         }
     }
@@ -268,9 +337,16 @@ mod tests {
         let band = Band::of(&curves, 11.0, 11, Curve::share_at);
 
         assert_eq!(band.at_ms[6], 6.0);
-        assert_eq!(band.median[5], 0.5, "at 5 ms five of eleven events have reached both nodes");
+        assert_eq!(
+            band.median[5], 0.5,
+            "at 5 ms five of eleven events have reached both nodes"
+        );
         assert_eq!(band.median[6], 1.0, "at 6 ms six have");
-        assert_eq!((band.high[1], band.high[2]), (0.5, 1.0), "the second of eleven decides the 90 % quantile");
+        assert_eq!(
+            (band.high[1], band.high[2]),
+            (0.5, 1.0),
+            "the second of eleven decides the 90 % quantile"
+        );
         assert_eq!((band.low[9], band.low[10]), (0.5, 1.0));
     }
 

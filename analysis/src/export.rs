@@ -23,7 +23,11 @@ pub enum Names {
 impl Names {
     /// Returns the contents of the cell for `text`.
     pub(crate) fn cell(self, text: &str) -> String {
-        if self == Self::Escaped && event_log::sheet::is_formula(text) { format!("'{text}") } else { text.to_owned() }
+        if self == Self::Escaped && event_log::sheet::is_formula(text) {
+            format!("'{text}")
+        } else {
+            text.to_owned()
+        }
     }
 }
 
@@ -80,15 +84,31 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
 /// Fails if the file cannot be written.
 pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
-    let mut head: Vec<String> =
-        ["run", "size", "setting", "event", "key", "origin", "expected", "informed", "asleep", "duplicates"]
-            .map(str::to_owned)
-            .to_vec();
+    let mut head: Vec<String> = [
+        "run",
+        "size",
+        "setting",
+        "event",
+        "key",
+        "origin",
+        "expected",
+        "informed",
+        "asleep",
+        "duplicates",
+    ]
+    .map(str::to_owned)
+    .to_vec();
     head.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
     head.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
     out.write_record(&head)?;
 
-    let seconds = |ms: f64| if ms.is_finite() { format!("{:.9}", ms / 1e3) } else { String::new() };
+    let seconds = |ms: f64| {
+        if ms.is_finite() {
+            format!("{:.9}", ms / 1e3)
+        } else {
+            String::new()
+        }
+    };
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         let timely = Timely::of(&study.experiment, run);
         let curves = metrics.curves.iter().zip(&timely.curves);
@@ -108,7 +128,11 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
             row.extend(times.map(seconds));
 
             let made = in_time.reached_ms.len();
-            row.extend([made.to_string(), (curve.reached_ms.len() - made).to_string(), seconds(in_time.time_to(1.0))]);
+            row.extend([
+                made.to_string(),
+                (curve.reached_ms.len() - made).to_string(),
+                seconds(in_time.time_to(1.0)),
+            ]);
             out.write_record(&row)?;
         }
     }
@@ -125,7 +149,17 @@ pub(crate) fn departures(
     names: Names,
 ) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
-    out.write_record(["run", "size", "setting", "departure", "kind", "node", "survivors", "time_s", "informed"])?;
+    out.write_record([
+        "run",
+        "size",
+        "setting",
+        "departure",
+        "kind",
+        "node",
+        "survivors",
+        "time_s",
+        "informed",
+    ])?;
 
     for (run, departed) in study.experiment.runs.iter().zip(departed) {
         for (index, departed) in departed.iter().enumerate() {

@@ -134,7 +134,11 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     for size in sizes {
         let usable =
             size.size >= 2 && size.times_ms.len() >= EVENTS_MIN && median(&size.times_ms).is_some_and(f64::is_finite);
-        if usable { used.push(size) } else { left_out.push(size.size) }
+        if usable {
+            used.push(size)
+        } else {
+            left_out.push(size.size)
+        }
     }
 
     // The laws need N ≥ 2. N = 2 itself is usable, because log2 log2 2 = 0.
@@ -214,7 +218,10 @@ impl Comparison {
     /// Returns the smallest and the largest size that were used.
     #[must_use]
     pub fn range(&self) -> (u32, u32) {
-        (self.points.first().map_or(0, |point| point.0), self.points.last().map_or(0, |point| point.0))
+        (
+            self.points.first().map_or(0, |point| point.0),
+            self.points.last().map_or(0, |point| point.0),
+        )
     }
 
     /// Describes what these sizes can and cannot tell apart.
@@ -234,7 +241,11 @@ impl Comparison {
             Conclusion::Prefers(law) => format!("Of these two curves the data prefer {}. ", law.name()),
         };
 
-        let (better, worse) = if self.delta_aic > 0.0 { (Law::Log, Law::LogLog) } else { (Law::LogLog, Law::Log) };
+        let (better, worse) = if self.delta_aic > 0.0 {
+            (Law::Log, Law::LogLog)
+        } else {
+            (Law::LogLog, Law::Log)
+        };
         text.push_str(&format!(
             "Over N = {first} to {last} the two fitted curves are at most {:.1} ms apart, while single events scatter by {:.1} ms (standard \
              deviation) and the least certain median is known to ±{:.1} ms (standard error). AIC prefers {} over {} by {:.1}. If log N were \
@@ -269,11 +280,18 @@ impl Comparison {
 
         Some(match (self.log.line.chi2 > limit, self.loglog.line.chi2 > limit) {
             (false, false) => ("both laws fit within the errors", ""),
-            (true, false) => ("log N misses the points by more than their errors", ", log log N does not"),
-            (false, true) => ("log log N misses the points by more than their errors", ", log N does not"),
-            (true, true) => {
-                ("both laws miss the points by more than their errors", ": neither is the whole truth here")
-            }
+            (true, false) => (
+                "log N misses the points by more than their errors",
+                ", log log N does not",
+            ),
+            (false, true) => (
+                "log log N misses the points by more than their errors",
+                ", log N does not",
+            ),
+            (true, true) => (
+                "both laws miss the points by more than their errors",
+                ": neither is the whole truth here",
+            ),
         })
     }
 }
@@ -311,7 +329,10 @@ fn point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
 /// Resamples the events of each size with replacement, and returns the median of each size. A median may be infinite if
 /// nearly half of the events have an infinite time.
 fn resample(sizes: &[&SizeTimes], rng: &mut impl Rng) -> Vec<f64> {
-    sizes.iter().map(|size| bootstrap_medians(&size.times_ms, 1, rng)[0]).collect()
+    sizes
+        .iter()
+        .map(|size| bootstrap_medians(&size.times_ms, 1, rng)[0])
+        .collect()
 }
 
 /// Fits `law` to `medians` with the standard errors `errors`. Only the sizes are taken from `points`.
@@ -328,19 +349,30 @@ fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f6
     let medians: Vec<f64> = points.iter().map(|(_, median, _)| *median).collect();
     let best = line(law, points, &medians, errors)?;
 
-    let lines: Vec<Line> = resampled.iter().filter_map(|medians| line(law, points, medians, errors)).collect();
+    let lines: Vec<Line> = resampled
+        .iter()
+        .filter_map(|medians| line(law, points, medians, errors))
+        .collect();
     let interval = |of: fn(&Line) -> f64| {
         let mut values: Vec<f64> = lines.iter().map(of).collect();
         values.sort_unstable_by(f64::total_cmp);
         percentile_interval(&values)
     };
 
-    Some(Fitted { law, line: best, a: interval(|line| line.a)?, b: interval(|line| line.b)?, aic: aic(best.chi2, 2) })
+    Some(Fitted {
+        law,
+        line: best,
+        a: interval(|line| line.a)?,
+        b: interval(|line| line.b)?,
+        aic: aic(best.chi2, 2),
+    })
 }
 
 /// Returns the greatest distance between the two fitted curves in milliseconds, sampled over the measured range of N.
 fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
-    let (Some(first), Some(last)) = (points.first(), points.last()) else { return 0.0 };
+    let (Some(first), Some(last)) = (points.first(), points.last()) else {
+        return 0.0;
+    };
     let low = f64::from(first.0).log2();
     let high = f64::from(last.0).log2();
     (0..=100)
@@ -355,7 +387,13 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
     let residuals: Vec<Vec<f64>> = sizes
         .iter()
         .zip(points)
-        .map(|(size, point)| size.times_ms.iter().filter(|t| t.is_finite()).map(|t| t - point.1).collect())
+        .map(|(size, point)| {
+            size.times_ms
+                .iter()
+                .filter(|t| t.is_finite())
+                .map(|t| t - point.1)
+                .collect()
+        })
         .collect();
     let errors: Vec<f64> = points.iter().map(|point| point.2).collect();
     let other = if truth.law == Law::Log { Law::LogLog } else { Law::Log };
@@ -366,7 +404,10 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
             .iter()
             .zip(points)
             .map(|(residuals, point)| {
-                let draw: Vec<f64> = residuals.iter().map(|_| residuals[below(rng, residuals.len())]).collect();
+                let draw: Vec<f64> = residuals
+                    .iter()
+                    .map(|_| residuals[below(rng, residuals.len())])
+                    .collect();
                 truth.at(f64::from(point.0)) + median(&draw).unwrap_or(0.0)
             })
             .collect();

@@ -11,7 +11,9 @@ fn data(sizes: &[u32], events: usize, scatter: f64, law: impl Fn(f64) -> f64) ->
         .iter()
         .map(|&size| SizeTimes {
             size,
-            times_ms: (0..events).map(|_| law(f64::from(size)) + scatter * (2.0 * unit(&mut rng) - 1.0)).collect(),
+            times_ms: (0..events)
+                .map(|_| law(f64::from(size)) + scatter * (2.0 * unit(&mut rng) - 1.0))
+                .collect(),
         })
         .collect()
 }
@@ -25,9 +27,17 @@ fn a_log_law_with_little_scatter_is_recognised_and_its_coefficients_found() {
     assert!((comparison.log.line.b - 30.0).abs() < 0.5 && (comparison.log.line.a - 10.0).abs() < 2.0);
     assert!(comparison.log.b.low < 30.0 && comparison.log.b.high > 30.0);
     assert!(comparison.log_mistaken < 0.01 && comparison.loglog_mistaken < 0.01);
-    assert!(comparison.verdict().contains("AIC prefers log N over log log N"), "{}", comparison.verdict());
+    assert!(
+        comparison.verdict().contains("AIC prefers log N over log log N"),
+        "{}",
+        comparison.verdict()
+    );
     assert_eq!(comparison.conclusion(), Conclusion::Prefers(Law::Log));
-    assert!(comparison.verdict().contains("Of these two curves the data prefer log N."));
+    assert!(
+        comparison
+            .verdict()
+            .contains("Of these two curves the data prefer log N.")
+    );
 }
 
 #[test]
@@ -35,7 +45,11 @@ fn a_log_log_law_is_recognised_too() {
     let comparison = compare(&data(&SIZES, 50, 2.0, |n| 10.0 + 90.0 * n.log2().log2()), 1, "t").expect("a fit");
     assert!(comparison.delta_aic < -10.0);
     assert_eq!(comparison.conclusion(), Conclusion::Prefers(Law::LogLog));
-    assert!((comparison.loglog.line.b - 90.0).abs() < 2.0, "{:?}", comparison.loglog.line);
+    assert!(
+        (comparison.loglog.line.b - 90.0).abs() < 2.0,
+        "{:?}",
+        comparison.loglog.line
+    );
 }
 
 #[test]
@@ -43,7 +57,11 @@ fn three_close_sizes_with_wide_scatter_are_said_to_decide_nothing() {
     let comparison = compare(&data(&[8, 16, 32], 10, 60.0, |n| 30.0 * n.log2()), 1, "t").expect("a fit");
     assert!(comparison.log_mistaken > 0.2, "{}", comparison.log_mistaken);
     assert_eq!(comparison.conclusion(), Conclusion::CannotTell);
-    assert!(comparison.verdict().contains("cannot tell log N from log log N"), "{}", comparison.verdict());
+    assert!(
+        comparison.verdict().contains("cannot tell log N from log log N"),
+        "{}",
+        comparison.verdict()
+    );
 }
 
 #[test]

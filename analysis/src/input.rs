@@ -17,12 +17,18 @@ impl Row<'_> {
     /// Returns the cell of `column`, which should be one of the columns given to [`read`]. An unknown column gives
     /// empty text.
     pub(crate) fn text(&self, column: &str) -> &str {
-        self.head.iter().position(|name| name == column).and_then(|place| self.cells.get(place)).unwrap_or_default()
+        self.head
+            .iter()
+            .position(|name| name == column)
+            .and_then(|place| self.cells.get(place))
+            .unwrap_or_default()
     }
 
     /// Parses the cell of `column` as a whole number.
     pub(crate) fn whole<T: FromStr>(&self, column: &str) -> Result<T, String> {
-        self.text(column).parse().map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
+        self.text(column)
+            .parse()
+            .map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
     }
 
     /// Parses the cell of `column` as a number that is not negative. It may be infinite.
@@ -33,7 +39,9 @@ impl Row<'_> {
 
     /// Parses the cell of `column` as a finite number that is not negative.
     pub(crate) fn finite(&self, column: &str) -> Result<f64, String> {
-        Some(self.amount(column)?).filter(|value| value.is_finite()).ok_or_else(|| format!("{column} is infinite"))
+        Some(self.amount(column)?)
+            .filter(|value| value.is_finite())
+            .ok_or_else(|| format!("{column} is infinite"))
     }
 }
 
@@ -63,7 +71,10 @@ pub(crate) fn parse<T>(
     let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_reader(contents);
     let head = reader.headers().map_err(fail)?.clone();
     if let Some(lacking) = columns.iter().find(|column| !head.iter().any(|name| name == **column)) {
-        return Err(format!("{file}:1: there is no column {lacking}; the columns must be {}", columns.join(",")));
+        return Err(format!(
+            "{file}:1: there is no column {lacking}; the columns must be {}",
+            columns.join(",")
+        ));
     }
 
     let mut values = Vec::new();
@@ -73,5 +84,9 @@ pub(crate) fn parse<T>(
         values.push(convert(&Row { head: &head, cells }).map_err(|what| format!("{file}:{line}: {what}"))?);
     }
 
-    if values.is_empty() { Err(format!("{file}: the table has no rows")) } else { Ok(values) }
+    if values.is_empty() {
+        Err(format!("{file}: the table has no rows"))
+    } else {
+        Ok(values)
+    }
 }

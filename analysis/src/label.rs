@@ -12,7 +12,11 @@ pub(crate) const DEFAULT: &str = "no faults";
 /// Returns the name to show for a setting. This is the setting's own name, except that "no faults" is replaced by a
 /// description of the network if that network loses, duplicates or reorders datagrams.
 pub(crate) fn setting(plan: &Plan, name: &str) -> String {
-    let Some(network) = plan.setting(name).filter(|_| name == DEFAULT).map(|setting| plan.network(setting)) else {
+    let Some(network) = plan
+        .setting(name)
+        .filter(|_| name == DEFAULT)
+        .map(|setting| plan.network(setting))
+    else {
         return name.to_owned();
     };
 
@@ -25,13 +29,28 @@ pub(crate) fn setting(plan: &Plan, name: &str) -> String {
     ];
     let faults: Vec<String> = faults.into_iter().flatten().collect();
 
-    if faults.is_empty() { name.to_owned() } else { format!("network {}", faults.join(", ")) }
+    if faults.is_empty() {
+        name.to_owned()
+    } else {
+        format!("network {}", faults.join(", "))
+    }
 }
 
 /// Describes a size and setting for a comparison of two sets of results. If the results would show the setting under
 /// different names, it is called "default setting".
 pub(crate) fn compared(sides: [&[Experiment]; 2], key: &RunKey) -> String {
-    let mut labels = sides.into_iter().flatten().map(|result| setting(&result.manifest.plan, &key.setting));
+    let mut labels = sides
+        .into_iter()
+        .flatten()
+        .map(|result| setting(&result.manifest.plan, &key.setting));
     let first = labels.next().unwrap_or_default();
-    format!("N = {}, {}", key.size, if labels.all(|label| label == first) { &first } else { "default setting" })
+    format!(
+        "N = {}, {}",
+        key.size,
+        if labels.all(|label| label == first) {
+            &first
+        } else {
+            "default setting"
+        }
+    )
 }

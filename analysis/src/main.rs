@@ -22,7 +22,12 @@ use clap::{Args, Parser, Subcommand};
 /// Reads the log of an experiment and writes its report: report.html, report.md, plots/*.svg and *.png,
 /// tables/*.csv, curves.csv, times.csv, departures.csv.
 #[derive(Debug, Parser)]
-#[command(name = "gossip-analysis", version, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(
+    name = "gossip-analysis",
+    version,
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true
+)]
 struct Arguments {
     #[command(subcommand)]
     task: Option<Task>,
@@ -180,9 +185,11 @@ fn main() -> ExitCode {
             analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None, csv_files.options(Titles::Shown)))
         }
         (Some(Task::Answer { tables, out, figures }), _) => answer(tables, out, figures.titles()),
-        (None, Some(result)) => {
-            run(result, arguments.out.as_deref(), arguments.csv_files.options(arguments.figures.titles()))
-        }
+        (None, Some(result)) => run(
+            result,
+            arguments.out.as_deref(),
+            arguments.csv_files.options(arguments.figures.titles()),
+        ),
         (None, None) => unreachable!("one of the two is required"),
     };
 
@@ -201,7 +208,10 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     let study = analysis.study();
     write!(out, "{}", analysis.terminal())?;
     for setting in event_log::compat::manifest::split_question(&study.experiment.manifest.plan).1 {
-        writeln!(out, "This result was made with {setting}, which is retired: see docs/compatibility.md.")?;
+        writeln!(
+            out,
+            "This result was made with {setting}, which is retired: see docs/compatibility.md."
+        )?;
     }
     writeln!(out, "report: {}", page.display())
 }
@@ -210,7 +220,9 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
 fn run(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
     let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
-    let page = analysis.write_with_options(&folder, options).map_err(|error| error.to_string())?;
+    let page = analysis
+        .write_with_options(&folder, options)
+        .map_err(|error| error.to_string())?;
 
     // The report has already been written, so a closed standard output is not a failure.
     let _ = say(&analysis, &page);
@@ -232,8 +244,10 @@ fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
     let file = event_log::file::open(runs).map_err(|error| place(&error))?;
     let series = laws::runs::read(file).map_err(|error| place(&error))?;
 
-    let studies: Vec<laws::study::Study> =
-        series.into_iter().map(|series| laws::study::Study::of(series, seed)).collect();
+    let studies: Vec<laws::study::Study> = series
+        .into_iter()
+        .map(|series| laws::study::Study::of(series, seed))
+        .collect();
     let page = laws::report::write(&studies, out).map_err(|error| error.to_string())?;
 
     let mut text = String::new();
@@ -246,13 +260,21 @@ fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
 
 /// Tests `results` against the theoretical model, writes the report, and prints the p-values and the verdict.
 fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
-    let results = results.iter().map(|path| load_plain(path)).collect::<Result<Vec<_>, _>>()?;
+    let results = results
+        .iter()
+        .map(|path| load_plain(path))
+        .collect::<Result<Vec<_>, _>>()?;
     let judged = Goodness::of(&results, |cell| {
         let mut line = format!("{}, N = {}, {}:", cell.strategy, cell.size, cell.setting);
         for test in cell.tests.iter().flatten() {
             line.push_str(&format!(" {} p = {:.3};", test.quantity.name(), test.p));
         }
-        let _ = writeln!(std::io::stdout().lock(), "{line} {} of {} events complete", cell.complete, cell.events);
+        let _ = writeln!(
+            std::io::stdout().lock(),
+            "{line} {} of {} events complete",
+            cell.complete,
+            cell.events
+        );
     });
     let page = goodness::report::write(&judged, out).map_err(|error| error.to_string())?;
 
@@ -284,7 +306,10 @@ fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: 
 }
 
 fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
-    results.iter().map(|path| load(path).map_err(|error| error.to_string())).collect()
+    results
+        .iter()
+        .map(|path| load(path).map_err(|error| error.to_string()))
+        .collect()
 }
 
 /// Writes the comparison, and prints its summary. Returns a phrase for each requested check that the second side fails.
@@ -293,7 +318,9 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let first = read(&[std::slice::from_ref(&task.a), &task.beside].concat())?;
     let second = read(&task.b)?;
 
-    let verdicts = task.fail_if_slower.map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
+    let verdicts = task
+        .fail_if_slower
+        .map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
     let compared = Comparison::of_sides(&first, &second);
 
@@ -304,7 +331,11 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     let page = page.map_err(|error| error.to_string())?;
 
     let lines: Vec<String> = if verdicts.is_empty() {
-        unfinished.iter().filter(|it| it.is_any() || task.fail_if_unfinished).map(ToString::to_string).collect()
+        unfinished
+            .iter()
+            .filter(|it| it.is_any() || task.fail_if_unfinished)
+            .map(ToString::to_string)
+            .collect()
     } else {
         verdicts.iter().map(ToString::to_string).collect()
     };
@@ -318,9 +349,15 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     if verdicts.iter().any(Verdict::is_slower) {
         failures.push("is slower than --fail-if-slower allows".to_owned());
     }
-    let lost = if task.fail_if_unfinished { unfinished::in_candidate(&unfinished)? } else { 0 };
+    let lost = if task.fail_if_unfinished {
+        unfinished::in_candidate(&unfinished)?
+    } else {
+        0
+    };
     if lost > 0 {
-        failures.push(format!("has unfinished events ({lost}), which --fail-if-unfinished does not allow"));
+        failures.push(format!(
+            "has unfinished events ({lost}), which --fail-if-unfinished does not allow"
+        ));
     }
     Ok(failures)
 }

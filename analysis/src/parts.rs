@@ -18,10 +18,18 @@ use crate::simulated;
 /// # Errors
 /// Returns a message that describes the problem, such as the parts that are missing.
 pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
-    let parts = given.iter().map(|path| find(path)).collect::<Result<Vec<_>, _>>()?.concat();
+    let parts = given
+        .iter()
+        .map(|path| find(path))
+        .collect::<Result<Vec<_>, _>>()?
+        .concat();
     let whole = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
 
-    if let Some(band) = parts.iter().map(|part| folder_of(part).join(simulated::FILE)).find(|band| band.is_file()) {
+    if let Some(band) = parts
+        .iter()
+        .map(|part| folder_of(part).join(simulated::FILE))
+        .find(|band| band.is_file())
+    {
         fs::copy(&band, whole.join(simulated::FILE)).map_err(|error| format!("{}: {error}", band.display()))?;
     }
 
@@ -47,7 +55,10 @@ fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
     }
 
     if parts.is_empty() {
-        return Err(format!("{} is no result and contains no part: name the results of --part", path.display()));
+        return Err(format!(
+            "{} is no result and contains no part: name the results of --part",
+            path.display()
+        ));
     }
     parts.sort();
     Ok(parts)

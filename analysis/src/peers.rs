@@ -72,7 +72,12 @@ impl Peers {
                     let row = rows.iter().position(same).unwrap_or_else(|| {
                         let size = run.key.size;
                         let setting = run.key.setting.clone();
-                        rows.push(Row { plan: plan.clone(), size, setting, sides: [None, None] });
+                        rows.push(Row {
+                            plan: plan.clone(),
+                            size,
+                            setting,
+                            sides: [None, None],
+                        });
                         rows.len() - 1
                     });
                     rows[row].sides[place] = Some(Side::of(experiment, run));
@@ -99,7 +104,11 @@ impl Peers {
             })
             .collect();
 
-        let seed = sides.into_iter().flatten().next().map_or(1, |experiment| experiment.manifest.seed);
+        let seed = sides
+            .into_iter()
+            .flatten()
+            .next()
+            .map_or(1, |experiment| experiment.manifest.seed);
         Self { names, rows, circumstances, seed }
     }
 
@@ -176,7 +185,9 @@ impl Peers {
                 let drawn = measured.as_ref().filter(|side| {
                     side.metrics.times.events.len() >= EVENTS_MIN && side.metrics.detection.crashes.is_empty()
                 });
-                let Some(summary) = drawn.and_then(|measured| measured.time(3)) else { continue };
+                let Some(summary) = drawn.and_then(|measured| measured.time(3)) else {
+                    continue;
+                };
 
                 let same = |line: &Line| line.side == side && line.setting == row.setting && line.plan == row.plan;
                 let place = lines.iter().position(same).unwrap_or_else(|| {
@@ -219,11 +230,16 @@ impl Peers {
 
     /// Builds the table of the events' times, for the runs that have events.
     fn events(&self) -> Sheet {
-        let rows =
-            self.rows.iter().filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()));
+        let rows = self
+            .rows
+            .iter()
+            .filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()));
         let time = |side: &Side, share: usize| {
             Cell::maybe(side.time(share), |Summary { median, interval: range, .. }| {
-                Cell::new(format!("{} {}", ms(*median), interval(*range)), &[*median, range.low, range.high])
+                Cell::new(
+                    format!("{} {}", ms(*median), interval(*range)),
+                    &[*median, range.low, range.high],
+                )
             })
         };
 
@@ -234,7 +250,11 @@ impl Peers {
         ];
 
         let columns = self.columns(rows.collect(), &pairs);
-        columns.add("ratio of t100", RATIO, |row| self.ratio(row, "t100", |side| side.metrics.times.column(3))).sheet
+        columns
+            .add("ratio of t100", RATIO, |row| {
+                self.ratio(row, "t100", |side| side.metrics.times.column(3))
+            })
+            .sheet
     }
 
     /// Returns a cell with the ratio of the second agent's median to the first agent's, and its bootstrap interval.
@@ -248,7 +268,10 @@ impl Peers {
             return Cell::new("∞".to_owned(), &[other]);
         }
 
-        let mut rng = rng(self.seed, &format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting));
+        let mut rng = rng(
+            self.seed,
+            &format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting),
+        );
         let replicates = 2_000;
         let mut shuffled = bootstrap_medians(&theirs, replicates, &mut rng);
         // The replicates come back sorted. One side's are shuffled, because two sorted lists would not form independent
@@ -258,7 +281,11 @@ impl Peers {
         }
 
         let drawn = bootstrap_medians(&ours, replicates, &mut rng);
-        let mut ratios: Vec<f64> = shuffled.iter().zip(&drawn).map(|(theirs, ours)| theirs / ours).collect();
+        let mut ratios: Vec<f64> = shuffled
+            .iter()
+            .zip(&drawn)
+            .map(|(theirs, ours)| theirs / ours)
+            .collect();
         ratios.sort_unstable_by(f64::total_cmp);
 
         Cell::maybe(percentile_interval(&ratios), |range| {
@@ -279,19 +306,26 @@ impl Peers {
         let pairs: [Pair<'_>; 4] = [
             ("joined in, s", "joined_s new_nodes", &|_, side| side.joined()),
             ("crashes", "crashes", &|_, side| side.crashes()),
-            ("crash known to the first, s", "first_s first_low_s first_high_s first_never", &|row, side| {
-                crash(row, "first", &side.crash_first())
-            }),
-            ("crash known to all, s", "all_s all_low_s all_high_s all_never", &|row, side| {
-                crash(row, "last", &side.crash_last())
-            }),
+            (
+                "crash known to the first, s",
+                "first_s first_low_s first_high_s first_never",
+                &|row, side| crash(row, "first", &side.crash_first()),
+            ),
+            (
+                "crash known to all, s",
+                "all_s all_low_s all_high_s all_never",
+                &|row, side| crash(row, "last", &side.crash_last()),
+            ),
         ];
 
         let columns = self
             .columns(self.rows.iter().collect(), &pairs)
-            .add("ratio of the last", RATIO, |row| self.ratio(row, "crash", Side::crash_last));
+            .add("ratio of the last", RATIO, |row| {
+                self.ratio(row, "crash", Side::crash_last)
+            });
         let deaths = |_: &Row, side: &Side| Cell::whole(side.metrics.detection.false_deaths_awake());
-        self.pair(columns, &("living declared dead", "false_deaths", &deaths)).sheet
+        self.pair(columns, &("living declared dead", "false_deaths", &deaths))
+            .sheet
     }
 
     /// Builds the table of traffic, processor time and memory.
@@ -305,10 +339,18 @@ impl Peers {
                 Cell::optional(side.metrics.traffic.map(|it| it.datagrams_per_second))
             }),
             ("processor, share of one", "processor_percent", &|_, side| {
-                let percent = side.metrics.traffic.and_then(|it| it.cpu_share).map(|share| share * 100.0);
-                Cell::maybe(percent, |percent| Cell::new(format!("{} %", significant(percent)), &[percent]))
+                let percent = side
+                    .metrics
+                    .traffic
+                    .and_then(|it| it.cpu_share)
+                    .map(|share| share * 100.0);
+                Cell::maybe(percent, |percent| {
+                    Cell::new(format!("{} %", significant(percent)), &[percent])
+                })
             }),
-            ("memory", "memory_bytes", &|_, side| size(side.metrics.traffic.and_then(|it| it.resident_median))),
+            ("memory", "memory_bytes", &|_, side| {
+                size(side.metrics.traffic.and_then(|it| it.resident_median))
+            }),
         ];
 
         self.columns(self.rows.iter().collect(), &pairs).sheet
@@ -317,8 +359,15 @@ impl Peers {
 
 impl Side {
     fn of(experiment: &Experiment, run: &Run) -> Self {
-        let joined = run.converged.last().map(|formed| (formed.took_ns as f64 / 1e6, formed.joined));
-        Self { begun: run.begun, joined, metrics: RunMetrics::of(experiment, run) }
+        let joined = run
+            .converged
+            .last()
+            .map(|formed| (formed.took_ns as f64 / 1e6, formed.joined));
+        Self {
+            begun: run.begun,
+            joined,
+            metrics: RunMetrics::of(experiment, run),
+        }
     }
 
     /// Returns the summary of the time to inform a share of the nodes. `share` is 0, 1, 2 or 3 for 50, 90, 99 or 100 %.
@@ -340,32 +389,59 @@ impl Side {
             return Cell::new("never".to_owned(), &[f64::INFINITY]);
         }
         Cell::maybe(self.joined.filter(|(_, new)| *new > 1), |(took, new)| {
-            Cell::new(format!("{} ({new})", significant(took / 1e3)), &[took / 1e3, new.into()])
+            Cell::new(
+                format!("{} ({new})", significant(took / 1e3)),
+                &[took / 1e3, new.into()],
+            )
         })
     }
 
     fn crashes(&self) -> Cell {
         let crashes = self.metrics.detection.crashes.len();
-        if crashes == 0 { Cell::whole(0).shown_as(NONE) } else { Cell::whole(crashes) }
+        if crashes == 0 {
+            Cell::whole(0).shown_as(NONE)
+        } else {
+            Cell::whole(crashes)
+        }
     }
 
     /// Returns the time until the first node detected each crash, in milliseconds. It is infinite if no node did.
     fn crash_first(&self) -> Vec<f64> {
-        self.metrics.detection.crashes.iter().map(|crash| crash.first_ms.unwrap_or(f64::INFINITY)).collect()
+        self.metrics
+            .detection
+            .crashes
+            .iter()
+            .map(|crash| crash.first_ms.unwrap_or(f64::INFINITY))
+            .collect()
     }
 
     /// Returns the time until all surviving nodes had detected each crash, in milliseconds. It is infinite if some node
     /// never did.
     fn crash_last(&self) -> Vec<f64> {
         let known = |crash: &Departure| crash.last_ms.filter(|_| crash.declared_dead >= crash.survivors);
-        self.metrics.detection.crashes.iter().map(|crash| known(crash).unwrap_or(f64::INFINITY)).collect()
+        self.metrics
+            .detection
+            .crashes
+            .iter()
+            .map(|crash| known(crash).unwrap_or(f64::INFINITY))
+            .collect()
     }
 }
 
 /// Returns a cell that shows the median and interval of `summary` in seconds. The summary itself is in milliseconds.
 fn seconds(summary: &Summary) -> Cell {
-    let range = Interval { low: summary.interval.low / 1e3, high: summary.interval.high / 1e3 };
-    let never = if summary.censored > 0 { format!(" ({} never)", summary.censored) } else { String::new() };
+    let range = Interval {
+        low: summary.interval.low / 1e3,
+        high: summary.interval.high / 1e3,
+    };
+    let never = if summary.censored > 0 {
+        format!(" ({} never)", summary.censored)
+    } else {
+        String::new()
+    };
     let shown = format!("{} {}{never}", significant(summary.median / 1e3), interval(range));
-    Cell::new(shown, &[summary.median / 1e3, range.low, range.high, summary.censored as f64])
+    Cell::new(
+        shown,
+        &[summary.median / 1e3, range.low, range.high, summary.censored as f64],
+    )
 }

@@ -32,7 +32,10 @@ impl Analysis {
         let (experiment, extras) = load_extended(path)?;
         let simulated = simulated::read(&folder_of(path), &experiment.manifest, &extras);
         let study = Study::with(experiment, &extras);
-        Ok(Self { supplement: Supplement::of(&study, extras, simulated), study })
+        Ok(Self {
+            supplement: Supplement::of(&study, extras, simulated),
+            study,
+        })
     }
 
     /// Returns the measurements of each run and setting.
@@ -76,7 +79,10 @@ impl Analysis {
 #[must_use]
 pub fn folder_of(result: &Path) -> PathBuf {
     let log = log_path(result);
-    log.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
+    log.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
+        .to_path_buf()
 }
 
 /// The data that a report needs in addition to a [`Study`].
@@ -98,12 +104,18 @@ pub(crate) struct Supplement {
 
 impl Supplement {
     fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
-        let timely: Vec<Timely> = study.experiment.runs.iter().map(|run| Timely::of(&study.experiment, run)).collect();
+        let timely: Vec<Timely> = study
+            .experiment
+            .runs
+            .iter()
+            .map(|run| Timely::of(&study.experiment, run))
+            .collect();
         let experiment = &study.experiment;
         let runs = &study.experiment.runs;
         let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
-        let mut exposure: Vec<Vec<Exposure>> =
-            (0..runs.len()).map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it])).collect();
+        let mut exposure: Vec<Vec<Exposure>> = (0..runs.len())
+            .map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it]))
+            .collect();
 
         // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
         for place in (0..runs.len()).filter(|place| !extras.has_membership(&runs[*place].key.setting)) {
@@ -111,7 +123,14 @@ impl Supplement {
             exposure[place].iter_mut().for_each(|it| it.unnoticed = None);
         }
 
-        Self { groups: Group::all(study, &extras, &timely), extras, simulated, timely, departed, exposure }
+        Self {
+            groups: Group::all(study, &extras, &timely),
+            extras,
+            simulated,
+            timely,
+            departed,
+            exposure,
+        }
     }
 
     /// Builds a supplement from `study` alone, without simulated clusters or the other parts of the log.
@@ -122,7 +141,11 @@ impl Supplement {
 
     /// Returns the simulated band of a size and setting. A setting that ran another program than Hearsay has none.
     pub(crate) fn band(&self, key: &RunKey) -> Option<&Band> {
-        self.simulated.as_ref().ok()?.get(key).filter(|_| self.extras.program(&key.setting).is_none())
+        self.simulated
+            .as_ref()
+            .ok()?
+            .get(key)
+            .filter(|_| self.extras.program(&key.setting).is_none())
     }
 
     /// Returns true if any nodes with events ran another program than Hearsay.

@@ -84,7 +84,12 @@ impl fmt::Display for Absent {
 
 /// Reads the bands of the result in `folder`.
 pub(crate) fn read(folder: &Path, manifest: &Manifest, extras: &Extras) -> Result<Simulated, Absent> {
-    if manifest.plan.settings.iter().all(|setting| extras.program(&setting.name).is_some()) {
+    if manifest
+        .plan
+        .settings
+        .iter()
+        .all(|setting| extras.program(&setting.name).is_some())
+    {
         return Err(Absent::Program);
     }
 
@@ -100,7 +105,10 @@ fn parse(path: &Path) -> Result<Simulated, String> {
     // The times in milliseconds, by size and setting, then by cluster, then by the number of informed nodes.
     let mut groups: BTreeMap<RunKey, BTreeMap<u64, BTreeMap<u32, f64>>> = BTreeMap::new();
     input::read(path, &["size", "setting", "cluster", "informed", "ms"], |row| {
-        let key = RunKey { size: row.whole("size")?, setting: row.text("setting").to_owned() };
+        let key = RunKey {
+            size: row.whole("size")?,
+            setting: row.text("setting").to_owned(),
+        };
         let cluster = groups.entry(key).or_default().entry(row.whole("cluster")?).or_default();
         cluster.insert(row.whole("informed")?, row.amount("ms")?);
         Ok(())
@@ -126,9 +134,19 @@ impl Band {
         };
 
         let longest = clusters.iter().max_by_key(|cluster| cluster.keys().next_back())?;
-        let informed = longest.keys().filter_map(|count| Some((*count, until(*count)?))).collect();
-        let values = clusters.iter().filter_map(|cluster| Some(*cluster.last_key_value()?.1)).collect();
-        Some(Self { clusters: values, informed, all_know: until(u32::MAX)? })
+        let informed = longest
+            .keys()
+            .filter_map(|count| Some((*count, until(*count)?)))
+            .collect();
+        let values = clusters
+            .iter()
+            .filter_map(|cluster| Some(*cluster.last_key_value()?.1))
+            .collect();
+        Some(Self {
+            clusters: values,
+            informed,
+            all_know: until(u32::MAX)?,
+        })
     }
 
     /// Returns the range within which chance explains the mean time of `further` measured clusters, in a report that
@@ -142,9 +160,19 @@ impl Band {
 
         // The prediction is widened to the observed times, because times are not always log-normal: the times of events
         // that take few hops come in steps.
-        let seen = self.clusters.iter().copied().filter(|ms| further == 1 || ms.is_infinite());
-        let values = || seen.clone().chain([predicted.low, predicted.high, self.all_know.low, self.all_know.high]);
-        let limits = Interval { low: values().fold(f64::INFINITY, f64::min), high: values().fold(0.0, f64::max) };
+        let seen = self
+            .clusters
+            .iter()
+            .copied()
+            .filter(|ms| further == 1 || ms.is_infinite());
+        let values = || {
+            seen.clone()
+                .chain([predicted.low, predicted.high, self.all_know.low, self.all_know.high])
+        };
+        let limits = Interval {
+            low: values().fold(f64::INFINITY, f64::min),
+            high: values().fold(0.0, f64::max),
+        };
 
         (self.clusters.len() >= CLUSTERS_MIN).then_some(limits)
     }
@@ -163,7 +191,9 @@ mod tests {
         let times = Gamma::new(400.0, 1.0).expect("a deviation of 5 %");
         let mut is_marked = |factor: f64| {
             let clusters: Vec<_> = (0..40).map(|_| BTreeMap::from([(8, times.sample(&mut rng))])).collect();
-            let limits = Band::of(&clusters).and_then(|band| band.limits(1, 5)).expect("40 clusters");
+            let limits = Band::of(&clusters)
+                .and_then(|band| band.limits(1, 5))
+                .expect("40 clusters");
             !(limits.low..=limits.high).contains(&(factor * times.sample(&mut rng)))
         };
 

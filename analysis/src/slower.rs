@@ -27,7 +27,10 @@ impl FromStr for Tolerance {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let percent = text.trim().strip_suffix('%').and_then(|number| number.trim().parse::<f64>().ok());
+        let percent = text
+            .trim()
+            .strip_suffix('%')
+            .and_then(|number| number.trim().parse::<f64>().ok());
         let percent = percent.filter(|percent| percent.is_finite() && *percent >= 0.0);
         percent
             .map(|percent| Self(percent / 100.0))
@@ -73,7 +76,10 @@ impl Side {
         for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
                 let value = median(&Timely::of(experiment, run).all_know_ms());
-                clusters.entry(&run.key).or_default().extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
+                clusters
+                    .entry(&run.key)
+                    .or_default()
+                    .extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
             }
         }
 
@@ -108,13 +114,23 @@ impl fmt::Display for Verdict {
         let [baseline, candidate] = self.clusters;
         write!(f, "{}: ", self.unfinished.title)?;
 
-        let unfinished =
-            if self.unfinished.is_any() { format!("; {}", self.unfinished.words()) } else { String::new() };
+        let unfinished = if self.unfinished.is_any() {
+            format!("; {}", self.unfinished.words())
+        } else {
+            String::new()
+        };
         let Some((ratio, Interval { low, high })) = self.ratio else {
-            return write!(f, "SLOWER: a cluster's median event did not reach all nodes in time{unfinished}");
+            return write!(
+                f,
+                "SLOWER: a cluster's median event did not reach all nodes in time{unfinished}"
+            );
         };
 
-        let passes = if self.unfinished.counts[1].unfinished > 0 { "the median is not slower" } else { "passes" };
+        let passes = if self.unfinished.counts[1].unfinished > 0 {
+            "the median is not slower"
+        } else {
+            "passes"
+        };
         let judgement = if self.is_slower() {
             format!("SLOWER: the whole interval exceeds {limit:.3}")
         } else if high > limit {
@@ -140,8 +156,11 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
     let unfinished = Unfinished::all(baseline, candidate);
 
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
-        let unfinished =
-            unfinished.iter().find(|it| it.key == *key).expect("every size and setting is counted").clone();
+        let unfinished = unfinished
+            .iter()
+            .find(|it| it.key == *key)
+            .expect("every size and setting is counted")
+            .clone();
         let place = |what: String| format!("{}: {what}", unfinished.title);
 
         let a = values("baseline", &baseline).map_err(place)?;
@@ -153,10 +172,17 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
 
         let ratio = ratio(&a, &b);
         if ratio.is_none() && b.iter().all(|ms| ms.is_finite()) {
-            return Err(place("a cluster took no time, so there is no ratio: remove this size".to_owned()));
+            return Err(place(
+                "a cluster took no time, so there is no ratio: remove this size".to_owned(),
+            ));
         }
 
-        Ok(Verdict { unfinished, clusters: [a.len(), b.len()], limit: 1.0 + tolerance.0, ratio })
+        Ok(Verdict {
+            unfinished,
+            clusters: [a.len(), b.len()],
+            limit: 1.0 + tolerance.0,
+            ratio,
+        })
     };
 
     baseline.clusters().into_iter().map(verdict).collect()

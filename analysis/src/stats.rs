@@ -59,7 +59,11 @@ pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     }
 
     let high = sorted[(low + 1).min(last)];
-    Some(if high.is_infinite() { high } else { sorted[low] + share * (high - sorted[low]) })
+    Some(if high.is_infinite() {
+        high
+    } else {
+        sorted[low] + share * (high - sorted[low])
+    })
 }
 
 /// Returns the median of `sample`. `None` if it is empty.
@@ -102,7 +106,10 @@ pub fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) 
 /// Returns the middle 95 % of sorted bootstrap replicates (percentile interval). `None` without replicates.
 #[must_use]
 pub fn percentile_interval(sorted: &[f64]) -> Option<Interval> {
-    Some(Interval { low: quantile_sorted(sorted, 0.025)?, high: quantile_sorted(sorted, 0.975)? })
+    Some(Interval {
+        low: quantile_sorted(sorted, 0.025)?,
+        high: quantile_sorted(sorted, 0.975)?,
+    })
 }
 
 /// A straight line y = a + b·x.
@@ -128,7 +135,10 @@ impl Line {
 /// line: fewer than two different `x`, or a variance that is not positive and finite.
 #[must_use]
 pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
-    if !points.iter().all(|(x, y, v)| x.is_finite() && y.is_finite() && *v > 0.0 && v.is_finite()) {
+    if !points
+        .iter()
+        .all(|(x, y, v)| x.is_finite() && y.is_finite() && *v > 0.0 && v.is_finite())
+    {
         return None;
     }
 
@@ -179,7 +189,10 @@ pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
     let centre = p + Z * Z / (2.0 * n);
     let half = Z * (p * (1.0 - p) / n + Z * Z / (4.0 * n * n)).sqrt();
     let scale = 1.0 + Z * Z / n;
-    Some(Interval { low: ((centre - half) / scale).max(0.0), high: ((centre + half) / scale).min(1.0) })
+    Some(Interval {
+        low: ((centre - half) / scale).max(0.0),
+        high: ((centre + half) / scale).min(1.0),
+    })
 }
 
 /// Tests whether two samples come from one distribution (Kolmogorov-Smirnov). Returns the largest distance between
@@ -199,7 +212,11 @@ pub fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
     let (a, b) = (sorted(a), sorted(b));
 
     let share = |sample: &[f64], x: f64| sample.partition_point(|y| *y <= x) as f64 / sample.len() as f64;
-    let distance = a.iter().chain(&b).map(|&x| (share(&a, x) - share(&b, x)).abs()).fold(0.0, f64::max);
+    let distance = a
+        .iter()
+        .chain(&b)
+        .map(|&x| (share(&a, x) - share(&b, x)).abs())
+        .fold(0.0, f64::max);
 
     let size = (a.len() as f64 * b.len() as f64 / (a.len() + b.len()) as f64).sqrt();
     let lambda = (size + 0.12 + 0.11 / size) * distance;

@@ -20,7 +20,11 @@ fn quantiles_are_linear_between_order_statistics() {
 fn a_median_is_finite_while_less_than_half_is_censored() {
     assert_eq!(median(&[NEVER, 1.0, 2.0]), Some(2.0));
     assert_eq!(median(&[NEVER, NEVER, 2.0]), Some(NEVER));
-    assert_eq!(median(&[NEVER, 1.0]), Some(NEVER), "halfway to infinity is infinity, not a number in between");
+    assert_eq!(
+        median(&[NEVER, 1.0]),
+        Some(NEVER),
+        "halfway to infinity is infinity, not a number in between"
+    );
     assert_eq!(median(&[NEVER, NEVER]), Some(NEVER), "and never NaN");
 }
 
@@ -62,7 +66,10 @@ fn the_same_seed_and_label_give_the_same_bootstrap() {
 #[test]
 fn a_line_through_exact_points_is_found_whatever_the_weights() {
     let line = weighted_line(&[(0.0, 1.0, 1.0), (1.0, 3.0, 5.0), (2.0, 5.0, 0.1)]).expect("a line");
-    assert!((line.a - 1.0).abs() < 1e-12 && (line.b - 2.0).abs() < 1e-12 && line.chi2 < 1e-18, "{line:?}");
+    assert!(
+        (line.a - 1.0).abs() < 1e-12 && (line.b - 2.0).abs() < 1e-12 && line.chi2 < 1e-18,
+        "{line:?}"
+    );
 }
 
 /// The points are (0,0), (1,1) and (2,0), with the weights 1, 1 and 2, the inverses of their variances. By hand: Σw =
@@ -97,7 +104,10 @@ fn binomial_z_by_hand() {
 #[test]
 fn wilson_interval_of_ten_in_a_hundred() {
     let interval = wilson(10, 100).expect("trials");
-    assert!((interval.low - 0.0552).abs() < 5e-5 && (interval.high - 0.1744).abs() < 5e-5, "{interval:?}");
+    assert!(
+        (interval.low - 0.0552).abs() < 5e-5 && (interval.high - 0.1744).abs() < 5e-5,
+        "{interval:?}"
+    );
     assert_eq!(wilson(0, 10).expect("trials").low, 0.0);
     assert_eq!(wilson(0, 0), None);
 }

@@ -90,10 +90,19 @@ impl Study {
 
     /// Same as [`of`](Self::of), but also uses `extras`, the parts of the log that an `Experiment` does not hold.
     pub(crate) fn with(experiment: Experiment, extras: &Extras) -> Self {
-        let metrics: Vec<RunMetrics> =
-            experiment.runs.iter().map(|run| RunMetrics::with(&experiment, extras, run)).collect();
+        let metrics: Vec<RunMetrics> = experiment
+            .runs
+            .iter()
+            .map(|run| RunMetrics::with(&experiment, extras, run))
+            .collect();
 
-        let mut names: Vec<String> = experiment.manifest.plan.settings.iter().map(|s| s.name.clone()).collect();
+        let mut names: Vec<String> = experiment
+            .manifest
+            .plan
+            .settings
+            .iter()
+            .map(|s| s.name.clone())
+            .collect();
         for run in &experiment.runs {
             if !names.contains(&run.key.setting) {
                 names.push(run.key.setting.clone());
@@ -105,7 +114,9 @@ impl Study {
             // Different names can give the same slug, so a later setting gets a number appended.
             let taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
             let numbered = (2..).map(|number| format!("{}-{number}", slug(name)));
-            let slug = std::iter::once(slug(name)).chain(numbered).find(|candidate| !taken(candidate));
+            let slug = std::iter::once(slug(name))
+                .chain(numbered)
+                .find(|candidate| !taken(candidate));
             settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, extras, &metrics, name, slug)));
         }
 
@@ -150,20 +161,31 @@ impl SettingStudy {
             None => Err(format!("No prediction is drawn: the plan has no setting \"{name}\".")),
         };
 
-        Some(Self { name: name.to_owned(), slug, runs: places, fits, prediction })
+        Some(Self {
+            name: name.to_owned(),
+            slug,
+            runs: places,
+            fits,
+            prediction,
+        })
     }
 }
 
 /// Groups run indices by cluster size, and returns each size with its indices. `places` must be sorted by size.
 pub(crate) fn by_size<'a>(experiment: &'a Experiment, places: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
     let size = |place: &usize| experiment.runs[*place].key.size;
-    places.chunk_by(move |a, b| size(a) == size(b)).map(move |places| (size(&places[0]), places))
+    places
+        .chunk_by(move |a, b| size(a) == size(b))
+        .map(move |places| (size(&places[0]), places))
 }
 
 /// Returns the times to inform one share of the nodes, for all events of the runs whose indices are `places`. `share`
 /// is an index into [`SHARES`].
 pub(crate) fn pooled(metrics: &[RunMetrics], places: &[usize], share: usize) -> Vec<f64> {
-    places.iter().flat_map(|place| metrics[*place].times.column(share)).collect()
+    places
+        .iter()
+        .flat_map(|place| metrics[*place].times.column(share))
+        .collect()
 }
 
 /// Simulates `model` at each cluster size of the runs whose indices are `places`, and tests the measured times against
@@ -210,7 +232,12 @@ fn simulate(model: &Model, calls: &[u32], seed: u64, name: &str) -> Vec<[f64; 4]
     (0..simulations(size as u32))
         .map(|_| {
             let reached_ms = model.spread(calls, &mut rng);
-            let curve = crate::curves::Curve { event: 0, expected: size, all_ms: Vec::new(), reached_ms };
+            let curve = crate::curves::Curve {
+                event: 0,
+                expected: size,
+                all_ms: Vec::new(),
+                reached_ms,
+            };
             SHARES.map(|share| curve.time_to(share))
         })
         .collect()

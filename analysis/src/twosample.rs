@@ -119,12 +119,20 @@ struct Permuted {
 /// Returns the number of ways to choose `chosen` of `units` for the first sample.
 #[must_use]
 pub fn ways(units: usize, chosen: usize) -> f64 {
-    (0..chosen).map(|k| (units - k) as f64 / (chosen - k) as f64).product::<f64>().round()
+    (0..chosen)
+        .map(|k| (units - k) as f64 / (chosen - k) as f64)
+        .product::<f64>()
+        .round()
 }
 
 /// Rearranges `labels` into their next permutation in lexicographic order. Returns false if they are in the last one.
 fn next_arrangement(labels: &mut [bool]) -> bool {
-    let Some(place) = (1..labels.len()).rev().find(|place| !labels[place - 1] && labels[*place]) else { return false };
+    let Some(place) = (1..labels.len())
+        .rev()
+        .find(|place| !labels[place - 1] && labels[*place])
+    else {
+        return false;
+    };
     labels.swap(place - 1, place);
     labels[place + 1..].sort_unstable();
     true
@@ -187,7 +195,10 @@ pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut
         }
     }
 
-    Some(pool.permute(permutations, rng, |of_a| energy_of(&sums, &sizes, of_a)).test)
+    Some(
+        pool.permute(permutations, rng, |of_a| energy_of(&sums, &sizes, of_a))
+            .test,
+    )
 }
 
 /// Returns the energy statistic for the division `of_a` of the units. `sums` is a square matrix of summed distances,
@@ -218,7 +229,9 @@ fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
 
 /// Returns the last time at which any node received an event, in any of the curves.
 fn horizon<'c>(curves: impl Iterator<Item = &'c Curve>) -> f64 {
-    curves.filter_map(|curve| curve.reached_ms.last().copied()).fold(0.0, f64::max)
+    curves
+        .filter_map(|curve| curve.reached_ms.last().copied())
+        .fold(0.0, f64::max)
 }
 
 /// Returns √∫(f − g)² dt from 0 to `until`, where each curve gives the share of informed nodes over time.
@@ -252,13 +265,23 @@ pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng
 
     let mut permuted = pool.permute(permutations, rng, |of_a| area_of(&steps, &sizes, of_a));
     let by_chance_ms = quantile(&mut permuted.others, 0.95).unwrap_or(f64::NAN);
-    Some(Area { ms: permuted.test.statistic, by_chance_ms, p: permuted.test.p })
+    Some(Area {
+        ms: permuted.test.statistic,
+        by_chance_ms,
+        p: permuted.test.p,
+    })
 }
 
 /// Returns the area between the two mean curves for the division `of_a` of the units. `steps` must be sorted by time.
 fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
-    let events =
-        |wanted: bool| sizes.iter().zip(of_a).filter(|(_, of_a)| **of_a == wanted).map(|(size, _)| *size).sum();
+    let events = |wanted: bool| {
+        sizes
+            .iter()
+            .zip(of_a)
+            .filter(|(_, of_a)| **of_a == wanted)
+            .map(|(size, _)| *size)
+            .sum()
+    };
     let (a, b): (usize, usize) = (events(true), events(false));
 
     let mut area = 0.0;
@@ -266,7 +289,11 @@ fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
     let mut from = 0.0;
     for &(time, unit, height) in steps {
         area += level.abs() * (time - from);
-        level += if of_a[unit] { height / a as f64 } else { -height / b as f64 };
+        level += if of_a[unit] {
+            height / a as f64
+        } else {
+            -height / b as f64
+        };
         from = time;
     }
 
@@ -293,7 +320,11 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
             (None, None) => return square + level * level * (until - from),
         };
 
-        let (times, step) = if f_is_next { (&mut f_times, f_step) } else { (&mut g_times, -g_step) };
+        let (times, step) = if f_is_next {
+            (&mut f_times, f_step)
+        } else {
+            (&mut g_times, -g_step)
+        };
         let time = times.next().map_or(until, |time| time.clamp(from, until));
         square += level * level * (time - from);
         (level, from) = (level + step, time);
@@ -358,7 +389,10 @@ pub fn distance<T: Copy>(
 fn drawn_again<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
     match sample {
         [only] => only.iter().map(|_| only[below(rng, only.len())]).collect(),
-        clusters => clusters.iter().flat_map(|_| clusters[below(rng, clusters.len())].iter().copied()).collect(),
+        clusters => clusters
+            .iter()
+            .flat_map(|_| clusters[below(rng, clusters.len())].iter().copied())
+            .collect(),
     }
 }
 

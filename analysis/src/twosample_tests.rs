@@ -9,7 +9,12 @@ const NEVER: f64 = f64::INFINITY;
 /// Returns the spread curve of an event that had to reach `expected` nodes, and reached nodes at these times in
 /// milliseconds.
 fn curve(expected: usize, reached: &[f64]) -> Curve {
-    Curve { event: 0, expected, reached_ms: reached.to_vec(), all_ms: reached.to_vec() }
+    Curve {
+        event: 0,
+        expected,
+        reached_ms: reached.to_vec(),
+        all_ms: reached.to_vec(),
+    }
 }
 
 /// Draws the spread curve of one event. Each node's time is the sum of the offset `late`, a random part that all nodes
@@ -54,7 +59,10 @@ fn clusters_are_exchanged_whole() {
         test(&[low.clone(), middle.clone()], std::slice::from_ref(&high)),
         Test { statistic: 1.0, p: 2.0 / 3.0 }
     );
-    assert_eq!(test(&[low.clone(), high.clone()], std::slice::from_ref(&middle)), Test { statistic: 0.5, p: 1.0 });
+    assert_eq!(
+        test(&[low.clone(), high.clone()], std::slice::from_ref(&middle)),
+        Test { statistic: 0.5, p: 1.0 }
+    );
 
     // Here the same nine values are single events. In two of the C(9, 3) = 84 ways, the three chosen values are all at
     // one end.
@@ -109,8 +117,11 @@ fn what_differs_between_clusters_raises_no_alarm_when_clusters_are_exchanged() {
 
 #[test]
 fn equal_values_count_together_and_events_that_never_arrived_are_equal_and_last() {
-    let distance =
-        |a: &[f64], b: &[f64]| kolmogorov_smirnov(&one(a), &one(b), 0, &mut rng(1, "test")).expect("samples").statistic;
+    let distance = |a: &[f64], b: &[f64]| {
+        kolmogorov_smirnov(&one(a), &one(b), 0, &mut rng(1, "test"))
+            .expect("samples")
+            .statistic
+    };
 
     assert_eq!(distance(&[5.0; 4], &[5.0; 7]), 0.0);
     assert_eq!(distance(&[NEVER, 1.0], &[NEVER, 1.0, 1.0, NEVER]), 0.0);
@@ -119,7 +130,10 @@ fn equal_values_count_together_and_events_that_never_arrived_are_equal_and_last(
     let ours = distance(&[1.0, 2.0, 3.0], &[1.5, 2.5, 10.0]);
     let (theirs, _) = crate::stats::kolmogorov_smirnov(&[1.0, 2.0, 3.0], &[1.5, 2.5, 10.0]).expect("samples");
     assert!((ours - theirs).abs() < 1e-12, "{ours} {theirs}");
-    assert_eq!(kolmogorov_smirnov(&one(&[]), &one(&[1.0]), 10, &mut rng(1, "test")), None);
+    assert_eq!(
+        kolmogorov_smirnov(&one(&[]), &one(&[1.0]), 10, &mut rng(1, "test")),
+        None
+    );
 }
 
 /// Both curves are of two nodes, and rise to 1/2 at 0 ms. One reaches 1 at 4 ms, and the other at 6 ms. They differ by
@@ -136,7 +150,10 @@ fn distances_of_curves_by_hand() {
     assert!((area(&[&early], &[&late]).expect("curves") - 1.0).abs() < 1e-12);
     assert!((curve_distance(&early, &late, 6.0) - 0.5_f64.sqrt()).abs() < 1e-12);
     assert!((curve_distance(&late, &early, 6.0) - 0.5_f64.sqrt()).abs() < 1e-12);
-    assert!((area(&[&curve(2, &[0.0])], &[&early, &late]).expect("curves") - 0.5).abs() < 1e-12, "1/4 from 4 to 6");
+    assert!(
+        (area(&[&curve(2, &[0.0])], &[&early, &late]).expect("curves") - 0.5).abs() < 1e-12,
+        "1/4 from 4 to 6"
+    );
 
     // A node that never receives the event is missing until the end at 10 ms, so the integral of the squared difference
     // is 1/4 · 6.
@@ -152,7 +169,10 @@ fn the_area_that_chance_makes_by_hand() {
     let late = curve(2, &[0.0, 6.0]);
     let both = |curve: Curve| one(&[curve.clone(), curve]);
     let found = area_between(&both(early), &both(late), 6, &mut rng(1, "test")).expect("curves");
-    assert!((found.ms - 1.0).abs() < 1e-12 && (found.by_chance_ms - 1.0).abs() < 1e-12, "{found:?}");
+    assert!(
+        (found.ms - 1.0).abs() < 1e-12 && (found.by_chance_ms - 1.0).abs() < 1e-12,
+        "{found:?}"
+    );
     assert_eq!(found.p, 2.0 / 6.0);
 }
 
@@ -163,9 +183,13 @@ fn the_area_that_chance_makes_by_hand() {
 fn the_energy_of_two_samples_by_hand() {
     let early = curve(2, &[0.0, 4.0]);
     let late = curve(2, &[0.0, 6.0]);
-    let test =
-        energy(&one(&[early.clone(), late.clone()]), &one(&[late.clone(), late.clone()]), 0, &mut rng(1, "test"))
-            .expect("curves");
+    let test = energy(
+        &one(&[early.clone(), late.clone()]),
+        &one(&[late.clone(), late.clone()]),
+        0,
+        &mut rng(1, "test"),
+    )
+    .expect("curves");
     assert!((test.statistic - 0.5_f64.sqrt() / 2.0).abs() < 1e-12, "{test:?}");
 
     // With two early and two late curves, two of the six ways to divide them separate the early from the late ones, as
@@ -194,7 +218,11 @@ fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
         let a: Vec<Curve> = (0..12).map(|_| drawn(&mut rng, 6, 0.0)).collect();
         let b: Vec<Curve> = (0..15).map(|_| drawn(&mut rng, 6, 0.0)).collect();
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
-        ks.push(kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng).expect("samples").p);
+        ks.push(
+            kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng)
+                .expect("samples")
+                .p,
+        );
         energies.push(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p);
     }
 
@@ -202,11 +230,18 @@ fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
         let expected = level * f64::from(trials);
         let bound = 4.0 * (expected * (1.0 - level)).sqrt();
         let rejected = |p: &[f64]| p.iter().filter(|p| **p <= level + 1e-9).count() as f64;
-        assert!((rejected(&energies) - expected).abs() < bound, "energy at {level}: {}", rejected(&energies));
+        assert!(
+            (rejected(&energies) - expected).abs() < bound,
+            "energy at {level}: {}",
+            rejected(&energies)
+        );
         // The Kolmogorov-Smirnov distance has few possible values, so many permutations tie with the observed one. That
         // test may therefore reject less often than its level says, but never more often.
         let few = rejected(&ks);
-        assert!(few < expected + bound && few > 0.3 * expected - bound, "Kolmogorov and Smirnov at {level}: {few}");
+        assert!(
+            few < expected + bound && few > 0.3 * expected - bound,
+            "Kolmogorov and Smirnov at {level}: {few}"
+        );
     }
 }
 
@@ -221,8 +256,12 @@ fn a_shift_of_one_and_a_half_standard_deviations_is_found() {
         let b = sample(&mut rng, 14.0);
         found[0] += u32::from(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p <= 0.05);
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
-        found[1] +=
-            u32::from(kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng).expect("samples").p <= 0.05);
+        found[1] += u32::from(
+            kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng)
+                .expect("samples")
+                .p
+                <= 0.05,
+        );
     }
 
     assert!(found[0] >= 18 && found[1] >= 18, "{found:?} of 20");
@@ -252,11 +291,20 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
 fn a_difference_is_told_as_such_and_as_a_share() {
     let found = distance(&one(&[2.0; 5]), &one(&[3.0; 9]), mean_of, 20, &mut rng(6, "test")).expect("samples");
     let point = |value| Interval { low: value, high: value };
-    assert_eq!((found.difference, found.interval, found.relative), (1.0, point(1.0), 0.5));
+    assert_eq!(
+        (found.difference, found.interval, found.relative),
+        (1.0, point(1.0), 0.5)
+    );
     assert_eq!(found.relative_interval, point(0.5));
 
-    assert_eq!(distance(&one(&[NEVER; 3]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")), None);
-    assert_eq!(distance::<f64>(&one(&[]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")), None);
+    assert_eq!(
+        distance(&one(&[NEVER; 3]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")),
+        None
+    );
+    assert_eq!(
+        distance::<f64>(&one(&[]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")),
+        None
+    );
 }
 
 /// All events of a cluster have the same value, so the precision of the mean depends on the number of clusters, not on
@@ -265,7 +313,11 @@ fn a_difference_is_told_as_such_and_as_a_share() {
 fn intervals_are_those_of_clusters_where_there_are_several() {
     let wide: Vec<Vec<f64>> = (0..8).map(|cluster| vec![f64::from(cluster); 100]).collect();
     let ones = [vec![1.0; 10], vec![1.0; 10]];
-    let found = |b: &[Vec<f64>]| distance(&ones, b, mean_of, 4_000, &mut rng(9, "test")).expect("samples").interval;
+    let found = |b: &[Vec<f64>]| {
+        distance(&ones, b, mean_of, 4_000, &mut rng(9, "test"))
+            .expect("samples")
+            .interval
+    };
     let clusters = found(&wide);
     let events = found(&[wide.concat()]);
 
@@ -281,7 +333,10 @@ fn intervals_are_those_of_clusters_where_there_are_several() {
 fn the_correlation_with_the_next_value_by_hand() {
     assert!((lag_one(&[1.0, 2.0, 3.0, 4.0]).expect("four values") - 0.25).abs() < 1e-12);
     assert!((lag_one(&[1.0, -1.0, 1.0, -1.0]).expect("four values") + 0.75).abs() < 1e-12);
-    assert_eq!((lag_one(&[1.0; 9]), lag_one(&[1.0, 2.0]), lag_one(&[1.0, NEVER, 2.0])), (None, None, None));
+    assert_eq!(
+        (lag_one(&[1.0; 9]), lag_one(&[1.0, 2.0]), lag_one(&[1.0, NEVER, 2.0])),
+        (None, None, None)
+    );
 }
 
 /// Holm's method multiplies the smallest p-value by the number of tests, the next by one less, and so on. An adjusted

@@ -52,7 +52,9 @@ impl Unfinished {
         }
 
         let title = |key: &RunKey| crate::label::compared([baseline.experiments(), candidate.experiments()], key);
-        all.into_iter().map(|(key, counts)| Self { key: key.clone(), title: title(key), counts }).collect()
+        all.into_iter()
+            .map(|(key, counts)| Self { key: key.clone(), title: title(key), counts })
+            .collect()
     }
 
     /// Returns true if either side has an unfinished event.
@@ -80,9 +82,14 @@ impl Unfinished {
 pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
     let unfinished = all.iter().map(|it| it.counts[1].unfinished).sum();
 
-    for Unfinished { title, counts: [_, Count { events, planned, .. }], .. } in all.iter().filter(|_| unfinished == 0) {
+    for Unfinished {
+        title, counts: [_, Count { events, planned, .. }], ..
+    } in all.iter().filter(|_| unfinished == 0)
+    {
         if *planned == 0 {
-            return Err(format!("{title}: the candidate has no such run: give both sides the same sizes and settings"));
+            return Err(format!(
+                "{title}: the candidate has no such run: give both sides the same sizes and settings"
+            ));
         } else if events < planned {
             return Err(format!(
                 "{title}: the candidate's complete runs have {events} of {planned} events: finish it with --resume, or \

@@ -14,12 +14,20 @@ const COST: &str = "strategy,loss,all_know_ms,low_ms,high_ms,datagrams\n<eager>,
 /// standard error if it failed.
 fn draw(rounds: &str) -> (TempDir, Result<(), String>) {
     let folder = TempDir::new().expect("a folder");
-    for (name, text) in [("containers.csv", CONTAINERS), ("rounds.csv", rounds), ("cost.csv", COST)] {
+    for (name, text) in [
+        ("containers.csv", CONTAINERS),
+        ("rounds.csv", rounds),
+        ("cost.csv", COST),
+    ] {
         fs::write(folder.path().join(name), text).expect("written");
     }
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
-    let output = command.current_dir(&folder).args(["answer", ".", "--out", "figures"]).output().expect("it starts");
+    let output = command
+        .current_dir(&folder)
+        .args(["answer", ".", "--out", "figures"])
+        .output()
+        .expect("it starts");
     let failure = String::from_utf8_lossy(&output.stderr).into_owned();
     (folder, if output.status.success() { Ok(()) } else { Err(failure) })
 }
@@ -31,17 +39,27 @@ fn three_tables_become_three_figures() {
 
     let figure = |name: &str| fs::read_to_string(folder.path().join(format!("figures/{name}.svg"))).expect("a figure");
     assert!(figure("informed").contains("2 containers") && !figure("informed").contains("3 containers"));
-    assert!(["push, 1", "10¹⁶", "with 20 % loss"].iter().all(|part| figure("rounds").contains(part)));
+    assert!(
+        ["push, 1", "10¹⁶", "with 20 % loss"]
+            .iter()
+            .all(|part| figure("rounds").contains(part))
+    );
     assert!(figure("cost").contains("&lt;eager&gt;") && !figure("cost").contains("% loss"));
 }
 
 #[test]
 fn a_bad_table_is_named_with_its_line_and_nothing_is_drawn() {
     for (rounds, complaint) in [
-        (ROUNDS.replace("0.2", "20"), "rounds.csv:4: loss = 20 is not a probability"),
+        (
+            ROUNDS.replace("0.2", "20"),
+            "rounds.csv:4: loss = 20 is not a probability",
+        ),
         (ROUNDS.replace(",91,", ",inf,"), "rounds.csv:3: rounds is infinite"),
         (ROUNDS.replace("low", "least"), "rounds.csv:1: there is no column low"),
-        ("strategy,loss,nodes,rounds,low,high\n".to_owned(), "rounds.csv: the table has no rows"),
+        (
+            "strategy,loss,nodes,rounds,low,high\n".to_owned(),
+            "rounds.csv: the table has no rows",
+        ),
     ] {
         let (folder, drawn) = draw(&rounds);
         assert!(drawn.as_ref().is_err_and(|said| said.contains(complaint)), "{drawn:?}");

@@ -74,28 +74,62 @@ fn traffic(datagrams_sent: u64) -> RecordBody {
 fn beginning() -> Script {
     let mut script = Script::default();
     for index in 0..10 {
-        script.master(0, START, RecordBody::NodeAdded { name: node_name(index), addr: addr(index) });
+        script.master(
+            0,
+            START,
+            RecordBody::NodeAdded { name: node_name(index), addr: addr(index) },
+        );
     }
-    script.master(0, START, RecordBody::Converged { size: 10, took_ns: 500 * MS, joined: 10 });
+    script.master(
+        0,
+        START,
+        RecordBody::Converged { size: 10, took_ns: 500 * MS, joined: 10 },
+    );
     let key = RunKey { size: 10, setting: "faulty".into() };
-    script.master(0, START, RecordBody::RunStarted { key, faults: vec!["loss 10 % at all nodes".into()] });
+    script.master(
+        0,
+        START,
+        RecordBody::RunStarted { key, faults: vec!["loss 10 % at all nodes".into()] },
+    );
     script
 }
 
 /// Records that n001 starts the event `index` at the time `t0`.
 fn start(script: &mut Script, index: u32, t0: u64) {
-    script.node(0, 0, t0, RecordBody::EventStarted { event: key(u64::from(index)), index, payload_bytes: 64 });
+    script.node(
+        0,
+        0,
+        t0,
+        RecordBody::EventStarted {
+            event: key(u64::from(index)),
+            index,
+            payload_bytes: 64,
+        },
+    );
 }
 
 /// Records that the master stops waiting for the event `index`, which `informed` of `expected` nodes have received.
 fn settle(script: &mut Script, index: u64, at: u64, expected: u32, informed: u32) {
-    script.master(0, at, RecordBody::EventCompleted { event: key(index), expected, informed, missing: vec![] });
+    script.master(
+        0,
+        at,
+        RecordBody::EventCompleted {
+            event: key(index),
+            expected,
+            informed,
+            missing: vec![],
+        },
+    );
 }
 
 /// Records that the master orders a fault at the node with the index `target`.
 fn order(script: &mut Script, fault: u32, at: u64, target: u32) {
     let text = format!("fault {fault}");
-    script.master(0, at, RecordBody::FaultOrdered { fault, text, target: node_name(target) });
+    script.master(
+        0,
+        at,
+        RecordBody::FaultOrdered { fault, text, target: node_name(target) },
+    );
 }
 
 /// Returns the whole log. The nodes are given by index, so 0 is n001 and 9 is n010.
@@ -126,11 +160,20 @@ fn script() -> Script {
     order(&mut script, 2, struck, 9);
     script.node(0, 8, struck, RecordBody::FaultApplied { fault: 1, active: true });
     script.master(0, struck, RecordBody::NodeKilled { name: node_name(9) });
-    let changed =
-        |member: u32, state| RecordBody::MemberChanged { member: addr(member), state, incarnation: 0, from: None };
+    let changed = |member: u32, state| RecordBody::MemberChanged {
+        member: addr(member),
+        state,
+        incarnation: 0,
+        from: None,
+    };
     for index in 0..8 {
         script.node(0, index, struck + 300 * MS, changed(9, MemberState::Suspect));
-        script.node(0, index, struck + (500 + 10 * u64::from(index)) * MS, changed(9, MemberState::Dead));
+        script.node(
+            0,
+            index,
+            struck + (500 + 10 * u64::from(index)) * MS,
+            changed(9, MemberState::Dead),
+        );
     }
     script.node(0, 0, struck + 600 * MS, changed(8, MemberState::Suspect));
     script.node(0, 0, struck + 700 * MS, changed(8, MemberState::Dead));
@@ -200,7 +243,11 @@ fn words(study: &Study) -> Vec<String> {
 
 /// Asserts that one of the report's texts contains `needle`.
 fn has(words: &[String], needle: &str) {
-    assert!(words.iter().any(|text| text.contains(needle)), "{needle:?} is not in the report:\n{}", words.join("\n"));
+    assert!(
+        words.iter().any(|text| text.contains(needle)),
+        "{needle:?} is not in the report:\n{}",
+        words.join("\n")
+    );
 }
 
 #[test]
@@ -209,8 +256,16 @@ fn times_and_deliveries_are_those_of_the_script() {
     let metrics = metrics(&study);
 
     // These are the times until 50 %, 90 %, 99 % and all of the nodes have the event.
-    assert_eq!(metrics.times.events[0], [40.0, 80.0, 90.0, 90.0], "nodes 5, 9, 10 and 10 of ten, the origin first");
-    assert_eq!(metrics.times.events[1], [60.0, 140.0, 140.0, 140.0], "of the eight that were there and awake");
+    assert_eq!(
+        metrics.times.events[0],
+        [40.0, 80.0, 90.0, 90.0],
+        "nodes 5, 9, 10 and 10 of ten, the origin first"
+    );
+    assert_eq!(
+        metrics.times.events[1],
+        [60.0, 140.0, 140.0, 140.0],
+        "of the eight that were there and awake"
+    );
     assert_eq!(metrics.times.summary[0].median, 50.0);
 
     let delivery = &metrics.delivery;
@@ -220,8 +275,18 @@ fn times_and_deliveries_are_those_of_the_script() {
     assert!(!delivery.exactly_once());
     assert_eq!(delivery.disagreements, 0);
 
-    let [sleeper] = delivery.sleepers.as_slice() else { panic!("{:?}", delivery.sleepers) };
-    assert_eq!((sleeper.name.as_str(), sleeper.missed, sleeper.caught_up, sleeper.learnt_asleep), ("n009", 1, 1, 0));
+    let [sleeper] = delivery.sleepers.as_slice() else {
+        panic!("{:?}", delivery.sleepers)
+    };
+    assert_eq!(
+        (
+            sleeper.name.as_str(),
+            sleeper.missed,
+            sleeper.caught_up,
+            sleeper.learnt_asleep
+        ),
+        ("n009", 1, 1, 0)
+    );
     assert_eq!((sleeper.slept_ms, sleeper.catch_up_ms), (Some(1000.0), Some(250.0)));
 
     assert_eq!(metrics.paths.via[&Via::Push], 3);
@@ -229,9 +294,15 @@ fn times_and_deliveries_are_those_of_the_script() {
     assert_eq!(metrics.paths.hops[&2], 6);
 
     let words = words(&study);
-    has(&words, "19 of 19 deliveries were made, 0 were missed, 1 were made twice");
+    has(
+        &words,
+        "19 of 19 deliveries were made, 0 were missed, 1 were made twice",
+    );
     has(&words, "N = 10 · faulty | n009 | 1000 | 1000 | 1 | 1 | 250 | 0");
-    has(&words, "No law is fitted: fewer than two sizes have a finite median of at least 3 events (left out: N = 10)");
+    has(
+        &words,
+        "No law is fitted: fewer than two sizes have a finite median of at least 3 events (left out: N = 10)",
+    );
 }
 
 #[test]
@@ -239,18 +310,29 @@ fn failure_detection_is_that_of_the_script() {
     let (study, _) = study("answers-detection", &script());
     let detection = &metrics(&study).detection;
 
-    let [crash] = detection.crashes.as_slice() else { panic!("{:?}", detection.crashes) };
+    let [crash] = detection.crashes.as_slice() else {
+        panic!("{:?}", detection.crashes)
+    };
     assert_eq!(
         (crash.name.as_str(), crash.survivors, crash.declared_dead),
         ("n010", 9, 8),
         "the sleeper never noticed"
     );
-    assert_eq!((crash.first_suspect_ms, crash.first_ms, crash.last_ms), (Some(300.0), Some(500.0), Some(570.0)));
+    assert_eq!(
+        (crash.first_suspect_ms, crash.first_ms, crash.last_ms),
+        (Some(300.0), Some(500.0), Some(570.0))
+    );
     assert_eq!(detection.crashes_found(), 0, "not by every survivor");
 
-    assert_eq!((detection.suspicions, detection.false_suspicions, detection.refutations), (8 + 1 + 1, 2, 1));
+    assert_eq!(
+        (detection.suspicions, detection.false_suspicions, detection.refutations),
+        (8 + 1 + 1, 2, 1)
+    );
     assert_eq!((detection.false_deaths.len(), detection.false_deaths_awake()), (2, 1));
-    assert_eq!((detection.sleepers_suspected, detection.sleepers_declared_dead), ((1, 1), 1));
+    assert_eq!(
+        (detection.sleepers_suspected, detection.sleepers_declared_dead),
+        ((1, 1), 1)
+    );
 
     let words = words(&study);
     has(
@@ -271,17 +353,30 @@ fn faults_and_traffic_are_those_of_the_script() {
     assert_eq!((loss.trials, loss.dropped), (9_000, 9 * 120));
     let z = loss.z.expect("uncertain");
     assert!((z - 180.0 / (9_000.0f64 * 0.1 * 0.9).sqrt()).abs() < 1e-9, "{z}");
-    assert!(metrics.faults.faults.iter().all(|fault| fault.happened), "{:?}", metrics.faults.faults);
+    assert!(
+        metrics.faults.faults.iter().all(|fault| fault.happened),
+        "{:?}",
+        metrics.faults.faults
+    );
 
     let traffic = metrics.traffic.expect("counts");
-    assert_eq!((traffic.nodes, traffic.datagrams_per_second, traffic.bytes_per_second), (9, 20.0, 1000.0));
-    assert_eq!((traffic.datagrams_per_event, traffic.bytes_per_event), (Some(100.0), Some(5000.0)));
+    assert_eq!(
+        (traffic.nodes, traffic.datagrams_per_second, traffic.bytes_per_second),
+        (9, 20.0, 1000.0)
+    );
+    assert_eq!(
+        (traffic.datagrams_per_event, traffic.bytes_per_event),
+        (Some(100.0), Some(5000.0))
+    );
     assert!(traffic.cpu_share.is_some_and(|share| (share - 0.02).abs() < 1e-12));
 
     let words = words(&study);
     has(&words, "9000 | 900.0 | 1080 | 10.00 % | 12.0 %");
     has(&words, "+6.32");
-    has(&words, "1 awakenings, longest sleep 1000 ms; 30 datagrams dropped asleep");
+    has(
+        &words,
+        "1 awakenings, longest sleep 1000 ms; 30 datagrams dropped asleep",
+    );
 }
 
 #[test]
@@ -295,7 +390,10 @@ fn a_fault_that_left_no_trace_is_cried_out() {
 
     let (study, _) = study("answers-no-evidence", &script);
     let words = words(&study);
-    has(&words, "nothing shows that the fault \"sleep 1s of n009 after 1s\" happened");
+    has(
+        &words,
+        "nothing shows that the fault \"sleep 1s of n009 after 1s\" happened",
+    );
 }
 
 #[test]
@@ -306,7 +404,12 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
         start(&mut script, event, t0);
         let reached = if event == 0 { 10 } else { 9 };
         for index in 1..reached {
-            script.node(0, index, t0 + u64::from(index) * 10 * MS, learns(u64::from(event), 1, Via::Push));
+            script.node(
+                0,
+                index,
+                t0 + u64::from(index) * 10 * MS,
+                learns(u64::from(event), 1, Via::Push),
+            );
         }
         settle(&mut script, u64::from(event), t0 + 900 * MS, 10, reached);
     }
@@ -315,7 +418,10 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
     let (study, folder) = study("answers-missing", &script);
     let metrics = metrics(&study);
     assert_eq!(metrics.times.events[1], [40.0, 80.0, f64::INFINITY, f64::INFINITY]);
-    assert_eq!((metrics.times.summary[3].median, metrics.times.summary[3].censored), (f64::INFINITY, 1));
+    assert_eq!(
+        (metrics.times.summary[3].median, metrics.times.summary[3].censored),
+        (f64::INFINITY, 1)
+    );
     assert_eq!(metrics.delivery.unsettled, [(1, 1)]);
 
     let words = words(&study);
@@ -325,7 +431,13 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
 
     write(&study, &folder).expect("a report");
     let times = fs::read_to_string(folder.join("times.csv")).expect("times");
-    assert!(times.lines().nth(2).is_some_and(|row| row.ends_with("0.040000000,0.080000000,,,9,0,")), "{times}");
+    assert!(
+        times
+            .lines()
+            .nth(2)
+            .is_some_and(|row| row.ends_with("0.040000000,0.080000000,,,9,0,")),
+        "{times}"
+    );
 }
 
 #[test]
@@ -393,14 +505,24 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
         script.node(0, index, at, RecordBody::Faults(most));
         script.node(0, index, at, learns(1, u8::MAX, Via::Push));
         let event = EventKey::new(addr(index), u64::MAX);
-        script.node(0, index, at, RecordBody::EventStarted { event, index: u32::MAX, payload_bytes: u32::MAX });
+        script.node(
+            0,
+            index,
+            at,
+            RecordBody::EventStarted { event, index: u32::MAX, payload_bytes: u32::MAX },
+        );
         script.node(0, index, at, RecordBody::FaultApplied { fault: u32::MAX, active: true });
         let state = MemberState::Dead;
         script.node(
             0,
             index,
             0,
-            RecordBody::MemberChanged { member: addr(2), state, incarnation: u32::MAX, from: None },
+            RecordBody::MemberChanged {
+                member: addr(2),
+                state,
+                incarnation: u32::MAX,
+                from: None,
+            },
         );
     }
     script.lines.last_mut().expect("there are lines").record.number = u64::MAX;

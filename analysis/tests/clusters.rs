@@ -23,14 +23,25 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
     let is_received = |what: &RecordBody| matches!(what, RecordBody::EventReceived { .. });
     lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > t0(2)));
 
-    let informed =
-        |what: &RecordBody| if let RecordBody::EventCompleted { informed, .. } = what { *informed } else { 0 };
+    let informed = |what: &RecordBody| {
+        if let RecordBody::EventCompleted { informed, .. } = what {
+            *informed
+        } else {
+            0
+        }
+    };
     assert_eq!(lines.iter().map(|line| informed(&line.record.what)).sum::<u32>(), 190);
 
     let (said, report) = sweep.analyse();
     for text in [&said, &report] {
-        has(text, "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.");
-        has(text, "only 190 of 320 deliveries were in time; 122 came after the wait for their event");
+        has(
+            text,
+            "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.",
+        );
+        has(
+            text,
+            "only 190 of 320 deliveries were in time; 122 came after the wait for their event",
+        );
     }
     has(&report, "312 of 320 deliveries were made");
     has(&said, "32 no faults 10 97.5 % no 100 1900 not reached");
@@ -38,20 +49,32 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
 
     let times = sweep.file("times.csv");
     has(&times, "t100_s,in_time,late,all_in_time_s\n");
-    has(&times, ",32,32,0,0,0.100000000,1.900000000,1.900000000,1.900000000,19,13,\n");
+    has(
+        &times,
+        ",32,32,0,0,0.100000000,1.900000000,1.900000000,1.900000000,19,13,\n",
+    );
 }
 
 #[test]
 fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
     let (said, report) = Sweep::of_medians(&[90, 100, 110]).analyse();
     assert!(!said.contains("warning"), "{said}");
-    has(&report, "The median event reached all 4 nodes in 100 ms (slowest: 130 ms).");
+    has(
+        &report,
+        "The median event reached all 4 nodes in 100 ms (slowest: 130 ms).",
+    );
     has(&report, "| 4 | no faults | 100 | 75.2–125 | 130 | 3 | 9 | 100 % | 0 |");
-    has(&report, "36 of 36 deliveries were made, 0 were missed, 0 were made twice");
+    has(
+        &report,
+        "36 of 36 deliveries were made, 0 were missed, 0 were made twice",
+    );
     has(&report, "N = 4 is the only size");
     has(&report, "this result is itself simulated");
     // Neither joining nor idle time is a cost of the run.
-    has(&report, "| N = 4 · no faults · run 2 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |");
+    has(
+        &report,
+        "| N = 4 · no faults · run 2 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |",
+    );
 }
 
 #[test]
@@ -60,8 +83,12 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     // Writes a band of 41 simulated clusters whose times rise from `least` in steps of 1 ms, followed by the rows
     // `last`, and analyses the result.
     let simulate = |least: u32, last: &str| {
-        let rows =
-            (0..41).map(|cluster| format!("4,no faults,{cluster},1,0\n4,no faults,{cluster},4,{}\n", least + cluster));
+        let rows = (0..41).map(|cluster| {
+            format!(
+                "4,no faults,{cluster},1,0\n4,no faults,{cluster},4,{}\n",
+                least + cluster
+            )
+        });
         let text = format!("size,setting,cluster,informed,ms\n{}{last}", rows.collect::<String>());
         fs::write(sweep.folder.path().join("simulated.csv"), text).expect("written");
         sweep.analyse()
@@ -70,7 +97,10 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     has(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
     has(&simulate(59, "").0, "60.0–98.0 within");
     has(&simulate(30, "").0, "31.0–69.0 ▲ ABOVE");
-    has(&simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0, "201–∞ ▼ BELOW");
+    has(
+        &simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0,
+        "201–∞ ▼ BELOW",
+    );
 
     let html = sweep.file("report.html");
     let order = [
@@ -86,14 +116,23 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     assert!(places.is_sorted(), "{places:?}");
 
     let (said, report) = simulate(80, "4,no faults,41,4,NaN\n");
-    has(&said, "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.");
-    has(&report, "There is no band of simulated clusters: simulated.csv cannot be used");
+    has(
+        &said,
+        "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.",
+    );
+    has(
+        &report,
+        "There is no band of simulated clusters: simulated.csv cannot be used",
+    );
 }
 
 #[test]
 fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
     let mut sweep = Sweep::new("repeat = 2", 4, 1, "");
-    has(&sweep.analyse().0, "There is no result: the log has no events.\nwarning: The log has 0 runs, the plan has 2.");
+    has(
+        &sweep.analyse().0,
+        "There is no result: the log has no events.\nwarning: The log has 0 runs, the plan has 2.",
+    );
 
     sweep.part = Part::new(2, 2);
     sweep.cluster(
@@ -101,8 +140,12 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
         |_, _| 5,
         |script| {
             for incarnation in 0..300 {
-                let what =
-                    RecordBody::MemberChanged { member: addr(3), state: MemberState::Suspect, incarnation, from: None };
+                let what = RecordBody::MemberChanged {
+                    member: addr(3),
+                    state: MemberState::Suspect,
+                    incarnation,
+                    from: None,
+                };
                 script.node(1, incarnation % 2, BEGIN, what);
             }
         },
@@ -110,7 +153,10 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
 
     let (said, _) = sweep.analyse();
     has(&said, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
-    has(&said, "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second");
+    has(
+        &said,
+        "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second",
+    );
 }
 
 #[test]
@@ -146,7 +192,12 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
                 })
             };
             script.tell(0, "network/n002", BEGIN, counts(500, 70));
-            script.tell(0, "network/n002", BEGIN, RecordBody::FaultApplied { fault: 0, active: true });
+            script.tell(
+                0,
+                "network/n002",
+                BEGIN,
+                RecordBody::FaultApplied { fault: 0, active: true },
+            );
             script.tell(0, "network/n002", END, counts(10_500, 1_220));
             let counts = [
                 ("frames", 9_000),
@@ -158,14 +209,19 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
                 0,
                 "network",
                 END,
-                RecordBody::Counters { counts: counts.map(|(name, n)| (name.to_owned(), n)).into() },
+                RecordBody::Counters {
+                    counts: counts.map(|(name, n)| (name.to_owned(), n)).into(),
+                },
             );
         },
     );
 
     let (said, report) = sweep.analyse();
     has(&report, "4 of 4 deliveries were made");
-    has(&report, "in bursts of 5 | 0 | 1 | 1150 of 10000 datagrams tried were lost | yes | network |");
+    has(
+        &report,
+        "in bursts of 5 | 0 | 1 | 1150 of 10000 datagrams tried were lost | yes | network |",
+    );
     // With independent losses, 1,150 would be five standard deviations above the mean. Bursts multiply the variance by
     // eight.
     has(&report, "| +1.77 |");
@@ -191,7 +247,11 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
                 script.master(
                     0,
                     at,
-                    RecordBody::FaultOrdered { fault: fault + node - 2, text, target: node_name(node) },
+                    RecordBody::FaultOrdered {
+                        fault: fault + node - 2,
+                        text,
+                        target: node_name(node),
+                    },
                 );
             }
             script.master(0, at, RecordBody::NodeKilled { name: node_name(4) });
@@ -220,11 +280,26 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
     };
 
     for (medians, tolerance, code, part) in [
-        (&[297, 300, 303][..], "10%", 1, "ratio 1.500, 95 % interval 1.466 to 1.534 (3 clusters against 3): SLOWER"),
+        (
+            &[297, 300, 303][..],
+            "10%",
+            1,
+            "ratio 1.500, 95 % interval 1.466 to 1.534 (3 clusters against 3): SLOWER",
+        ),
         (&[297, 300, 303], "60 %", 0, "passes\n"),
-        (&[200, 240, 280], "10%", 0, "passes, but the interval reaches beyond 1.100"),
+        (
+            &[200, 240, 280],
+            "10%",
+            0,
+            "passes, but the interval reaches beyond 1.100",
+        ),
         (&[200, 200, 1_600], "10%", 1, "did not reach all nodes in time"),
-        (&[200, 200], "10%", 2, "an interval needs 3 complete clusters, and the candidate has 2"),
+        (
+            &[200, 200],
+            "10%",
+            2,
+            "an interval needs 3 complete clusters, and the candidate has 2",
+        ),
         (&[200], "0.1", 2, "expected a percentage"),
     ] {
         let (found, said) = compare(medians, tolerance);
@@ -253,7 +328,13 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         for run in 0..clusters {
             sweep.cluster(
                 run,
-                |event, node| if event < lost && node == 3 { 1_900 } else { 100 + u64::from(run) },
+                |event, node| {
+                    if event < lost && node == 3 {
+                        1_900
+                    } else {
+                        100 + u64::from(run)
+                    }
+                },
                 |_| {},
             );
         }
@@ -264,21 +345,53 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
     let named = "UNFINISHED events: 3 of 30 in the candidate, 0 of 30 in the baseline";
     for (a, b, options, code, part) in [
         (&whole, &lossy, &[][..], 0, named),
-        (&whole, &lossy, &["--fail-if-slower=10%"], 0, "the median is not slower; UNFINISHED events: 3 of 30"),
-        (&whole, &lossy, &["--fail-if-unfinished", "--fail-if-slower=10%"], 1, "has unfinished events (3)"),
-        (&lossy, &whole, &["--fail-if-unfinished"], 0, "unfinished events: 0 of 30 in the candidate, 3 of 30"),
-        (&whole, &stopped, &["--fail-if-unfinished"], 2, "the candidate's complete runs have 20 of 30 events"),
+        (
+            &whole,
+            &lossy,
+            &["--fail-if-slower=10%"],
+            0,
+            "the median is not slower; UNFINISHED events: 3 of 30",
+        ),
+        (
+            &whole,
+            &lossy,
+            &["--fail-if-unfinished", "--fail-if-slower=10%"],
+            1,
+            "has unfinished events (3)",
+        ),
+        (
+            &lossy,
+            &whole,
+            &["--fail-if-unfinished"],
+            0,
+            "unfinished events: 0 of 30 in the candidate, 3 of 30",
+        ),
+        (
+            &whole,
+            &stopped,
+            &["--fail-if-unfinished"],
+            2,
+            "the candidate's complete runs have 20 of 30 events",
+        ),
     ] {
         let (a, b) = (a.write(), b.write());
-        let arguments = ["compare".as_ref(), &*a, &*b].into_iter().chain(options.iter().map(Path::new));
+        let arguments = ["compare".as_ref(), &*a, &*b]
+            .into_iter()
+            .chain(options.iter().map(Path::new));
         let (found, said) = run(&arguments.collect::<Vec<_>>());
         has(&said, part);
         assert!(found == code && !said.contains("passes"), "{found}: {said}");
     }
 
     has(&lossy.file("comparison/comparison.md"), named);
-    has(&lossy.file("comparison/tables/compare-verdicts.csv"), "\n4,no faults,0,30,3,30,1,");
-    has(&lossy.file("comparison/tables/compare-times.csv"), "\n4,no faults,t50,101,100,102,101,100,102,0,");
+    has(
+        &lossy.file("comparison/tables/compare-verdicts.csv"),
+        "\n4,no faults,0,30,3,30,1,",
+    );
+    has(
+        &lossy.file("comparison/tables/compare-times.csv"),
+        "\n4,no faults,t50,101,100,102,101,100,102,0,",
+    );
 }
 
 #[test]
@@ -301,26 +414,45 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
     sweep.cluster(0, |_, _| 5, |_| {});
 
     let (_, report) = sweep.analyse();
-    let files: Vec<&str> =
-        report.lines().filter_map(|line| line.split_once("](tables/")?.1.strip_suffix(')')).collect();
+    let files: Vec<&str> = report
+        .lines()
+        .filter_map(|line| line.split_once("](tables/")?.1.strip_suffix(')'))
+        .collect();
     assert_eq!(files.len(), report.matches("\n|---").count());
-    for file in files.iter().map(|name| format!("tables/{name}")).chain(["curves.csv", "times.csv"].map(String::from)) {
+    for file in files
+        .iter()
+        .map(|name| format!("tables/{name}"))
+        .chain(["curves.csv", "times.csv"].map(String::from))
+    {
         let text = sweep.file(&file);
-        let mut cells = csv::Reader::from_reader(text.as_bytes()).into_records().map(|row| row.expect("equal rows"));
-        assert!(cells.all(|row| row.iter().all(|cell| !cell.starts_with('=') && cell != "–")), "{text}");
+        let mut cells = csv::Reader::from_reader(text.as_bytes())
+            .into_records()
+            .map(|row| row.expect("equal rows"));
+        assert!(
+            cells.all(|row| row.iter().all(|cell| !cell.starts_with('=') && cell != "–")),
+            "{text}"
+        );
     }
 
     let cost = sweep.file("tables/cost.csv");
     has(&cost, "run,size,setting,nodes,duration_s,datagrams_per_s,");
     has(&cost, "\n0,4,\"'=1+1, <b>\",4,20,10,10,500,50,,,,0,3,150\n");
 
-    let figures = [("informed", "Informed nodes against time"), ("run-00-n4-1-1-b", "Spread of 3 events")];
-    figures.iter().for_each(|(name, title)| has(&sweep.file(&format!("plots/{name}.svg")), title));
+    let figures = [
+        ("informed", "Informed nodes against time"),
+        ("run-00-n4-1-1-b", "Spread of 3 events"),
+    ];
+    figures
+        .iter()
+        .for_each(|(name, title)| has(&sweep.file(&format!("plots/{name}.svg")), title));
 
     assert_eq!(run(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
     for (name, title) in figures {
         let svg = sweep.file(&format!("plots/{name}.svg"));
-        assert!(!svg.contains(title) && !svg.contains("setting: ") && svg.contains("informed nodes"), "{svg}");
+        assert!(
+            !svg.contains(title) && !svg.contains("setting: ") && svg.contains("informed nodes"),
+            "{svg}"
+        );
         has(&sweep.file("report.html"), title);
     }
 }
@@ -337,7 +469,10 @@ fn every_command_that_writes_csv_files_can_write_plain_names() {
     for (command, files) in [
         (&[result][..], &["curves.csv", "times.csv", "tables/summary.csv"][..]),
         (&["merge", result], &["latest/times.csv"]),
-        (&["compare", result, result, "--fail-if-unfinished"], &["tables/compare-verdicts.csv"]),
+        (
+            &["compare", result, result, "--fail-if-unfinished"],
+            &["tables/compare-verdicts.csv"],
+        ),
         (&["peers", result, "--theirs", result], &["tables/peers-events.csv"]),
     ] {
         let out = TempDir::new().expect("a folder");
@@ -378,6 +513,9 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
     for _ in 0..2 {
         let (code, said) = merge();
         has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
-        assert!(code == 0 && !said.contains("warning") && results.path().join("latest/report.html").exists(), "{said}");
+        assert!(
+            code == 0 && !said.contains("warning") && results.path().join("latest/report.html").exists(),
+            "{said}"
+        );
     }
 }

@@ -36,12 +36,22 @@ fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
 /// Runs `gossip-analysis compare` on two results.
 fn compare(a: &Path, b: &Path, out: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
-    command.arg("compare").args([a, b]).arg("--out").arg(out).output().expect("the program starts")
+    command
+        .arg("compare")
+        .args([a, b])
+        .arg("--out")
+        .arg(out)
+        .output()
+        .expect("the program starts")
 }
 
 /// Returns the standard output, followed by the standard error.
 fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 #[test]
@@ -52,11 +62,21 @@ fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
 
     let output = compare(&a, &b, &folder.join("out"));
     assert!(output.status.success(), "{}", text(&output));
-    assert!(text(&output).contains("N = 32, no faults: The spread curves are not told apart"), "{}", text(&output));
+    assert!(
+        text(&output).contains("N = 32, no faults: The spread curves are not told apart"),
+        "{}",
+        text(&output)
+    );
 
     for name in ["comparison.html", "comparison.md"] {
         let page = fs::read_to_string(folder.join("out").join(name)).expect("it is written");
-        for part in ["energy distance ", "t50", "t100", "datagrams per node and second", "KS distance"] {
+        for part in [
+            "energy distance ",
+            "t50",
+            "t100",
+            "datagrams per node and second",
+            "KS distance",
+        ] {
             assert!(page.contains(part), "{name} lacks {part}");
         }
     }
@@ -75,19 +95,31 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
     let folder = folder("comparison-differs");
     let [a, mut b] = [1, 2].map(|seed| load(&result(&folder, seed, "")).expect("a log"));
     for event in &mut b.runs[0].events {
-        event.learnt.values_mut().for_each(|learning| learning.at += (LATE_MS * 1e6) as i64);
+        event
+            .learnt
+            .values_mut()
+            .for_each(|learning| learning.at += (LATE_MS * 1e6) as i64);
     }
 
     let compared = Comparison::of([std::slice::from_ref(&a), std::slice::from_ref(&b)]);
     let run = &compared.runs[0];
-    assert!(run.differs() && run.energy.p <= 0.001 && run.area.p <= 0.001, "{:?} {:?}", run.energy, run.area);
+    assert!(
+        run.differs() && run.energy.p <= 0.001 && run.area.p <= 0.001,
+        "{:?} {:?}",
+        run.energy,
+        run.area
+    );
     assert!(run.area.ms > run.area.by_chance_ms);
 
     for time in &run.times {
         let distance = time.distance.expect("all were reached");
         assert!((distance.difference - (time.medians[1] - time.medians[0])).abs() < 1e-9);
         let interval = distance.interval;
-        assert!(interval.low > 0.0 && interval.low < LATE_MS && LATE_MS < interval.high, "{}: {distance:?}", time.name);
+        assert!(
+            interval.low > 0.0 && interval.low < LATE_MS && LATE_MS < interval.high,
+            "{}: {distance:?}",
+            time.name
+        );
         assert!(time.adjusted_p <= 0.01, "{}: {time:?}", time.name);
     }
 
@@ -103,16 +135,31 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
     let results: Vec<PathBuf> = (1..=8).map(|seed| result(&folder, seed, "")).collect();
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
-    command.arg("compare").arg(&results[0]).args(&results[3..]).arg("--beside").arg(&results[1]);
-    command.arg("--beside").arg(&results[2]).arg("--out").arg(folder.join("out"));
+    command
+        .arg("compare")
+        .arg(&results[0])
+        .args(&results[3..])
+        .arg("--beside")
+        .arg(&results[1]);
+    command
+        .arg("--beside")
+        .arg(&results[2])
+        .arg("--out")
+        .arg(folder.join("out"));
     let output = command.output().expect("the program starts");
 
     assert!(output.status.success(), "{}", text(&output));
     // There are 56 ways to choose three of eight clusters.
     let said = text(&output);
-    assert!(said.contains("are not told apart") && said.contains("3 against 5 can give no less than 0.0179"), "{said}");
+    assert!(
+        said.contains("are not told apart") && said.contains("3 against 5 can give no less than 0.0179"),
+        "{said}"
+    );
     let page = fs::read_to_string(folder.join("out/comparison.md")).expect("it is written");
-    assert!(page.contains("The unit is the cluster") && page.contains("(5 clusters)"), "{page}");
+    assert!(
+        page.contains("The unit is the cluster") && page.contains("(5 clusters)"),
+        "{page}"
+    );
 
     // Now every delivery in the five clusters of the second side is delayed by 60 ms.
     let load = |path: &PathBuf| load(path).expect("a log");
@@ -124,10 +171,18 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
     let compared = Comparison::of([&early, &late]);
     let run = &compared.runs[0];
     assert!(run.differs() && run.clusters == [3, 5], "{:?}", run.energy);
-    assert_eq!(run.energy.p, 1.0 / 56.0, "no other way to part them puts them as far apart");
+    assert_eq!(
+        run.energy.p,
+        1.0 / 56.0,
+        "no other way to part them puts them as far apart"
+    );
     for time in &run.times {
         let [a, b] = time.of_clusters.map(|range| range.expect("several clusters"));
-        assert!(a.low <= time.medians[0] && time.medians[0] <= a.high && a.high < b.low, "{}: {time:?}", time.name);
+        assert!(
+            a.low <= time.medians[0] && time.medians[0] <= a.high && a.high < b.low,
+            "{}: {time:?}",
+            time.name
+        );
         assert_eq!(time.lag_one, [None, None]);
     }
 }

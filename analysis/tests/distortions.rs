@@ -32,29 +32,48 @@ fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
 fn an_event_of_a_stream_is_late_by_its_own_start() {
     let sweep = stream_with_a_late_event(|_| {});
     let (said, _) = sweep.analyse();
-    has(&said, "11 of 12 deliveries were in time. The spread was incomplete for 1 of 3 events.");
+    has(
+        &said,
+        "11 of 12 deliveries were in time. The spread was incomplete for 1 of 3 events.",
+    );
     has(&said, "1 came after the wait for their event");
 
     let result = sweep.folder.path();
     let out = result.join("comparison");
-    let (code, said) =
-        run(&[Path::new("compare"), result, result, Path::new("--fail-if-unfinished"), Path::new("--out"), &out]);
+    let (code, said) = run(&[
+        Path::new("compare"),
+        result,
+        result,
+        Path::new("--fail-if-unfinished"),
+        Path::new("--out"),
+        &out,
+    ]);
     assert_eq!(code, 1, "{said}");
 }
 
 #[test]
 fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let crash = |script: &mut Script| {
-        script.master(0, synthetic::sweep::t0(2) + 1_000 * MS, RecordBody::NodeKilled { name: node_name(3) });
+        script.master(
+            0,
+            synthetic::sweep::t0(2) + 1_000 * MS,
+            RecordBody::NodeKilled { name: node_name(3) },
+        );
     };
-    has(&stream_with_a_late_event(crash).analyse().0, "The spread was incomplete for 1 of 3 events.");
+    has(
+        &stream_with_a_late_event(crash).analyse().0,
+        "The spread was incomplete for 1 of 3 events.",
+    );
 }
 
 #[test]
 fn the_headline_counts_the_unfinished_clusters_and_times_the_others() {
     let sweep = Sweep::of_medians(&[100, 200, 1_900]);
     let (said, _) = sweep.analyse();
-    has(&said, "did not reach all 4 nodes in time in 1 of 3 clusters (in the others it took 150 ms)");
+    has(
+        &said,
+        "did not reach all 4 nodes in time in 1 of 3 clusters (in the others it took 150 ms)",
+    );
 
     let table = sweep.file("tables/summary.csv");
     has(&table, ",finished_clusters,finished_all_know_ms\n");
@@ -68,13 +87,25 @@ fn slow_reads_draw_a_warning_only_if_they_are_a_large_part_of_the_result() {
         let mut sweep = Sweep::new("program = [\"./node\"]\ntopology = \"line\"", 4, 3, "");
         sweep.backend = Backend::Local;
         let counts = [("reads", 10), ("read_waits", 10), ("read_wait_ns", 10 * read_ms * MS)];
-        let counters = RecordBody::Counters { counts: counts.map(|(name, count)| (name.to_owned(), count)).into() };
-        sweep.cluster(0, |_, node| 200 * u64::from(node), |script| script.node(0, 1, END, counters.clone()));
+        let counters = RecordBody::Counters {
+            counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
+        };
+        sweep.cluster(
+            0,
+            |_, node| 200 * u64::from(node),
+            |script| script.node(0, 1, END, counters.clone()),
+        );
         sweep.analyse().0
     };
 
     let said = analyse(100);
-    has(&said, "the machine was overloaded, or the program is slow. On average the program took 100 ms");
-    has(&said, "Over about 3 hops that is a large part of the median event's 600 ms.");
+    has(
+        &said,
+        "the machine was overloaded, or the program is slow. On average the program took 100 ms",
+    );
+    has(
+        &said,
+        "Over about 3 hops that is a large part of the median event's 600 ms.",
+    );
     assert!(!analyse(10).contains("overloaded"));
 }

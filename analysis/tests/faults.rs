@@ -12,7 +12,11 @@ use synthetic::{MS, Script, addr};
 /// in TOML, and `more` adds further records.
 fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 10, &format!("[[setting]]\nname = \"s\"\nfault = [{faults}]"));
-    let counts = FaultCounts { partition_dropped: 9, sleep_dropped: 9, ..FaultCounts::default() };
+    let counts = FaultCounts {
+        partition_dropped: 9,
+        sleep_dropped: 9,
+        ..FaultCounts::default()
+    };
     sweep.cluster(
         0,
         |_, _| 5,
@@ -26,7 +30,15 @@ fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
 
 /// Records that the master orders a fault at a node.
 fn order(script: &mut Script, fault: u32, node: u32, at: u64) {
-    script.master(0, at, RecordBody::FaultOrdered { fault, text: String::new(), target: node_name(node) });
+    script.master(
+        0,
+        at,
+        RecordBody::FaultOrdered {
+            fault,
+            text: String::new(),
+            target: node_name(node),
+        },
+    );
 }
 
 /// Records that a fault is ordered at node 3, and is in effect there between `from` and `to`.
@@ -50,7 +62,11 @@ const PARTITION: &str = "{ partition = { duration = \"3s\" }, nodes = { random =
 fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
     // The partition begins after the last event, or lasts from the start until just before the second event, or covers
     // half of the events.
-    for (from, to, met) in [(t0(9) + 10 * MS, END, 0), (BEGIN, t0(1) - MS, 1), (BEGIN, t0(4) + MS, 5)] {
+    for (from, to, met) in [
+        (t0(9) + 10 * MS, END, 0),
+        (BEGIN, t0(1) - MS, 1),
+        (BEGIN, t0(4) + MS, 5),
+    ] {
         let sweep = with(PARTITION, |script| period(script, 0, from, to));
         let (said, report) = sweep.analyse();
 
@@ -58,7 +74,11 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
         has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
         let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
         assert_eq!(said.contains(&warning), met < 5, "{said}");
-        assert_eq!(said.contains(r#""at", "duration" or "repeat", or set "every""#), met < 5, "{said}");
+        assert_eq!(
+            said.contains(r#""at", "duration" or "repeat", or set "every""#),
+            met < 5,
+            "{said}"
+        );
     }
 }
 
@@ -94,15 +114,28 @@ fn each_crash_of_a_node_has_its_own_detection_and_curve() {
                 learn(script, MemberState::Dead, at);
             }
             script.restart(3);
-            script.master(0, at + 1_000 * MS, RecordBody::NodeAdded { name: node_name(3), addr: addr(3) });
+            script.master(
+                0,
+                at + 1_000 * MS,
+                RecordBody::NodeAdded { name: node_name(3), addr: addr(3) },
+            );
         }
     });
 
     let (_, report) = sweep.analyse();
-    has(&report, "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |");
+    has(
+        &report,
+        "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |",
+    );
     has(&report, "1 of 2 crashes were detected");
-    has(&sweep.file("tables/crashes.csv"), "\n0,4,s,n004,3,0,,,\n0,4,s,n004,3,3,,100,300\n");
-    has(&sweep.file("departures.csv"), "\n0,4,s,0,crash,n004,3,0.000000000,0\n0,4,s,1,crash,n004,3,0.000000000,0\n");
+    has(
+        &sweep.file("tables/crashes.csv"),
+        "\n0,4,s,n004,3,0,,,\n0,4,s,n004,3,3,,100,300\n",
+    );
+    has(
+        &sweep.file("departures.csv"),
+        "\n0,4,s,0,crash,n004,3,0.000000000,0\n0,4,s,1,crash,n004,3,0.000000000,0\n",
+    );
     has(&sweep.file("plots/crashes-s.svg"), "time since the crash (ms)");
 }
 
@@ -116,16 +149,24 @@ fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
     let (said, report) = sweep.analyse();
     has(&report, "8 of 10 events, 1 before all nodes knew of it");
     has(&report, "](plots/leaves-s.svg)");
-    has(&sweep.file("departures.csv"), ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n");
+    has(
+        &sweep.file("departures.csv"),
+        ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n",
+    );
     assert!(!said.contains("events met"), "{said}");
 }
 
 #[test]
 fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
     let counters = |passed: u64| {
-        let counts =
-            [("bandwidth_passed", passed), ("bandwidth_dropped", passed / 10), ("bandwidth_wait_ns", passed * MS)];
-        RecordBody::Counters { counts: counts.map(|(name, count)| (name.to_owned(), count)).into() }
+        let counts = [
+            ("bandwidth_passed", passed),
+            ("bandwidth_dropped", passed / 10),
+            ("bandwidth_wait_ns", passed * MS),
+        ];
+        RecordBody::Counters {
+            counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
+        }
     };
 
     let fault = "{ bandwidth = { rate = \"1Mbit/s\" } }";
@@ -137,12 +178,18 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
     })
     .analyse();
 
-    has(&report, "| 120 datagrams passed a queue, 12 found it full | yes | node | 10 of 10 events |");
+    has(
+        &report,
+        "| 120 datagrams passed a queue, 12 found it full | yes | node | 10 of 10 events |",
+    );
     has(&report, "| 120 | 12 | 1.00 |");
     has(&report, "the model does not know the fault \"bandwidth 1");
     assert!(!said.contains("warning"), "{said}");
 
-    has(&with(fault, |script| period(script, 0, BEGIN, END)).analyse().0, "happened (no datagram met a queue)");
+    has(
+        &with(fault, |script| period(script, 0, BEGIN, END)).analyse().0,
+        "happened (no datagram met a queue)",
+    );
 }
 
 #[test]
@@ -158,10 +205,15 @@ fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at
         let leave = "{ leave = {}, nodes = { random = 1 } }";
         let mut sweep = with(leave, |script| order(script, 0, node, t0(9) + ms * MS));
 
-        let last = sweep.script.lines.iter_mut().rev().find_map(|line| match &mut line.record.what {
-            RecordBody::EventCompleted { expected, informed, .. } => Some((expected, informed)),
-            _ => None,
-        });
+        let last = sweep
+            .script
+            .lines
+            .iter_mut()
+            .rev()
+            .find_map(|line| match &mut line.record.what {
+                RecordBody::EventCompleted { expected, informed, .. } => Some((expected, informed)),
+                _ => None,
+            });
         let (expected, informed) = last.expect("an event");
         (*expected, *informed) = (3, 3);
 
@@ -172,15 +224,22 @@ fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at
 #[test]
 fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
     for (place, packets, warns) in [("network", 57, true), ("network", 0, false), ("node", 57, false)] {
-        let sweep = with(&PARTITION.replace("} }", &format!("}}, place = \"{place}\" }}")), |script| {
-            period(script, 0, BEGIN, END);
-            let counts = [("unjudged_packets".to_owned(), packets)].into();
-            script.tell(0, "network", END, RecordBody::Counters { counts });
-        });
+        let sweep = with(
+            &PARTITION.replace("} }", &format!("}}, place = \"{place}\" }}")),
+            |script| {
+                period(script, 0, BEGIN, END);
+                let counts = [("unjudged_packets".to_owned(), packets)].into();
+                script.tell(0, "network", END, RecordBody::Counters { counts });
+            },
+        );
 
         let (said, report) = sweep.analyse();
         has(&report, &format!("| – | – | {packets} |"));
-        assert_eq!(said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""), warns, "{said}");
+        assert_eq!(
+            said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""),
+            warns,
+            "{said}"
+        );
     }
 }
 
@@ -188,7 +247,12 @@ fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
 fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
     let faults = "{ crash = {}, nodes = { random = 1 } }, { sleep = { duration = \"1s\" }, nodes = { random = 1 } }";
     for is_crash in [true, false] {
-        let mut sweep = Sweep::new("", 4, 1, &format!("every = \"2s\"\n[[setting]]\nname = \"s\"\nfault = [{faults}]"));
+        let mut sweep = Sweep::new(
+            "",
+            4,
+            1,
+            &format!("every = \"2s\"\n[[setting]]\nname = \"s\"\nfault = [{faults}]"),
+        );
         let at = t0(0) + 1_000 * MS;
         let outage = |script: &mut Script| match is_crash {
             true => script.master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
@@ -210,6 +274,9 @@ fn the_result_names_what_a_sleeper_never_got() {
         |script| period(script, 0, BEGIN, BEGIN + 1_000 * MS),
     );
 
-    sweep.script.lines.retain(|it| it.node != "n004" || !matches!(it.record.what, RecordBody::EventReceived { .. }));
+    sweep
+        .script
+        .lines
+        .retain(|it| it.node != "n004" || !matches!(it.record.what, RecordBody::EventReceived { .. }));
     has(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
 }

@@ -25,7 +25,10 @@ fn result(folder: &Path, seed: u64) -> PathBuf {
 
 /// Returns the cells of the first table row of the page that begins with `begin`.
 fn row<'p>(page: &'p str, begin: &str) -> Vec<&'p str> {
-    let line = page.lines().find(|line| line.starts_with(begin)).unwrap_or_else(|| panic!("no row {begin} in\n{page}"));
+    let line = page
+        .lines()
+        .find(|line| line.starts_with(begin))
+        .unwrap_or_else(|| panic!("no row {begin} in\n{page}"));
     line.trim_matches('|').split('|').map(str::trim).collect()
 }
 
@@ -38,7 +41,13 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let theirs = result(&folder, 2);
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
-    command.arg("peers").arg(&ours).arg("--theirs").arg(&theirs).args(["--name", "the other", "--out"]).arg(&folder);
+    command
+        .arg("peers")
+        .arg(&ours)
+        .arg("--theirs")
+        .arg(&theirs)
+        .args(["--name", "the other", "--out"])
+        .arg(&folder);
     let output = command.output().expect("the program starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let page = fs::read_to_string(folder.join("peers.md")).expect("it is written");
@@ -46,20 +55,31 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let events = row(&page, "| beside | 32 | no faults |");
     assert_eq!(events[3..5], ["40 of 40", "40 of 40"], "{page}");
     // The ratio's cell looks like "1.02 [0.95, 1.1]". The ratio is near 1, because both logs come from the same model.
-    let ratio: f64 = events[9].split(' ').next().and_then(|number| number.parse().ok()).expect("a ratio");
+    let ratio: f64 = events[9]
+        .split(' ')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .expect("a ratio");
     assert!((0.8..1.25).contains(&ratio), "{events:?}");
 
     let table = fs::read_to_string(folder.join("tables/peers-events.csv")).expect("it is written");
     assert!(table.contains("\nbeside,32,no faults,40,40,40,40,"), "{table}");
 
     let (_, membership) = page.split_once("Joining, crashes").expect("a heading");
-    assert_eq!(row(membership, "| beside | 32 | no faults |")[5..7], ["–", "–"], "nobody crashed");
+    assert_eq!(
+        row(membership, "| beside | 32 | no faults |")[5..7],
+        ["–", "–"],
+        "nobody crashed"
+    );
     let crashes = row(membership, "| beside | 32 | crashes |");
     assert_eq!(crashes[5..7], ["2", "2"], "{crashes:?}");
 
     let median = |cell: &str| cell.split(' ').next().and_then(|number| number.parse::<f64>().ok());
     let first = median(crashes[7]).expect("a time");
     let last = median(crashes[9]).expect("a time");
-    assert!(first > 0.0 && first <= last && !crashes[9].contains("never"), "{crashes:?}");
+    assert!(
+        first > 0.0 && first <= last && !crashes[9].contains("never"),
+        "{crashes:?}"
+    );
     assert_eq!(crashes[12..14], ["0", "0"], "{crashes:?}");
 }

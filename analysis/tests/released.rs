@@ -35,7 +35,10 @@ fn assert_table_kept(today: &Path, stored: &Path) {
 
     assert_eq!(today.lines().count(), stored.lines().count(), "{place}");
     for (today, stored) in today.lines().zip(stored.lines()) {
-        assert!(format!("{today},").starts_with(&format!("{stored},")), "{place}: {stored} became {today}");
+        assert!(
+            format!("{today},").starts_with(&format!("{stored},")),
+            "{place}: {stored} became {today}"
+        );
     }
 }
 
@@ -51,14 +54,25 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
             }
 
             let report = read_to_string(result.join("new/report.md")).unwrap();
-            assert_eq!(screen.contains("buddy_system = true"), result.ends_with("retired-key"), "{screen}");
+            assert_eq!(
+                screen.contains("buddy_system = true"),
+                result.ends_with("retired-key"),
+                "{screen}"
+            );
             if result.ends_with("sqrt-tree") {
                 assert_contains(&report, "\"sqrt-tree\" (removed)");
                 let plan = analysis::load::load(&result).unwrap().manifest.plan;
-                assert_contains(&analysis::theory::model(&plan, &plan.settings[0]).unwrap_err(), "sqrt-tree");
+                assert_contains(
+                    &analysis::theory::model(&plan, &plan.settings[0]).unwrap_err(),
+                    "sqrt-tree",
+                );
             } else if lab == "7f75236/lab" {
                 // The simulated result has a sweep, whose report names the strategy of each setting.
-                let strategy = if result.ends_with("sim") { "strategy = \"push-pull\"" } else { "| strategy | Eager" };
+                let strategy = if result.ends_with("sim") {
+                    "strategy = \"push-pull\""
+                } else {
+                    "| strategy | Eager"
+                };
                 assert_contains(&report, strategy);
             } else {
                 assert_contains(&report, "PushPull");
@@ -78,7 +92,10 @@ fn kernel_sweeps_give_the_same_verdicts() {
 #[test]
 fn comparisons_do_not_mistake_a_removed_strategy_for_a_current_one() {
     let copy = unpack("ac33f68");
-    assert_contains(&run(PROGRAM, &copy, "goodness results/sqrt-tree --out new", 0), "no faults: not tested");
+    assert_contains(
+        &run(PROGRAM, &copy, "goodness results/sqrt-tree --out new", 0),
+        "no faults: not tested",
+    );
     let screen = run(PROGRAM, &copy, "compare results/retired-key results/sqrt-tree", 0);
     assert_contains(&screen, "\"sqrt-tree\", which was removed");
 }
@@ -87,11 +104,21 @@ fn comparisons_do_not_mistake_a_removed_strategy_for_a_current_one() {
 #[test]
 fn a_log_of_schema_1_4_opens_with_its_extensions() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("records.jsonl.gz"), include_bytes!("data/schema-1.4.jsonl.gz")).unwrap();
+    std::fs::write(
+        folder.path().join("records.jsonl.gz"),
+        include_bytes!("data/schema-1.4.jsonl.gz"),
+    )
+    .unwrap();
     run("gzip", &folder, "-d records.jsonl.gz", 0);
-    assert_contains(&run(PROGRAM, &folder, ".", 0), "This is part 2/3, with 1 of the plan's 4 runs");
+    assert_contains(
+        &run(PROGRAM, &folder, ".", 0),
+        "This is part 2/3, with 1 of the plan's 4 runs",
+    );
     let report = read_to_string(folder.path().join("report.md")).unwrap();
-    assert_contains(&report, "in bursts of 3 | 6 | 6 | 112 of 1406 datagrams tried were lost | yes | network |");
+    assert_contains(
+        &report,
+        "in bursts of 3 | 6 | 6 | 112 of 1406 datagrams tried were lost | yes | network |",
+    );
     assert_contains(&report, "| 1 of 1 killed | yes | network |");
     assert_contains(&report, "| 1661 | 0 | 23.6 | 91.1 |");
 }
@@ -100,11 +127,24 @@ fn a_log_of_schema_1_4_opens_with_its_extensions() {
 #[test]
 fn a_log_of_schema_1_5_opens_with_its_programs_and_options() {
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("records.jsonl.gz"), include_bytes!("data/schema-1.5.jsonl.gz")).unwrap();
+    std::fs::write(
+        folder.path().join("records.jsonl.gz"),
+        include_bytes!("data/schema-1.5.jsonl.gz"),
+    )
+    .unwrap();
     run("gzip", &folder, "-d records.jsonl.gz", 0);
-    assert_contains(&run(PROGRAM, &folder, ".", 0), "topology edges.txt) it reached all 4 nodes in 24.3 ms");
+    assert_contains(
+        &run(PROGRAM, &folder, ".", 0),
+        "topology edges.txt) it reached all 4 nodes in 24.3 ms",
+    );
     let report = read_to_string(folder.path().join("report.md")).unwrap();
-    assert_contains(&report, "for 300ms at 50 % of the nodes to 1 node, 2 times, every 400ms | 2 | 2 | 15 of 15");
-    assert_contains(&report, "12 datagrams passed a queue, 0 found it full | yes | network | 4 of 4 events");
+    assert_contains(
+        &report,
+        "for 300ms at 50 % of the nodes to 1 node, 2 times, every 400ms | 2 | 2 | 15 of 15",
+    );
+    assert_contains(
+        &report,
+        "12 datagrams passed a queue, 0 found it full | yes | network | 4 of 4 events",
+    );
     assert_contains(&report, "5 requests per node and second to skewed partners");
 }

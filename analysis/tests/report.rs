@@ -62,7 +62,10 @@ fn folder(name: &str) -> PathBuf {
 
 /// Runs `gossip-analysis` with these arguments.
 fn analyse(arguments: &[&Path]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("the program starts")
+    Command::new(env!("CARGO_BIN_EXE_gossip-analysis"))
+        .args(arguments)
+        .output()
+        .expect("the program starts")
 }
 
 fn text(path: &Path) -> String {
@@ -84,7 +87,10 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     let heads = "N setting events delivered once t50 t90 t99 t100 dg/s B/s dg/event B/event crashes false in_time late";
     assert_eq!(lines[0].split_whitespace().collect::<Vec<_>>().join(" "), heads);
     // The heading is followed by one row for each of the six runs (three sizes and two settings).
-    assert!(lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"), "{said}");
+    assert!(
+        lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"),
+        "{said}"
+    );
 
     assert!(said.contains("\nCan gossip inform all N nodes"), "{said}");
 
@@ -124,7 +130,10 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     // Each of the 22 figures is written as SVG and as PNG.
     assert_eq!(pictures.len(), 2 * 22, "{pictures:?}");
     for picture in pictures.iter().filter(|name| name.ends_with(".svg")) {
-        assert!(md.contains(&format!("plots/{picture}")), "{picture} is not in report.md");
+        assert!(
+            md.contains(&format!("plots/{picture}")),
+            "{picture} is not in report.md"
+        );
         let png = fs::read(folder.join("plots").join(picture.replace(".svg", ".png"))).expect("its PNG");
         assert_eq!(&png[..8], b"\x89PNG\r\n\x1a\n");
     }
@@ -192,7 +201,10 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
     let output = analyse(&[&folder.join("records.jsonl"), Path::new("--out"), &out]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(out.join("report.html").is_file() && !folder.join("report.html").exists());
-    assert!(!out.join("plots/run-99-old.svg").exists(), "a picture of another report was left behind");
+    assert!(
+        !out.join("plots/run-99-old.svg").exists(),
+        "a picture of another report was left behind"
+    );
     assert_eq!(text(&out.join("plots/thesis.svg")), "mine");
     let report = text(&out.join("report.md"));
     assert!(report.contains("N = 16 is the only size") && !report.contains("Can gossip"));

@@ -11,8 +11,16 @@ use event_log::record::{FaultCounts, RecordBody};
 use synthetic::sweep::{BEGIN, END, Sweep, has, run};
 
 /// Words that a report uses only when it describes Hearsay.
-const OURS: [&str; 8] =
-    ["strategy", "Eager", "Theory", "prediction", "hops", "Failure detection", "saw each other", "Can gossip"];
+const OURS: [&str; 8] = [
+    "strategy",
+    "Eager",
+    "Theory",
+    "prediction",
+    "hops",
+    "Failure detection",
+    "saw each other",
+    "Can gossip",
+];
 
 /// Asserts that the HTML report has none of the words in `OURS`, and no simulated times.
 #[track_caller]
@@ -25,8 +33,9 @@ fn lacks_ours(sweep: &Sweep) {
 /// Writes `simulated.csv` with three simulated clusters for each setting, from which the report computes its band of
 /// expected times.
 fn add_band(sweep: &Sweep, settings: &[&str]) {
-    let rows =
-        settings.iter().flat_map(|name| (0..3).map(move |cluster| format!("4,{name},{cluster},4,{}\n", 4 + cluster)));
+    let rows = settings
+        .iter()
+        .flat_map(|name| (0..3).map(move |cluster| format!("4,{name},{cluster},4,{}\n", 4 + cluster)));
     let text = format!("size,setting,cluster,informed,ms\n{}", rows.collect::<String>());
     fs::write(sweep.folder.path().join("simulated.csv"), text).expect("written");
 }
@@ -46,7 +55,12 @@ fn a_foreign_node_is_named_with_its_hash_and_gets_none_of_our_models() {
     has(&report, "| program SHA-256 | e3b0c442");
     lacks_ours(&sweep);
 
-    let (code, said) = run(&["goodness".as_ref(), &sweep.write(), "--out".as_ref(), sweep.folder.path()]);
+    let (code, said) = run(&[
+        "goodness".as_ref(),
+        &sweep.write(),
+        "--out".as_ref(),
+        sweep.folder.path(),
+    ]);
     assert!(code == 1 && said.contains("has the program mine.py"), "{said}");
 }
 
@@ -56,8 +70,14 @@ fn a_program_that_loses_a_few_events_is_incomplete_in_the_headline() {
     sweep.cluster(0, |event, _| if event < 2 { 1_900 } else { 60 }, |_| {});
 
     let (said, _) = sweep.analyse();
-    has(&said, "With python3 <node>.py, topology line, the median event reached all 4 nodes in 60.0 ms");
-    has(&said, "deliveries were in time. The spread was incomplete for 2 of 10 events.\n");
+    has(
+        &said,
+        "With python3 <node>.py, topology line, the median event reached all 4 nodes in 60.0 ms",
+    );
+    has(
+        &said,
+        "deliveries were in time. The spread was incomplete for 2 of 10 events.\n",
+    );
     assert!(!sweep.file("report.html").contains("<node>"));
     lacks_ours(&sweep);
 }
@@ -70,11 +90,17 @@ fn programs_stand_beside_hearsay_with_their_cost() {
     sweep.backend = Backend::Local;
     sweep.cluster(0, |_, _| 5, |_| {});
 
-    let sent = |count: u64| RecordBody::Counters { counts: [("messages_sent".to_owned(), count)].into() };
+    let sent = |count: u64| RecordBody::Counters {
+        counts: [("messages_sent".to_owned(), count)].into(),
+    };
     sweep.cluster(
         1,
         |_, _| 20,
-        |script| [(BEGIN, 7), (END, 55)].into_iter().for_each(|(at, n)| script.node(1, 0, at, sent(n))),
+        |script| {
+            [(BEGIN, 7), (END, 55)]
+                .into_iter()
+                .for_each(|(at, n)| script.node(1, 0, at, sent(n)))
+        },
     );
     add_band(&sweep, &["ours", "flood"]);
 
@@ -83,9 +109,15 @@ fn programs_stand_beside_hearsay_with_their_cost() {
         &said,
         "Under \"ours\" the median event reached all 4 nodes in 5.00 ms (slowest: 5.00 ms); under \"flood\" (flood, ",
     );
-    has(&said, "4 flood 20.0 20.0 – – 1 4 100 % 0 – 10.0 500 50.0 12.0 flood, topology total\n");
+    has(
+        &said,
+        "4 flood 20.0 20.0 – – 1 4 100 % 0 – 10.0 500 50.0 12.0 flood, topology total\n",
+    );
     has(&report, "| 4 | ours | 5.00 | 5.00 | 4.05–5.95 | within |");
-    has(&report, "Rings: push with random phases simulated node by node, no fitted parameter: fan-out 2,");
+    has(
+        &report,
+        "Rings: push with random phases simulated node by node, no fitted parameter: fan-out 2,",
+    );
     has(&report, "protocol: fanout = 2");
     assert!(!report.contains("Eager"), "no setting has the plan's protocol");
 
@@ -106,11 +138,20 @@ fn a_sweep_plots_time_and_cost_against_its_values() {
     }
 
     let (said, report) = sweep.analyse();
-    has(&said, "Under \"gossip_interval 50ms\" the median event reached all 4 nodes in 40.0 ms");
+    has(
+        &said,
+        "Under \"gossip_interval 50ms\" the median event reached all 4 nodes in 40.0 ms",
+    );
     has(&said, "incomplete for 3 of 3 events under \"gossip_interval 2s\".");
 
-    let places =
-        ["sweep-time", "sweep-datagrams", "sweep-bytes", "sweep.csv", "informed.svg"].map(|it| report.find(it));
+    let places = [
+        "sweep-time",
+        "sweep-datagrams",
+        "sweep-bytes",
+        "sweep.csv",
+        "informed.svg",
+    ]
+    .map(|it| report.find(it));
     assert!(places[0].is_some() && places.is_sorted(), "{places:?}");
 
     has(&sweep.file("plots/sweep-time.svg"), "gossip_interval (ms, log scale)");
@@ -127,7 +168,12 @@ fn a_sweep_plots_time_and_cost_against_its_values() {
 #[test]
 fn a_loss_at_the_senders_does_not_make_a_protocol_seem_cheaper() {
     let mut sweep = Sweep::new("", 4, 3, "[sweep]\nloss = [0.5]");
-    let counts = FaultCounts { loss_trials: 1_600, loss_expected: 800.0, loss_dropped: 800, ..FaultCounts::default() };
+    let counts = FaultCounts {
+        loss_trials: 1_600,
+        loss_expected: 800.0,
+        loss_dropped: 800,
+        ..FaultCounts::default()
+    };
     sweep.cluster(0, |_, _| 5, |script| script.node(0, 0, END, RecordBody::Faults(counts)));
     sweep.analyse();
     // The 800 datagrams that were lost before they left count as sent, which doubles the 10 per node and second.

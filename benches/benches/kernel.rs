@@ -17,7 +17,12 @@ const STRATEGIES: [(&str, Strategy); 6] = [
 fn chain(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("kernel/chain/1e18");
     for (name, strategy) in STRATEGIES {
-        let spec = Spec { strategy, nodes: 1_000_000_000_000_000_000, loss: 0.05, seed: 1 };
+        let spec = Spec {
+            strategy,
+            nodes: 1_000_000_000_000_000_000,
+            loss: 0.05,
+            seed: 1,
+        };
         let mut run = 0;
         group.bench_function(name, |bencher| {
             bencher.iter(|| {

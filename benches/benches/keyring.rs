@@ -20,7 +20,8 @@ fn node(criterion: &mut Criterion) {
     for (name, keyring) in [("plain", None), ("sealed", Some(&keyring))] {
         let mut node = settled_node(1_000);
         let now = node.poll_timeout().expect("a living node has timers");
-        node.handle(now, Input::Command(Command::SetKeyring { keyring: keyring.cloned() })).expect("it has a session");
+        node.handle(now, Input::Command(Command::SetKeyring { keyring: keyring.cloned() }))
+            .expect("it has a session");
         let sender = Sender { incarnation: 0, digest: node.digest() };
         let mut buffer = [0; 1400];
         let mut counter = 1_000_000;
@@ -68,9 +69,13 @@ fn seal(criterion: &mut Criterion) {
         });
 
         buffer[SEALED_HEADER_LEN..].fill(0);
-        key.seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0)).expect("it fits");
+        key.seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0))
+            .expect("it fits");
         group.bench_function(BenchmarkId::new("open", len), |bencher| {
-            bencher.iter(|| key.open(black_box(&buffer), &seal, &address(0), &mut opened).expect("unchanged"));
+            bencher.iter(|| {
+                key.open(black_box(&buffer), &seal, &address(0), &mut opened)
+                    .expect("unchanged")
+            });
         });
     }
 

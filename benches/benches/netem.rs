@@ -24,7 +24,10 @@ fn judge(criterion: &mut Criterion) {
         });
     };
 
-    let loss = Loss { probability: Probability::new(0.1).expect("a probability"), direction: Direction::Out };
+    let loss = Loss {
+        probability: Probability::new(0.1).expect("a probability"),
+        direction: Direction::Out,
+    };
     let delay = Delay {
         mean: Span::from_millis(20),
         jitter: Span::from_millis(5),
@@ -34,7 +37,10 @@ fn judge(criterion: &mut Criterion) {
 
     run("judge without faults", vec![]);
     run("judge with loss", vec![Impairment::Loss(loss)]);
-    run("judge with loss and normal delay", vec![Impairment::Loss(loss), Impairment::Delay(delay)]);
+    run(
+        "judge with loss and normal delay",
+        vec![Impairment::Loss(loss), Impairment::Delay(delay)],
+    );
     group.finish();
 }
 

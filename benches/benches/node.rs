@@ -24,44 +24,59 @@ fn node(criterion: &mut Criterion) {
             });
         });
 
-        let (known, count) =
-            datagram(sender, &Message::Gossip { answer: false }, (1..size).map(|index| update(index, 0)));
+        let (known, count) = datagram(
+            sender,
+            &Message::Gossip { answer: false },
+            (1..size).map(|index| update(index, 0)),
+        );
         group.throughput(Throughput::Elements(count as u64));
-        group.bench_function(BenchmarkId::new("a datagram full of known updates, per update", size), |bencher| {
-            bencher.iter(|| node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) }).is_ok());
-        });
+        group.bench_function(
+            BenchmarkId::new("a datagram full of known updates, per update", size),
+            |bencher| {
+                bencher.iter(|| {
+                    node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) })
+                        .is_ok()
+                });
+            },
+        );
 
         let mut incarnation = 0;
-        group.bench_function(BenchmarkId::new("a datagram full of fresh updates, per update", size), |bencher| {
-            let fresh = |incarnation: &mut u32| {
-                *incarnation += 1;
-                datagram(
-                    sender,
-                    &Message::Gossip { answer: false },
-                    (1..=count as u32).map(|index| update(index, *incarnation)),
-                )
-                .0
-            };
-            bencher.iter_batched(
-                || fresh(&mut incarnation),
-                |bytes| {
-                    let _ = node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&bytes) });
-                    while node.poll_event().is_some() {}
-                },
-                BatchSize::SmallInput,
-            );
-        });
+        group.bench_function(
+            BenchmarkId::new("a datagram full of fresh updates, per update", size),
+            |bencher| {
+                let fresh = |incarnation: &mut u32| {
+                    *incarnation += 1;
+                    datagram(
+                        sender,
+                        &Message::Gossip { answer: false },
+                        (1..=count as u32).map(|index| update(index, *incarnation)),
+                    )
+                    .0
+                };
+                bencher.iter_batched(
+                    || fresh(&mut incarnation),
+                    |bytes| {
+                        let _ = node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&bytes) });
+                        while node.poll_event().is_some() {}
+                    },
+                    BatchSize::SmallInput,
+                );
+            },
+        );
         drop(node);
 
         let mut node = settled_node(size);
         group.throughput(Throughput::Elements(1));
-        group.bench_function(BenchmarkId::new("next timer served and datagrams encoded", size), |bencher| {
-            bencher.iter(|| {
-                now = node.poll_timeout().expect("a living node has timers").max(now);
-                let _ = node.handle(now, Input::Timeout);
-                drain(&mut node, now);
-            });
-        });
+        group.bench_function(
+            BenchmarkId::new("next timer served and datagrams encoded", size),
+            |bencher| {
+                bencher.iter(|| {
+                    now = node.poll_timeout().expect("a living node has timers").max(now);
+                    let _ = node.handle(now, Input::Timeout);
+                    drain(&mut node, now);
+                });
+            },
+        );
     }
     group.finish();
 }

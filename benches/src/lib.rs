@@ -24,7 +24,12 @@ pub fn address(index: u32) -> SocketAddr {
 #[must_use]
 pub fn update(index: u32, incarnation: u32) -> Item<'static, SocketAddr> {
     let claim = Claim { incarnation, state: MemberState::Alive };
-    Item::Update(Update { addr: address(index), claim, accuser: None, metadata: None })
+    Item::Update(Update {
+        addr: address(index),
+        claim,
+        accuser: None,
+        metadata: None,
+    })
 }
 
 /// Returns a rumor with a payload of 64 bytes.
@@ -71,7 +76,9 @@ pub fn sealed(key: &Key, from: SocketAddr, counter: u64, sender: Sender, message
 
     let seal = Seal::new(key.id(), 1, counter);
     let sender_key = SenderKey::new(key, &from, seal.session);
-    let len = sender_key.seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0)).expect("room was left");
+    let len = sender_key
+        .seal(&mut buffer, len, &seal, ClusterTag::default(), &address(0))
+        .expect("room was left");
 
     buffer.truncate(len);
     buffer
@@ -84,7 +91,8 @@ pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
     // Delivers a message, and returns the sequence number of the challenge with which the node responds, if any.
     let mut say = |message: &Message<'_, SocketAddr>| {
         let (bytes, _) = datagram(sender, message, []);
-        node.handle(now, Input::Datagram { from, bytes: &bytes }).expect("a valid datagram");
+        node.handle(now, Input::Datagram { from, bytes: &bytes })
+            .expect("a valid datagram");
 
         let mut buffer = [0; 1400];
         let mut asked = None;
@@ -105,15 +113,20 @@ pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
 #[must_use]
 pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
-    let mut node =
-        Node::new(start, Config::lan(), &Setup { seed: 1, life: 1, ..Setup::new(address(0)) }).expect("a preset");
+    let mut node = Node::new(
+        start,
+        Config::lan(),
+        &Setup { seed: 1, life: 1, ..Setup::new(address(0)) },
+    )
+    .expect("a preset");
     introduce(&mut node, start, address(1));
 
     let mut index = 1;
     while index < size {
         let sender = Sender { incarnation: 0, digest: 0 };
         let (bytes, count) = datagram(sender, &Message::Members, (index..size).map(|index| update(index, 0)));
-        node.handle(start, Input::Datagram { from: address(1), bytes: &bytes }).expect("a valid datagram");
+        node.handle(start, Input::Datagram { from: address(1), bytes: &bytes })
+            .expect("a valid datagram");
         index += count as u32;
     }
     assert_eq!(node.live_members(), size);

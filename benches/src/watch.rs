@@ -30,7 +30,9 @@ pub fn joining(size: u32, seed: u64, config: &Config) -> Watched {
 #[must_use]
 pub fn converged(size: u32, seed: u64, config: &Config) -> Watched {
     let mut cluster = joining(size, seed, config);
-    cluster.run_until(Duration::from_secs(300), Watched::is_full).expect("all find together");
+    cluster
+        .run_until(Duration::from_secs(300), Watched::is_full)
+        .expect("all find together");
     cluster.run_for(Duration::from_secs(5));
     cluster
 }
@@ -75,7 +77,10 @@ impl Watch {
 
     /// Returns the deaths of one member that were declared after it had really crashed, ordered by time.
     pub fn deaths_of(&self, id: NodeId) -> impl Iterator<Item = Death> + '_ {
-        self.deaths.iter().copied().filter(move |death| death.of == id && death.is_true)
+        self.deaths
+            .iter()
+            .copied()
+            .filter(move |death| death.of == id && death.is_true)
     }
 
     /// Returns the number of nodes that received an event from others.
@@ -87,7 +92,9 @@ impl Watch {
     /// Returns the number of repeated deliveries of an event.
     #[must_use]
     pub fn repeated(&self, id: EventId<SocketAddr>) -> u32 {
-        self.events.get(&id).map_or(0, |event| event.times.values().map(|times| times - 1).sum())
+        self.events
+            .get(&id)
+            .map_or(0, |event| event.times.values().map(|times| times - 1).sum())
     }
 
     /// Returns the time at which the last node received an event.
@@ -110,7 +117,12 @@ impl Observer<SocketAddr> for Watch {
             }
             Event::MemberChanged { addr, state: MemberState::Dead, .. } => {
                 let of = addr.id().expect("all members are hosts");
-                self.deaths.push(Death { at: now, by: node, of, is_true: self.crashed.contains(&of) });
+                self.deaths.push(Death {
+                    at: now,
+                    by: node,
+                    of,
+                    is_true: self.crashed.contains(&of),
+                });
             }
             _ => {}
         }

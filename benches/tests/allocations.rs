@@ -58,8 +58,11 @@ fn answer_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender) {
         let sent = decode::<SocketAddr>(&buffer[..transmit.len], ClusterTag::default()).unwrap();
         if let Message::Ping { seq } = sent.message {
             let ack: Message<'_, SocketAddr> = Message::Ack { seq };
-            let len = Encoder::new(&mut answer, ClusterTag::default(), sender, &ack).unwrap().finish();
-            node.handle(now, Input::Datagram { from: transmit.to, bytes: &answer[..len] }).unwrap();
+            let len = Encoder::new(&mut answer, ClusterTag::default(), sender, &ack)
+                .unwrap()
+                .finish();
+            node.handle(now, Input::Datagram { from: transmit.to, bytes: &answer[..len] })
+                .unwrap();
         }
     }
     drain(node, now);
@@ -73,7 +76,12 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
     let sender = Sender { incarnation: 0, digest };
 
     let ping = datagram(sender, &Message::Ping { seq: 9 }, []).0;
-    let known = datagram(sender, &Message::Gossip { answer: false }, (1..1_000).map(|index| update(index, 0))).0;
+    let known = datagram(
+        sender,
+        &Message::Gossip { answer: false },
+        (1..1_000).map(|index| update(index, 0)),
+    )
+    .0;
     let fresh: Vec<_> = (1..=30)
         .map(|incarnation| {
             let updates = (1..140).map(|index| update(index, incarnation));
@@ -125,14 +133,17 @@ fn fail_a_probe(node: &mut Node<SocketAddr>, now: &mut Instant, sender: Sender, 
     let after = node.counters();
     assert!(after.probes_indirect > before.probes_indirect && after.suspicions == before.suspicions + 1);
 
-    let SocketAddr::V4(suspect) = suspect.unwrap() else { panic!("all are of version 4") };
+    let SocketAddr::V4(suspect) = suspect.unwrap() else {
+        panic!("all are of version 4")
+    };
     // The addresses of the members count up from 10.0.0.0.
     let index = suspect.ip().to_bits() - 0x0a00_0000;
     let gossip: Message<'_, SocketAddr> = Message::Gossip { answer: false };
     let mut encoder = Encoder::new(&mut buffer, ClusterTag::default(), sender, &gossip).unwrap();
     assert!(encoder.push(&update(index, incarnation)));
     let len = encoder.finish();
-    node.handle(*now, Input::Datagram { from: address(1), bytes: &buffer[..len] }).unwrap();
+    node.handle(*now, Input::Datagram { from: address(1), bytes: &buffer[..len] })
+        .unwrap();
 
     for _ in 0..40 {
         *now = node.poll_timeout().unwrap().max(*now);
@@ -169,7 +180,8 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
     let mut index = 1;
     while index < 10_000 {
         let (bytes, count) = datagram(sender, &Message::Members, (index..10_000).map(|index| update(index, 0)));
-        node.handle(start, Input::Datagram { from: address(1), bytes: &bytes }).unwrap();
+        node.handle(start, Input::Datagram { from: address(1), bytes: &bytes })
+            .unwrap();
         while node.poll_event().is_some() {}
         index += count as u32;
     }
@@ -182,7 +194,11 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
         answer_pings(&mut node, now, sender);
     }
 
-    assert!(node.members().skip(1).all(|member| node.round_trip(&member.addr).is_some()));
+    assert!(
+        node.members()
+            .skip(1)
+            .all(|member| node.round_trip(&member.addr).is_some())
+    );
     let per_member = (BYTES.get() - before) as f64 / 10_000.0;
     assert!(per_member <= 64.0, "{per_member:.1} bytes per member");
     println!("{per_member:.1} bytes of heap per member at 10,000");
@@ -198,7 +214,10 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
     let before = BYTES.get();
     let mut cluster = Vec::with_capacity(nodes);
     for index in 0..nodes as u32 {
-        let setup = Setup { seed: u64::from(index), ..Setup::new(address(index)) };
+        let setup = Setup {
+            seed: u64::from(index),
+            ..Setup::new(address(index))
+        };
         cluster.push(Node::with_members(start, Config::lan(), &setup, &table).unwrap());
     }
 
@@ -227,12 +246,17 @@ fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender
         };
 
         let ack: Message<'_, SocketAddr> = Message::Ack { seq };
-        let len = Encoder::body(&mut answer[SEALED_HEADER_LEN..], sender, &ack).unwrap().finish();
+        let len = Encoder::body(&mut answer[SEALED_HEADER_LEN..], sender, &ack)
+            .unwrap()
+            .finish();
         *counter += 1;
         let seal = Seal::new(KEY.id(), 1, *counter);
         let peer = SenderKey::new(&KEY, &transmit.to, 1);
-        let len = peer.seal(&mut answer, len, &seal, ClusterTag::default(), &address(0)).unwrap();
-        node.handle(now, Input::Datagram { from: transmit.to, bytes: &answer[..len] }).unwrap();
+        let len = peer
+            .seal(&mut answer, len, &seal, ClusterTag::default(), &address(0))
+            .unwrap();
+        node.handle(now, Input::Datagram { from: transmit.to, bytes: &answer[..len] })
+            .unwrap();
     }
     drain(node, now);
 }
@@ -242,17 +266,25 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
     let mut node = settled_node(50);
     let mut now = node.poll_timeout().unwrap();
     let keyring = Keyring::new(&[KEY]).unwrap();
-    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).unwrap();
+    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
+        .unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
 
     let pings = |counter| -> Vec<_> {
-        (1..50).map(|from| sealed(&KEY, address(from), counter, sender, &Message::Ping { seq: 9 })).collect()
+        (1..50)
+            .map(|from| sealed(&KEY, address(from), counter, sender, &Message::Ping { seq: 9 }))
+            .collect()
     };
 
     let mut turn = |node: &mut Node<_>, mut counter: u64, pings: &[Vec<u8>]| {
         for (from, bytes) in (1..).zip(pings) {
-            node.handle(now, Input::Datagram { from: address(from), bytes }).unwrap();
-            assert!(node.handle(now, Input::Datagram { from: address(from), bytes }).is_err(), "a replay");
+            node.handle(now, Input::Datagram { from: address(from), bytes })
+                .unwrap();
+            assert!(
+                node.handle(now, Input::Datagram { from: address(from), bytes })
+                    .is_err(),
+                "a replay"
+            );
             drain(node, now);
         }
         for _ in 0..600 {
@@ -282,13 +314,15 @@ fn a_sender_of_sealed_datagrams_costs_at_most_160_bytes_of_heap() {
     let mut node = settled_node(10_000);
     let now = node.poll_timeout().unwrap();
     let keyring = Keyring::new(&[KEY]).unwrap();
-    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).unwrap();
+    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
+        .unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
 
     let before = BYTES.get();
     for from in 1..10_000 {
         let bytes = sealed(&KEY, address(from), 0, sender, &Message::Nack { seq: 9 });
-        node.handle(now, Input::Datagram { from: address(from), bytes: &bytes }).unwrap();
+        node.handle(now, Input::Datagram { from: address(from), bytes: &bytes })
+            .unwrap();
         drain(&mut node, now);
     }
 

@@ -41,7 +41,12 @@ impl Server {
             let host = format!("h{}", i + 1);
             server.enrol(&host, "web");
             server.connect(&host, 0);
-            server.handle(Input::Facts { host, json: json!({ "processors": processors }).to_string() }).unwrap();
+            server
+                .handle(Input::Facts {
+                    host,
+                    json: json!({ "processors": processors }).to_string(),
+                })
+                .unwrap();
         }
 
         server.events.clear();
@@ -49,7 +54,10 @@ impl Server {
     }
 
     fn now(&self) -> Now {
-        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+        Now {
+            wall: Time(self.seconds * 1000),
+            steady: Duration::from_secs(self.seconds),
+        }
     }
 
     /// Carries out all decisions of the fleet, and returns the last answer. If the fleet asks for the items of a list,
@@ -65,7 +73,13 @@ impl Server {
                 Effect::Save(engine::Change::Event(event)) => self.events.push(format!("{:?}", event.what)),
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let action: Value = serde_json::from_str(&order.action).unwrap();
-                    let word = action["exec"]["command"].as_array().unwrap().last().unwrap().as_str().unwrap();
+                    let word = action["exec"]["command"]
+                        .as_array()
+                        .unwrap()
+                        .last()
+                        .unwrap()
+                        .as_str()
+                        .unwrap();
                     self.last_orders.insert(host.clone(), order.number);
                     self.orders.insert((host, order.number), word.to_owned());
                 }
@@ -105,7 +119,15 @@ impl Server {
 
     fn enrol(&mut self, host: &str, cluster: &str) {
         let [host, machine, key_hash, cluster] = [host, host, host, cluster].map(str::to_owned);
-        let new = Enrolment { host, cluster, machine, key_hash, last_order: 0, used_order: 0, replaces: true };
+        let new = Enrolment {
+            host,
+            cluster,
+            machine,
+            key_hash,
+            last_order: 0,
+            used_order: 0,
+            replaces: true,
+        };
         self.ask(engine::Request::Enrol(new));
     }
 
@@ -113,9 +135,24 @@ impl Server {
     /// happens when the database was restored from an old backup.
     fn connect(&mut self, host: &str, ahead: u64) {
         let last_order = self.last_orders.get(host).unwrap_or(&0) + ahead;
-        let open_orders = self.orders.keys().filter(|(name, _)| name == host).map(|&(_, number)| number).collect();
-        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
-        self.ask(engine::Request::Open { host: host.into(), key_hash: host.into(), hello, former: Vec::new() });
+        let open_orders = self
+            .orders
+            .keys()
+            .filter(|(name, _)| name == host)
+            .map(|&(_, number)| number)
+            .collect();
+        let hello = Hello {
+            version: VERSION,
+            last_order,
+            open_orders,
+            gossip_address: String::new(),
+        };
+        self.ask(engine::Request::Open {
+            host: host.into(),
+            key_hash: host.into(),
+            hello,
+            former: Vec::new(),
+        });
     }
 
     fn disconnect(&mut self, host: &str) {
@@ -138,7 +175,8 @@ impl Server {
 
     /// Starts a batch of `count` items. The command of each item ends with `letter` and the item's number, as in `a0`.
     fn start(&mut self, letter: char, count: u32, retries: u32) {
-        self.request(Request::Start(Box::new(start(letter, count, retries)))).unwrap();
+        self.request(Request::Start(Box::new(start(letter, count, retries))))
+            .unwrap();
     }
 
     /// Reports that the oldest open order of `host` has ended, with a log of `log_bytes` bytes that the server does not
@@ -146,8 +184,20 @@ impl Server {
     fn report(&mut self, host: &str, outcome: Outcome, log_bytes: u64) {
         let key = self.orders.keys().find(|(name, _)| name == host).unwrap().clone();
         self.orders.remove(&key);
-        let result = TaskResult { order: key.1, outcome, exit_code: 0, reason: String::new(), log_bytes };
-        self.handle(Input::Result { host: host.to_owned(), result, saved: 0, former: None }).unwrap();
+        let result = TaskResult {
+            order: key.1,
+            outcome,
+            exit_code: 0,
+            reason: String::new(),
+            log_bytes,
+        };
+        self.handle(Input::Result {
+            host: host.to_owned(),
+            result,
+            saved: 0,
+            former: None,
+        })
+        .unwrap();
     }
 
     fn succeed(&mut self, host: &str) {
@@ -160,7 +210,11 @@ impl Server {
 
     /// Returns the open orders as `host:word`, separated by spaces.
     fn running(&self) -> String {
-        self.orders.iter().map(|((host, _), word)| format!("{host}:{word}")).collect::<Vec<_>>().join(" ")
+        self.orders
+            .iter()
+            .map(|((host, _), word)| format!("{host}:{word}"))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Returns the progress of the first batch.
@@ -206,12 +260,20 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
 
     server.ask(label("0"));
     server.start('a', 9, 0);
-    assert_eq!((server.running().as_str(), server.progress().reason.as_deref()), ("", Some("waits for a free slot")));
+    assert_eq!(
+        (server.running().as_str(), server.progress().reason.as_deref()),
+        ("", Some("waits for a free slot"))
+    );
 
     server.ask(label("1"));
     let job = json!({"exclusive": true, "stage": [{"on": "h1", "exec": {"command": ["job"]}}]});
     let job = serde_json::from_value(job).unwrap();
-    server.ask(engine::Request::Submit(Submission { author: "ivan".into(), job, key: None, former: None }));
+    server.ask(engine::Request::Submit(Submission {
+        author: "ivan".into(),
+        job,
+        key: None,
+        former: None,
+    }));
 
     server.succeed("h1");
     assert_eq!(server.running(), "h1:job");
@@ -256,7 +318,10 @@ fn a_host_rests_after_five_failures_only_while_another_succeeds() {
     server.fail("h1");
     // A host rests for 60 s.
     server.sleep(59);
-    assert_eq!((server.running().as_str(), server.events[1].as_str()), ("h2:a8", "batch.host_resting"));
+    assert_eq!(
+        (server.running().as_str(), server.events[1].as_str()),
+        ("h2:a8", "batch.host_resting")
+    );
 
     server.sleep(1);
     (0..4).for_each(|_| server.fail("h1"));
@@ -286,7 +351,9 @@ fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
 
     server.report("h1", Outcome::Successful, 10);
     for (saved, successful) in [(9, 0), (10, 1)] {
-        server.handle(Input::Log { host: "h1".into(), order: 1, saved }).unwrap();
+        server
+            .handle(Input::Log { host: "h1".into(), order: 1, saved })
+            .unwrap();
         assert_eq!(server.progress().successful, successful);
     }
 
@@ -301,8 +368,17 @@ fn cancelling_ends_the_batch_after_its_running_items() {
     let mut server = Server::new(&[2]);
     server.start('a', 1000, 5);
 
-    let retry = |server: &Server| Request::Retry { who: "ivan".into(), batch: Box::new(server.batches[&1].clone()) };
-    assert!(server.request(retry(&server)).unwrap_err().detail.contains("still open"));
+    let retry = |server: &Server| Request::Retry {
+        who: "ivan".into(),
+        batch: Box::new(server.batches[&1].clone()),
+    };
+    assert!(
+        server
+            .request(retry(&server))
+            .unwrap_err()
+            .detail
+            .contains("still open")
+    );
 
     let cancel = Request::Cancel { who: "ivan".into(), batch: 1 };
     server.request(cancel.clone()).unwrap();
@@ -310,7 +386,10 @@ fn cancelling_ends_the_batch_after_its_running_items() {
 
     server.fail("h1");
     server.report("h1", Outcome::Canceled, 0);
-    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 1, 999])));
+    assert_eq!(
+        (server.running().as_str(), server.outcome()),
+        ("", (State::Canceled, [0, 1, 999]))
+    );
 
     assert_eq!(server.request(cancel).unwrap_err().problem, Problem::Conflict);
 }
@@ -320,10 +399,16 @@ fn an_old_database_cancels_open_batches() {
     let mut server = Server::new(&[1]);
     server.disconnect("h1");
     server.start('a', 5, 1);
-    assert_eq!(server.progress().reason.as_deref(), Some("waits for one of its hosts to connect"));
+    assert_eq!(
+        server.progress().reason.as_deref(),
+        Some("waits for one of its hosts to connect")
+    );
 
     server.connect("h1", 3);
-    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Canceled, [0, 0, 5])));
+    assert_eq!(
+        (server.running().as_str(), server.outcome()),
+        ("", (State::Canceled, [0, 0, 5]))
+    );
 }
 
 #[test]
@@ -351,7 +436,13 @@ fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
 
     // At most 100 batches may be open.
     (0..100).for_each(|_| server.start('b', 1, 0));
-    assert_eq!(server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err().problem, Problem::Full);
+    assert_eq!(
+        server
+            .request(Request::Start(Box::new(start('c', 1, 0))))
+            .unwrap_err()
+            .problem,
+        Problem::Full
+    );
 }
 
 #[test]
@@ -363,13 +454,20 @@ fn the_failure_limit_cancels_what_waits_and_counts_anew_in_a_retry() {
 
     server.fail("h1");
     server.succeed("h1");
-    assert_eq!(server.running(), "h1:a0 h1:a2", "an item with an attempt left has not failed");
+    assert_eq!(
+        server.running(),
+        "h1:a0 h1:a2",
+        "an item with an attempt left has not failed"
+    );
 
     server.fail("h1");
     assert_eq!((server.running().as_str(), server.cancelled), ("h1:a2", 0));
 
     server.fail("h1");
-    assert_eq!((server.running().as_str(), server.outcome()), ("", (State::Failed, [1, 2, 6])));
+    assert_eq!(
+        (server.running().as_str(), server.outcome()),
+        ("", (State::Failed, [1, 2, 6]))
+    );
     assert_eq!(server.progress().reason.as_deref(), Some("stopped after 1 failed item"));
 
     let batch = Box::new(server.batches[&1].clone());
@@ -397,7 +495,13 @@ fn options_that_an_agent_lacks_are_refused_at_the_start() {
     for options in [json!({"user": "olga"}), json!({"stdout_only": true})] {
         let mut start = start('a', 1, 0);
         start.batch.options = serde_json::from_value(options).unwrap();
-        assert!(server.request(Request::Start(Box::new(start))).unwrap_err().detail.contains("too old"));
+        assert!(
+            server
+                .request(Request::Start(Box::new(start)))
+                .unwrap_err()
+                .detail
+                .contains("too old")
+        );
     }
     assert!(server.batches.is_empty());
 }

@@ -42,8 +42,12 @@ fn batches_keep_their_promises_among_faults() {
     }
 
     // The seeds must between them cover each of these outcomes.
-    for kind in ["batches that succeeded", "batches that failed", "batches that were cancelled", "items that ran again"]
-    {
+    for kind in [
+        "batches that succeeded",
+        "batches that failed",
+        "batches that were cancelled",
+        "items that ran again",
+    ] {
         assert!(tally.counts.contains_key(kind), "{kind}:\n{}", tally.report());
     }
 }

@@ -70,7 +70,8 @@ impl World {
     }
 
     fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
-        self.input(Input::Request { id: 1, request }).expect("each request has an answer")
+        self.input(Input::Request { id: 1, request })
+            .expect("each request has an answer")
     }
 
     /// Enrols a host. `last_order` is the highest order that its agent has ever accepted, and `replaces` allows
@@ -101,10 +102,23 @@ impl World {
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
     fn hello(&mut self, host: &str, last_order: u64, open_orders: &[u64]) -> Result<Answer, Refusal> {
-        let former = open_orders.iter().filter_map(|&order| self.server.store.former(host, order)).collect();
-        let hello =
-            Hello { version: VERSION, last_order, open_orders: open_orders.to_vec(), gossip_address: String::new() };
-        let key_hash = self.server.store.hosts.get(host).map(|host| host.key_hash.clone()).unwrap_or_default();
+        let former = open_orders
+            .iter()
+            .filter_map(|&order| self.server.store.former(host, order))
+            .collect();
+        let hello = Hello {
+            version: VERSION,
+            last_order,
+            open_orders: open_orders.to_vec(),
+            gossip_address: String::new(),
+        };
+        let key_hash = self
+            .server
+            .store
+            .hosts
+            .get(host)
+            .map(|host| host.key_hash.clone())
+            .unwrap_or_default();
         self.request(Request::Open { host: host.to_owned(), key_hash, hello, former })
     }
 
@@ -132,7 +146,13 @@ impl World {
             Outcome::Refused => (0, "no space left on device"),
         };
 
-        let result = TaskResult { order, outcome, exit_code, reason: reason.to_owned(), log_bytes };
+        let result = TaskResult {
+            order,
+            outcome,
+            exit_code,
+            reason: reason.to_owned(),
+            log_bytes,
+        };
         let former = self.server.store.former(host, order);
         self.input(Input::Result { host: host.to_owned(), result, saved, former });
     }
@@ -150,10 +170,18 @@ impl World {
         let same = |row: &&control::model::job::Job| {
             row.request_key.is_some() && row.request_key == key.clone().map(|key| key.0)
         };
-        let former = rows.into_iter().find(same).map(|row| (row.id, row.request_hash.clone().unwrap()));
+        let former = rows
+            .into_iter()
+            .find(same)
+            .map(|row| (row.id, row.request_hash.clone().unwrap()));
 
         let job: NewJob = toml::from_str(job).unwrap();
-        match self.request(Request::Submit(Submission { author: "olga".to_owned(), job, key, former }))? {
+        match self.request(Request::Submit(Submission {
+            author: "olga".to_owned(),
+            job,
+            key,
+            former,
+        }))? {
             Answer::Job(id) => Ok(id),
             other => panic!("{other:?} names no job"),
         }
@@ -162,7 +190,10 @@ impl World {
     /// Submits a job with one stage, which runs `true` on the hosts `on`. `more` holds further keys of the stage in
     /// TOML, after a leading comma.
     fn exec(&mut self, on: &str, more: &str) -> JobId {
-        self.submit(&format!("stage = [{{ on = '{on}', exec = {{ command = ['true'] }} {more} }}]")).unwrap()
+        self.submit(&format!(
+            "stage = [{{ on = '{on}', exec = {{ command = ['true'] }} {more} }}]"
+        ))
+        .unwrap()
     }
 
     fn cancel(&mut self, job: JobId) -> Result<Answer, Refusal> {
@@ -182,7 +213,10 @@ impl World {
 
     /// Returns the messages that were sent to a host since the last call.
     fn sent(&mut self, host: &str) -> Vec<String> {
-        self.sent.extract_if(.., |(to, _)| to == host).map(|(_, text)| text).collect()
+        self.sent
+            .extract_if(.., |(to, _)| to == host)
+            .map(|(_, text)| text)
+            .collect()
     }
 
     fn task(&self, job: JobId, stage: u32, host: &str) -> &Task {
@@ -206,12 +240,24 @@ impl World {
 
     /// Returns the states of a job's stages.
     fn stages(&self, job: JobId) -> Vec<State> {
-        self.server.store.job(job).stages.iter().map(|stage| stage.state).collect()
+        self.server
+            .store
+            .job(job)
+            .stages
+            .iter()
+            .map(|stage| stage.state)
+            .collect()
     }
 
     /// Returns the details of all events of one kind.
     fn events(&self, what: What) -> Vec<&str> {
-        self.server.store.events.iter().filter(|event| event.what == what).map(|event| event.detail.as_str()).collect()
+        self.server
+            .store
+            .events
+            .iter()
+            .filter(|event| event.what == what)
+            .map(|event| event.detail.as_str())
+            .collect()
     }
 }
 
@@ -229,7 +275,10 @@ fn a_task_is_due_when_its_stage_runs_and_parallel_allows_one_more() {
     let job = world.exec("all", ", parallel = 2, wait = '7s'");
 
     let start_by = Some(world.server.now.wall.after(Duration::from_secs(7)));
-    assert_eq!(["h1", "h2", "h3"].map(|host| world.task(job, 1, host).start_by), [start_by, start_by, None]);
+    assert_eq!(
+        ["h1", "h2", "h3"].map(|host| world.task(job, 1, host).start_by),
+        [start_by, start_by, None]
+    );
     assert_eq!(world.state(job, "h1"), Pending);
 }
 
@@ -239,7 +288,10 @@ fn a_failure_cancels_the_tasks_that_are_not_due() {
     let job = world.exec("all", ", parallel = 2");
 
     world.result("h1", 1, Outcome::Failed);
-    assert_eq!(["h1", "h2", "h3"].map(|host| world.state(job, host)), [Failed, Running, Canceled]);
+    assert_eq!(
+        ["h1", "h2", "h3"].map(|host| world.state(job, host)),
+        [Failed, Running, Canceled]
+    );
     assert_eq!(world.reason(job, "h3"), "stage 1 failed");
 }
 
@@ -255,7 +307,10 @@ fn a_due_task_starts_when_its_host_has_a_session() {
     let task = world.task(job, 1, "h2");
     assert_eq!(task.order_number, Some(1));
     // The deadline is the timeout of 5 minutes plus a minute of grace.
-    assert_eq!(task.deadline, Some(world.server.now.wall.after(Duration::from_secs(360))));
+    assert_eq!(
+        task.deadline,
+        Some(world.server.now.wall.after(Duration::from_secs(360)))
+    );
     assert_eq!(world.sent("h2"), ["order 1"]);
 }
 
@@ -284,7 +339,10 @@ fn a_due_task_does_not_wait_for_a_dead_host_unless_the_stage_says_so() {
     let patient = world.exec("all", ", wait = '1h'");
 
     world.sleep(0);
-    assert_eq!((world.state(hasty, "h1"), world.state(patient, "h1")), (Failed, Pending));
+    assert_eq!(
+        (world.state(hasty, "h1"), world.state(patient, "h1")),
+        (Failed, Pending)
+    );
 }
 
 #[test]
@@ -292,7 +350,10 @@ fn a_due_task_of_a_cancelled_job_is_cancelled() {
     let mut world = World::new(1);
     let job = world.exec("all", "");
     world.cancel(job).unwrap();
-    assert_eq!((world.state(job, "h1"), world.reason(job, "h1")), (Canceled, "cancelled by ivan"));
+    assert_eq!(
+        (world.state(job, "h1"), world.reason(job, "h1")),
+        (Canceled, "cancelled by ivan")
+    );
 }
 
 #[test]
@@ -306,14 +367,26 @@ fn a_result_ends_a_running_task_and_is_forgotten_when_the_log_is_complete() {
     world.result("h3", 1, Outcome::Canceled);
     world.result("h4", 1, Outcome::Refused);
 
-    assert_eq!(["h1", "h2", "h3", "h4"].map(|host| world.state(job, host)), [Successful, Failed, Canceled, Failed]);
-    assert_eq!(["h1", "h2", "h3", "h4"].map(|host| world.task(job, 1, host).exit_code), [Some(0), Some(3), None, None]);
+    assert_eq!(
+        ["h1", "h2", "h3", "h4"].map(|host| world.state(job, host)),
+        [Successful, Failed, Canceled, Failed]
+    );
+    assert_eq!(
+        ["h1", "h2", "h3", "h4"].map(|host| world.task(job, 1, host).exit_code),
+        [Some(0), Some(3), None, None]
+    );
     assert_eq!(world.reason(job, "h4"), "h4 refused the order: no space left on device");
     // A refused order does not count as having reached the host.
-    assert_eq!(["h2", "h4"].map(|host| world.server.store.hosts[host].seen_order), [1, 0]);
+    assert_eq!(
+        ["h2", "h4"].map(|host| world.server.store.hosts[host].seen_order),
+        [1, 0]
+    );
 
     // h1 may forget its order only when the server has saved all 500 bytes of the log.
-    assert_eq!((world.sent("h1"), world.sent("h2")), (vec![], vec!["forget 1".to_owned()]));
+    assert_eq!(
+        (world.sent("h1"), world.sent("h2")),
+        (vec![], vec!["forget 1".to_owned()])
+    );
     world.input(Input::Log { host: "h1".to_owned(), order: 1, saved: 499 });
     assert!(world.sent("h1").is_empty());
 
@@ -350,9 +423,15 @@ fn a_running_task_is_given_up_at_its_deadline() {
 
     world.sleep(1);
     assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Failed, Failed));
-    assert_eq!(world.reason(job, "h1"), "h1 is connected, but did not report the end of order 1 in time");
+    assert_eq!(
+        world.reason(job, "h1"),
+        "h1 is connected, but did not report the end of order 1 in time"
+    );
     assert_eq!(world.reason(job, "h2"), "no answer from h2 since 10:42:07 UTC");
-    assert_eq!((world.sent("h1"), world.sent("h2")), (vec!["cancel 1".to_owned()], vec![]));
+    assert_eq!(
+        (world.sent("h1"), world.sent("h2")),
+        (vec!["cancel 1".to_owned()], vec![])
+    );
 }
 
 #[test]
@@ -424,7 +503,10 @@ fn an_order_that_a_host_still_has_goes_on_or_is_cancelled_again() {
     world.cancel(job).unwrap();
     assert!(world.sent("h1").is_empty());
     world.hello("h1", 1, &[1]).unwrap();
-    assert_eq!((world.state(job, "h1"), world.sent("h1")), (Running, vec!["cancel 1".to_owned()]));
+    assert_eq!(
+        (world.state(job, "h1"), world.sent("h1")),
+        (Running, vec!["cancel 1".to_owned()])
+    );
 }
 
 #[test]
@@ -439,7 +521,10 @@ fn an_order_that_never_arrived_is_sent_again_with_its_number_unless_it_was_cance
 
     world.hello("h1", 0, &[]).unwrap();
     assert_eq!(world.sent("h1"), ["order 1", "order 3"]);
-    assert_eq!([kept, cancelled, last].map(|job| world.state(job, "h1")), [Running, Canceled, Running]);
+    assert_eq!(
+        [kept, cancelled, last].map(|job| world.state(job, "h1")),
+        [Running, Canceled, Running]
+    );
 }
 
 #[test]
@@ -450,7 +535,10 @@ fn an_order_that_arrived_and_is_gone_has_an_unknown_outcome() {
     world.sent.clear();
 
     world.hello("h1", 1, &[]).unwrap();
-    assert_eq!((world.state(job, "h1"), world.reason(job, "h1")), (Failed, "outcome unknown: h1 has lost order 1"));
+    assert_eq!(
+        (world.state(job, "h1"), world.reason(job, "h1")),
+        (Failed, "outcome unknown: h1 has lost order 1")
+    );
     assert!(world.sent("h1").is_empty());
 }
 
@@ -504,7 +592,10 @@ fn a_late_result_is_an_event_and_a_repeated_one_is_only_forgotten() {
     }
 
     let task = world.task(job, 1, "h1");
-    assert_eq!((task.state, &task.reason, task.ended_at), (Failed, &ended.reason, ended.ended_at));
+    assert_eq!(
+        (task.state, &task.reason, task.ended_at),
+        (Failed, &ended.reason, ended.ended_at)
+    );
     assert_eq!(world.events(What::TaskLate), ["h1 came back: exit code 0"]);
 }
 
@@ -512,7 +603,11 @@ fn a_late_result_is_an_event_and_a_repeated_one_is_only_forgotten() {
 fn a_command_that_outlived_its_task_is_cancelled_unless_its_host_only_seemed_dead() {
     let mut world = World::connected(3);
     // The first task will pass its deadline, the second is cancelled, and the third will be lost with its host.
-    let jobs = [world.exec("h1", ", timeout = '1s'"), world.exec("h2", ""), world.exec("h3", "")];
+    let jobs = [
+        world.exec("h1", ", timeout = '1s'"),
+        world.exec("h2", ""),
+        world.exec("h3", ""),
+    ];
     world.cancel(jobs[1]).unwrap();
 
     for host in ["h1", "h2", "h3"] {
@@ -542,8 +637,19 @@ fn a_replaced_key_opens_no_session() {
     world.server.now.wall.0 += 1;
     world.enrol("h1", 0, true).unwrap();
 
-    let hello = Hello { version: VERSION, last_order: 4, ..Hello::default() };
-    let refusal = world.request(Request::Open { host: "h1".to_owned(), key_hash, hello, former: vec![] }).unwrap_err();
+    let hello = Hello {
+        version: VERSION,
+        last_order: 4,
+        ..Hello::default()
+    };
+    let refusal = world
+        .request(Request::Open {
+            host: "h1".to_owned(),
+            key_hash,
+            hello,
+            former: vec![],
+        })
+        .unwrap_err();
     assert_eq!(refusal.problem, Problem::Conflict);
 
     world.hello("h1", 0, &[]).unwrap();
@@ -555,13 +661,20 @@ fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
     let job = world.submit(TWO_STAGES).unwrap();
     world.sent.clear();
 
-    world.request(Request::Remove { who: "ivan".to_owned(), host: "h1".to_owned() }).unwrap();
-    assert_eq!((world.state(job, "h1"), world.reason(job, "h1")), (Failed, "h1 was removed"));
+    world
+        .request(Request::Remove { who: "ivan".to_owned(), host: "h1".to_owned() })
+        .unwrap();
+    assert_eq!(
+        (world.state(job, "h1"), world.reason(job, "h1")),
+        (Failed, "h1 was removed")
+    );
     assert_eq!(world.sent("h1"), ["h1 was removed"]);
     assert_eq!(world.hello("h1", 1, &[1]).unwrap_err().problem, Problem::Missing);
 
     let stage = |host| format!("{{ on = '{host}', exec = {{ command = ['true'] }} }}");
-    let later = world.submit(&format!("stage = [{}, {}]", stage("h3"), stage("h2"))).unwrap();
+    let later = world
+        .submit(&format!("stage = [{}, {}]", stage("h3"), stage("h2")))
+        .unwrap();
     let job = world.exec("h2", "");
     world.sleep(1);
 
@@ -569,7 +682,10 @@ fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
     assert!(refusal.detail.contains("there is a host h2 already"), "{refusal}");
 
     world.enrol("h2", 0, true).unwrap();
-    assert_eq!((world.state(job, "h2"), world.reason(job, "h2")), (Failed, "h2 was enrolled again"));
+    assert_eq!(
+        (world.state(job, "h2"), world.reason(job, "h2")),
+        (Failed, "h2 was enrolled again")
+    );
 
     // A later stage on h2 fails only when its turn comes.
     assert_eq!(world.stages(later), [Running, Pending]);
@@ -606,7 +722,10 @@ fn a_stage_runs_when_the_one_before_has_succeeded() {
     assert_eq!(world.stages(job), [Running, Pending]);
 
     world.result("h1", 1, Outcome::Successful);
-    assert_eq!((world.stages(job), world.state(job, "h2")), (vec![Running, Pending], Running));
+    assert_eq!(
+        (world.stages(job), world.state(job, "h2")),
+        (vec![Running, Pending], Running)
+    );
 
     world.result("h2", 1, Outcome::Successful);
     assert_eq!(world.stages(job), [Successful, Running]);
@@ -636,7 +755,10 @@ fn a_stage_with_too_many_failures_ends_when_no_task_is_open() {
 
     world.result("h2", 1, Outcome::Successful);
     assert_eq!(world.stages(job), [Failed]);
-    assert_eq!(world.server.store.jobs[&job].reason.as_deref(), Some("stage 1 failed on 1 of 3 hosts"));
+    assert_eq!(
+        world.server.store.jobs[&job].reason.as_deref(),
+        Some("stage 1 failed on 1 of 3 hosts")
+    );
 }
 
 #[test]
@@ -648,9 +770,15 @@ fn a_stage_is_cancelled_if_an_earlier_one_fails_or_the_job_is_cancelled() {
     world.result("h1", 1, Outcome::Failed);
     world.cancel(cancelled).unwrap();
 
-    assert_eq!((world.stages(failed), world.stages(cancelled)), (vec![Failed, Canceled], vec![Running, Canceled]));
+    assert_eq!(
+        (world.stages(failed), world.stages(cancelled)),
+        (vec![Failed, Canceled], vec![Running, Canceled])
+    );
     assert_eq!(world.task(failed, 2, "h2").state, Canceled);
-    assert_eq!(world.task(cancelled, 2, "h2").reason.as_deref(), Some("cancelled by ivan"));
+    assert_eq!(
+        world.task(cancelled, 2, "h2").reason.as_deref(),
+        Some("cancelled by ivan")
+    );
 }
 
 // Jobs.
@@ -665,7 +793,9 @@ fn the_same_author_and_key_mean_the_same_job() {
     world.result("h1", 1, Outcome::Successful);
     assert_eq!(world.submit_with_key(text, Some("release-42")), Ok(job));
 
-    let refusal = world.submit_with_key(&text.replace("true", "false"), Some("release-42")).unwrap_err();
+    let refusal = world
+        .submit_with_key(&text.replace("true", "false"), Some("release-42"))
+        .unwrap_err();
     assert_eq!(refusal.problem, Problem::Conflict);
 
     assert_ne!(world.submit_with_key(text, Some("release-43")), Ok(job));
@@ -676,7 +806,9 @@ fn an_exclusive_job_waits_for_earlier_ones_that_share_a_host() {
     let mut world = World::connected(3);
     let mut exclusive = |on: &str| {
         world
-            .submit(&format!("exclusive = true\nstage = [{{ on = '{on}', exec = {{ command = ['true'] }} }}]"))
+            .submit(&format!(
+                "exclusive = true\nstage = [{{ on = '{on}', exec = {{ command = ['true'] }} }}]"
+            ))
             .unwrap()
     };
     let jobs = [exclusive("h1,h2"), exclusive("h2,h3"), exclusive("h3"), exclusive("h1")];
@@ -734,7 +866,10 @@ fn a_job_ends_with_its_last_stage() {
 
     world.result("h2", 2, Outcome::Successful);
     assert_eq!(world.job(good), Successful);
-    assert_eq!(world.events(What::JobEnded), ["FAILED: stage 1 failed on 1 of 1 hosts", "SUCCESSFUL"]);
+    assert_eq!(
+        world.events(What::JobEnded),
+        ["FAILED: stage 1 failed on 1 of 1 hosts", "SUCCESSFUL"]
+    );
 }
 
 #[test]
@@ -753,10 +888,22 @@ fn a_retry_does_what_an_ended_job_did_not_do() {
     assert_eq!(retry(&mut world, job), Ok(Answer::Job(2)));
 
     let hosts = |stage| {
-        let tasks = world.server.store.job(2).tasks.into_iter().filter(move |task| task.stage == stage);
+        let tasks = world
+            .server
+            .store
+            .job(2)
+            .tasks
+            .into_iter()
+            .filter(move |task| task.stage == stage);
         tasks.map(|task| task.host).collect::<Vec<_>>()
     };
-    assert_eq!((hosts(1), hosts(2)), (vec!["h2".to_owned()], vec!["h1".to_owned(), "h2".to_owned(), "h3".to_owned()]));
+    assert_eq!(
+        (hosts(1), hosts(2)),
+        (
+            vec!["h2".to_owned()],
+            vec!["h1".to_owned(), "h2".to_owned(), "h3".to_owned()]
+        )
+    );
     assert_eq!(world.server.store.jobs[&2].retry_of, Some(1));
 }
 
@@ -764,7 +911,12 @@ fn a_retry_does_what_an_ended_job_did_not_do() {
 fn a_retry_begins_with_the_stage_that_failed() {
     let mut world = World::connected(2);
     let stage = |program, more| format!("{{ on = 'all', exec = {{ command = ['{program}'] }} {more} }}");
-    let stages = [stage("a", ", tolerate = 1"), stage("b", ""), stage("c", ", parallel = 1")].join(", ");
+    let stages = [
+        stage("a", ", tolerate = 1"),
+        stage("b", ""),
+        stage("c", ", parallel = 1"),
+    ]
+    .join(", ");
     let job = world.submit(&format!("exclusive = true\nstage = [{stages}]")).unwrap();
 
     for (host, order, outcome) in [
@@ -778,7 +930,10 @@ fn a_retry_begins_with_the_stage_that_failed() {
     assert_eq!(world.stages(job), [Successful, Failed, Canceled]);
 
     let old = world.server.store.job(job);
-    assert_eq!(world.request(Request::Retry { who: "ivan".to_owned(), job: old }), Ok(Answer::Job(2)));
+    assert_eq!(
+        world.request(Request::Retry { who: "ivan".to_owned(), job: old }),
+        Ok(Answer::Job(2))
+    );
     let new = world.server.store.job(2);
 
     let action = |stage: &Stage| (stage.number, stage.action.to_json(), stage.parallel);
@@ -787,7 +942,10 @@ fn a_retry_begins_with_the_stage_that_failed() {
         expected.map(|(number, word, parallel)| (number, format!(r#"{{"exec":{{"command":["{word}"]}}}}"#), parallel));
     assert_eq!(new.stages.iter().map(action).collect::<Vec<_>>(), expected);
     let tasks: Vec<_> = new.tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
-    assert_eq!((tasks, new.job.exclusive), (vec![(1, "h2"), (2, "h1"), (2, "h2")], true));
+    assert_eq!(
+        (tasks, new.job.exclusive),
+        (vec![(1, "h2"), (2, "h1"), (2, "h2")], true)
+    );
 
     for (host, order) in [("h2", 3), ("h1", 3), ("h2", 4)] {
         world.result(host, order, Outcome::Successful);
@@ -814,9 +972,15 @@ fn a_plan_names_hosts_and_obstacles_and_starts_nothing() {
 
     // This job writes no file, so it is not exclusive and waits for no other job.
     let job = "stage = [{ on = 'h1', exec = { command = ['true'] } }]";
-    assert_eq!(plan(&mut world, job), Ok(Answer::Plan(Plan { hosts: vec![hosts(&["h1"])], waits_for: vec![] })));
+    assert_eq!(
+        plan(&mut world, job),
+        Ok(Answer::Plan(Plan { hosts: vec![hosts(&["h1"])], waits_for: vec![] }))
+    );
 
-    assert_eq!(plan(&mut world, &job.replace("h1", "h7")).unwrap_err().problem, Problem::Invalid);
+    assert_eq!(
+        plan(&mut world, &job.replace("h1", "h7")).unwrap_err().problem,
+        Problem::Invalid
+    );
     assert_eq!(world.server.store.jobs.len(), 1);
 }
 
@@ -845,7 +1009,10 @@ fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
 
     // The database has order 1, which has since ended on the host. It does not have order 7.
     world.hello("h2", 7, &[7]).unwrap();
-    assert_eq!([1, 2].map(|stage| world.task(waiting, stage, "h2").state), [Failed, Failed]);
+    assert_eq!(
+        [1, 2].map(|stage| world.task(waiting, stage, "h2").state),
+        [Failed, Failed]
+    );
     assert_eq!(world.state(running, "h2"), Failed);
     assert!(world.reason(running, "h2").contains("outcome unknown"));
     assert_eq!(world.sent("h2"), ["cancel 7"]);
@@ -879,7 +1046,13 @@ fn a_second_agent_with_the_same_key_is_refused() {
 fn wrong_jobs_are_refused_with_a_remedy() {
     let mut world = World::new(2);
     let labels = BTreeMap::from([("role".to_owned(), "front".to_owned())]);
-    world.request(Request::Label { who: "ivan".to_owned(), host: "h2".to_owned(), labels }).unwrap();
+    world
+        .request(Request::Label {
+            who: "ivan".to_owned(),
+            host: "h2".to_owned(),
+            labels,
+        })
+        .unwrap();
 
     for (on, command, expected) in [
         (
@@ -887,18 +1060,33 @@ fn wrong_jobs_are_refused_with_a_remedy() {
             "['true']",
             "stage 1: there is no host h7: `hearsay host ls` lists the hosts, `hearsay host add` adds one",
         ),
-        ("web-*", "['true']", "stage 1: no host fits `web-*`: `hearsay host ls` lists the hosts with their labels"),
+        (
+            "web-*",
+            "['true']",
+            "stage 1: no host fits `web-*`: `hearsay host ls` lists the hosts with their labels",
+        ),
         (
             "role=back",
             "['true']",
             "stage 1: no host fits `role=back`: `hearsay host ls` lists the hosts with their labels",
         ),
-        ("role=front", "[]", "stage 1: `command` is empty: name a program, such as [\"uname\", \"-r\"]"),
-        ("h*", "['a\\u0000b']", "stage 1: `command` has the character U+0000: remove it"),
+        (
+            "role=front",
+            "[]",
+            "stage 1: `command` is empty: name a program, such as [\"uname\", \"-r\"]",
+        ),
+        (
+            "h*",
+            "['a\\u0000b']",
+            "stage 1: `command` has the character U+0000: remove it",
+        ),
     ] {
         let command = command.replace('\'', "\"");
-        let refusal =
-            world.submit(&format!("stage = [{{ on = '{on}', exec = {{ command = {command} }} }}]")).unwrap_err();
+        let refusal = world
+            .submit(&format!(
+                "stage = [{{ on = '{on}', exec = {{ command = {command} }} }}]"
+            ))
+            .unwrap_err();
         assert_eq!((refusal.problem, refusal.detail.as_str()), (Problem::Invalid, expected));
     }
 
@@ -910,13 +1098,27 @@ fn wrong_jobs_are_refused_with_a_remedy() {
 fn wrong_files_are_refused_with_a_remedy() {
     let mut world = World::new(1);
     for (file, expected) in [
-        ("to = 'motd', content = ''", "`to` is \"motd\": write the whole path of a file, such as /etc/motd"),
-        ("to = '/etc/', content = ''", "`to` is \"/etc/\": write the whole path of a file, such as /etc/motd"),
+        (
+            "to = 'motd', content = ''",
+            "`to` is \"motd\": write the whole path of a file, such as /etc/motd",
+        ),
+        (
+            "to = '/etc/', content = ''",
+            "`to` is \"/etc/\": write the whole path of a file, such as /etc/motd",
+        ),
         ("to = '/etc/motd'", "the file has no `content`"),
-        ("to = '/a', from = 'a'", "only `hearsay job submit` reads `from`: send the text as `content`"),
-        ("to = '/a', content = '', mode = 'rw'", "`mode` is \"rw\": write octal digits, such as \"640\""),
+        (
+            "to = '/a', from = 'a'",
+            "only `hearsay job submit` reads `from`: send the text as `content`",
+        ),
+        (
+            "to = '/a', content = '', mode = 'rw'",
+            "`mode` is \"rw\": write octal digits, such as \"640\"",
+        ),
     ] {
-        let refusal = world.submit(&format!("stage = [{{ on = 'all', file = {{ {file} }} }}]")).unwrap_err();
+        let refusal = world
+            .submit(&format!("stage = [{{ on = 'all', file = {{ {file} }} }}]"))
+            .unwrap_err();
         assert_eq!(refusal.detail, format!("stage 1: {expected}"));
     }
 }
@@ -924,8 +1126,14 @@ fn wrong_files_are_refused_with_a_remedy() {
 #[test]
 fn a_command_becomes_a_job() {
     for (command, expected) in [
-        (r#""command":"restart","service":"nginx""#, r#"{"exec":{"command":["systemctl","restart","--","nginx"]}}"#),
-        (r#""command":"kill","process":"812""#, r#"{"exec":{"command":["sh","-c","kill \"$1\"","kill","812"]}}"#),
+        (
+            r#""command":"restart","service":"nginx""#,
+            r#"{"exec":{"command":["systemctl","restart","--","nginx"]}}"#,
+        ),
+        (
+            r#""command":"kill","process":"812""#,
+            r#"{"exec":{"command":["sh","-c","kill \"$1\"","kill","812"]}}"#,
+        ),
         (
             r#""command":"configure","file":{"to":"/etc/motd","content":"hello"}"#,
             r#"{"file":{"to":"/etc/motd","content":"hello"}}"#,
@@ -940,12 +1148,20 @@ fn a_command_becomes_a_job() {
     assert_eq!((job.name.as_str(), job.exclusive), ("update nginx", Some(true)));
 
     for (command, expected) in [
-        (r#""command":"restrat","service":"nginx""#, "unknown variant `restrat`, expected one of `start`"),
+        (
+            r#""command":"restrat","service":"nginx""#,
+            "unknown variant `restrat`, expected one of `start`",
+        ),
         (r#""command":"restart""#, "missing field `service`"),
         (r#""command":"reboot","service":"nginx""#, "unknown field `service`"),
-        (r#""stages":[]"#, "unknown field `on`: a job has `name`, `exclusive` and `stage`"),
+        (
+            r#""stages":[]"#,
+            "unknown field `on`: a job has `name`, `exclusive` and `stage`",
+        ),
     ] {
-        let error = serde_json::from_str::<NewJob>(&format!(r#"{{{command},"on":"h1"}}"#)).unwrap_err().to_string();
+        let error = serde_json::from_str::<NewJob>(&format!(r#"{{{command},"on":"h1"}}"#))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -953,16 +1169,24 @@ fn a_command_becomes_a_job() {
 #[test]
 fn a_job_file_with_an_unknown_key_or_without_an_action_is_refused() {
     for (stage, expected) in [
-        ("on = 'all', paralel = 1, exec = { command = ['true'] }", "unknown field `paralel`"),
+        (
+            "on = 'all', paralel = 1, exec = { command = ['true'] }",
+            "unknown field `paralel`",
+        ),
         ("on = 'all'", "a stage needs an action"),
-        ("on = 'all', reboot = {}, exec = { command = ['true'] }", "a stage has one action: write a stage for each"),
+        (
+            "on = 'all', reboot = {}, exec = { command = ['true'] }",
+            "a stage has one action: write a stage for each",
+        ),
         (
             "on = 'all', timeout = '5 moments', exec = { command = ['true'] }",
             "`5 moments` is not a duration such as 30s, 5m, 1h or 2d",
         ),
         ("on = 'h1,,h2', exec = { command = ['true'] }", "`on` has an empty part"),
     ] {
-        let error = toml::from_str::<NewJob>(&format!("stage = [{{ {stage} }}]")).unwrap_err().to_string();
+        let error = toml::from_str::<NewJob>(&format!("stage = [{{ {stage} }}]"))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected), "{error}");
     }
 }
@@ -1002,10 +1226,19 @@ fn an_order_tells_its_place_among_the_hosts() {
 
     let hello = Hello { version: VERSION, ..Hello::default() };
     let key_hash = world.server.store.hosts["h3"].key_hash.clone();
-    let request = Request::Open { host: "h3".to_owned(), key_hash, hello, former: vec![] };
+    let request = Request::Open {
+        host: "h3".to_owned(),
+        key_hash,
+        hello,
+        former: vec![],
+    };
 
     let effects = world.server.handle([Input::Request { id: 1, request }]);
-    let [Effect::Answer { .. }, Effect::Send { message: ToHost::Order(order), .. }] = &effects[..] else {
+    let [
+        Effect::Answer { .. },
+        Effect::Send { message: ToHost::Order(order), .. },
+    ] = &effects[..]
+    else {
         panic!("{effects:?}")
     };
 

@@ -58,7 +58,10 @@ impl Server {
     }
 
     fn now(&self) -> Now {
-        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+        Now {
+            wall: Time(self.seconds * 1000),
+            steady: Duration::from_secs(self.seconds),
+        }
     }
 
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
@@ -116,7 +119,15 @@ impl Server {
     fn enrol(&mut self, host: &str, key: &str) {
         let (host, cluster, key_hash) = (host.to_owned(), "web".to_owned(), format!("{key} {host}"));
         let machine = host.clone();
-        let new = Enrolment { host, cluster, machine, key_hash, last_order: 0, used_order: 0, replaces: true };
+        let new = Enrolment {
+            host,
+            cluster,
+            machine,
+            key_hash,
+            last_order: 0,
+            used_order: 0,
+            replaces: true,
+        };
         self.ask(engine::Request::Enrol(new)).unwrap();
     }
 
@@ -126,11 +137,22 @@ impl Server {
         let row = &self.hosts[host];
         let open_orders = self.orders.get(host).map(|&(number, _)| number).into_iter().collect();
         let last_order = row.next_order - 1 + ahead;
-        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address: String::new() };
+        let hello = Hello {
+            version: VERSION,
+            last_order,
+            open_orders,
+            gossip_address: String::new(),
+        };
 
         let host = host.to_owned();
         let key_hash = row.key_hash.clone();
-        self.ask(engine::Request::Open { host, key_hash, hello, former: Vec::<Former>::new() }).unwrap();
+        self.ask(engine::Request::Open {
+            host,
+            key_hash,
+            hello,
+            former: Vec::<Former>::new(),
+        })
+        .unwrap();
     }
 
     fn disconnect(&mut self, host: &str) {
@@ -139,7 +161,8 @@ impl Server {
 
     /// Makes `host` report these facts about itself.
     fn facts(&mut self, host: &str, facts: &Value) {
-        self.handle(Input::Facts { host: host.to_owned(), json: facts.to_string() }).unwrap();
+        self.handle(Input::Facts { host: host.to_owned(), json: facts.to_string() })
+            .unwrap();
     }
 
     /// Lets time pass second by second, and fires the timeouts that become due.
@@ -159,18 +182,32 @@ impl Server {
     }
 
     fn update(&self, id: JobId) -> SavedUpdate {
-        let hosts = self.members.iter().filter(|((update, _), _)| *update == id).map(|(_, row)| row.clone());
+        let hosts = self
+            .members
+            .iter()
+            .filter(|((update, _), _)| *update == id)
+            .map(|(_, row)| row.clone());
         SavedUpdate::new(self.updates[&id].clone(), hosts.collect())
     }
 
     /// Loads a new fleet from the tables, as after a crash of the server. No host is connected afterwards.
     fn restart(&mut self) {
-        let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(|job| self.job(job.id)).collect();
+        let jobs = self
+            .jobs
+            .values()
+            .filter(|job| job.state.is_open())
+            .map(|job| self.job(job.id))
+            .collect();
         let hosts = self.hosts.values().cloned().collect();
         let last_job = self.jobs.len() as u64;
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 0 });
 
-        let open = self.updates.values().filter(|row| row.state.is_open()).map(|row| self.update(row.id)).collect();
+        let open = self
+            .updates
+            .values()
+            .filter(|row| row.state.is_open())
+            .map(|row| self.update(row.id))
+            .collect();
         self.fleet = Fleet::load(self.now(), engine, open, self.components.values().cloned().collect());
         self.flush().unwrap();
     }
@@ -180,25 +217,48 @@ impl Server {
     fn start(&mut self, more: &Value) -> Result<JobId, Refusal> {
         let mut body = json!({"name": "web", "version": "2", "kind": "apt", "on": "all"});
         body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        let start = Start::new("olga".to_owned(), serde_json::from_value(body).unwrap(), self.seconds.into());
-        self.request(Request::Start(Box::new(start))).map(|_| *self.updates.keys().last().unwrap())
+        let start = Start::new(
+            "olga".to_owned(),
+            serde_json::from_value(body).unwrap(),
+            self.seconds.into(),
+        );
+        self.request(Request::Start(Box::new(start)))
+            .map(|_| *self.updates.keys().last().unwrap())
     }
 
     fn roll_back(&mut self, id: JobId) -> Result<Answer, Refusal> {
         let later = self.updates.range(id + 1..).map(|(_, row)| row.clone()).collect();
-        self.request(Request::RollBack { who: "ivan".to_owned(), update: Box::new(self.update(id)), later })
+        self.request(Request::RollBack {
+            who: "ivan".to_owned(),
+            update: Box::new(self.update(id)),
+            later,
+        })
     }
 
     /// Reports the result of the host's unfinished order.
     fn report(&mut self, host: &str, outcome: Outcome, exit_code: i32, reason: &str) {
         let (order, _) = self.orders.remove(host).unwrap();
-        let result = TaskResult { order, outcome, exit_code, reason: reason.to_owned(), log_bytes: 0 };
-        self.handle(Input::Result { host: host.to_owned(), result, saved: 0, former: None }).unwrap();
+        let result = TaskResult {
+            order,
+            outcome,
+            exit_code,
+            reason: reason.to_owned(),
+            log_bytes: 0,
+        };
+        self.handle(Input::Result {
+            host: host.to_owned(),
+            result,
+            saved: 0,
+            former: None,
+        })
+        .unwrap();
     }
 
     /// Reports success for each host in a space-separated list. A host that is listed again finishes its next order.
     fn succeed(&mut self, hosts: &str) {
-        hosts.split(' ').for_each(|host| self.report(host, Outcome::Successful, 0, ""));
+        hosts
+            .split(' ')
+            .for_each(|host| self.report(host, Outcome::Successful, 0, ""));
     }
 
     /// Reports success for all orders, until the fleet sends no more.
@@ -217,7 +277,11 @@ impl Server {
     /// `roll` stands for a restore.
     fn doing(&self) -> String {
         let verb = |step: &Step| step.to_string().split(' ').next().unwrap().to_owned();
-        self.orders.iter().map(|(host, (_, step))| format!("{host} {}", verb(step))).collect::<Vec<_>>().join(", ")
+        self.orders
+            .iter()
+            .map(|(host, (_, step))| format!("{host} {}", verb(step)))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     /// Returns the state of an update and the states of its hosts, as in `FAILED: updated touched untouched`.
@@ -247,13 +311,19 @@ fn all_prepare_then_canaries_install_then_the_rest_and_all_verify() {
     assert_eq!(server.doing(), "h5 prepare");
 
     server.succeed("h5 h1");
-    assert_eq!(server.states(id), "RUNNING: updated touched untouched untouched untouched");
+    assert_eq!(
+        server.states(id),
+        "RUNNING: updated touched untouched untouched untouched"
+    );
 
     server.succeed("h2");
     assert_eq!(server.doing(), "h3 install, h4 install");
 
     server.succeed("h3 h4 h5 h1 h2 h3 h4");
-    assert_eq!((server.doing().as_str(), server.updates[&id].state), ("h5 verify", State::Running));
+    assert_eq!(
+        (server.doing().as_str(), server.updates[&id].state),
+        ("h5 verify", State::Running)
+    );
 
     server.succeed("h5");
     assert_eq!(server.states(id), "SUCCESSFUL: updated updated updated updated updated");
@@ -271,7 +341,10 @@ fn a_failure_while_preparing_cancels_the_others_and_touches_nobody() {
     server.report("h1", Outcome::Canceled, 0, "cancelled");
     assert_eq!(server.states(id), "FAILED: untouched untouched");
     assert_eq!(server.updates[&id].reason.as_deref(), Some("h2: broken"));
-    assert_eq!((server.jobs[&id].state, server.jobs[&id].reason.as_deref()), (job::State::Failed, Some("h2: broken")));
+    assert_eq!(
+        (server.jobs[&id].state, server.jobs[&id].reason.as_deref()),
+        (job::State::Failed, Some("h2: broken"))
+    );
 
     let retry = server.ask(engine::Request::Retry { who: "olga".to_owned(), job: server.job(id) });
     assert_eq!(retry.unwrap_err().problem, Problem::Conflict);
@@ -296,7 +369,9 @@ fn a_cancelled_install_keeps_its_time_and_its_place_among_the_changing_hosts() {
     let id = server.start(&json!({})).unwrap();
     server.succeed("h1 h2 h3 h1");
 
-    server.ask(engine::Request::Cancel { who: "ivan".to_owned(), job: id }).unwrap();
+    server
+        .ask(engine::Request::Cancel { who: "ivan".to_owned(), job: id })
+        .unwrap();
     server.restart();
     ["h1", "h2"].into_iter().for_each(|host| server.connect(host, 0));
 
@@ -327,7 +402,13 @@ fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
     assert_eq!(server.states(next), "SUCCESSFUL: updated skipped skipped skipped");
 
     server.connect("h2", 0);
-    assert!(server.start(&json!({"on": "h2"})).unwrap_err().detail.contains("update 1 is still rolling back on h2"));
+    assert!(
+        server
+            .start(&json!({"on": "h2"}))
+            .unwrap_err()
+            .detail
+            .contains("update 1 is still rolling back on h2")
+    );
     server.succeed("h2");
     assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
 }
@@ -341,7 +422,10 @@ fn a_host_that_returns_and_waits_for_its_turn_is_not_deferred() {
     assert!(server.update(1).hosts[1].deferred);
 
     server.connect("h2", 0);
-    assert_eq!((server.doing().as_str(), server.update(1).hosts[1].deferred), ("h1 roll, h3 roll", false));
+    assert_eq!(
+        (server.doing().as_str(), server.update(1).hosts[1].deferred),
+        ("h1 roll, h3 roll", false)
+    );
 }
 
 #[test]
@@ -353,7 +437,10 @@ fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
     for pause in [5, 10, 20, 40, 80, 160, 300, 300, 300, 300, 300] {
         server.report("h3", Outcome::Failed, LATER.into(), "");
         server.sleep(pause - 1);
-        assert_eq!((server.doing().as_str(), server.update(1).is_settled()), ("", pause > 10));
+        assert_eq!(
+            (server.doing().as_str(), server.update(1).is_settled()),
+            ("", pause > 10)
+        );
         server.sleep(1);
     }
     // A host's row lists only its 10 latest restore jobs.
@@ -377,11 +464,23 @@ fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
         // A failed restore is repeated after 5 s.
         server.sleep(5);
     }
-    assert_eq!(server.states(1), "INCONSISTENT: restored restored inconsistent untouched");
+    assert_eq!(
+        server.states(1),
+        "INCONSISTENT: restored restored inconsistent untouched"
+    );
 
-    server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}));
+    server.facts(
+        "h3",
+        &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}),
+    );
     assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
-    assert!(server.start(&json!({})).unwrap_err().detail.starts_with("web is inconsistent on h3"));
+    assert!(
+        server
+            .start(&json!({}))
+            .unwrap_err()
+            .detail
+            .starts_with("web is inconsistent on h3")
+    );
 
     server.roll_back(1).unwrap();
     assert_eq!(server.doing(), "h3 roll");
@@ -397,12 +496,20 @@ fn a_forced_update_repairs_an_inconsistent_host() {
     let mut server = rolling_back();
     server.orders.remove("h3");
     server.enrol("h3", "new key");
-    server.ask(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() }).unwrap();
+    server
+        .ask(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() })
+        .unwrap();
     server.succeed("h1");
-    assert_eq!(server.states(1), "INCONSISTENT: restored removed inconsistent untouched");
+    assert_eq!(
+        server.states(1),
+        "INCONSISTENT: restored removed inconsistent untouched"
+    );
 
     server.connect("h3", 0);
-    server.facts("h3", &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}));
+    server.facts(
+        "h3",
+        &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}),
+    );
     server.start(&json!({"force": true})).unwrap();
     server.succeed_all();
     assert_eq!(server.components["h3"].component.state, Health::Healthy);
@@ -420,7 +527,10 @@ fn an_old_database_sends_nothing_by_itself() {
     server.connect("h1", 1);
     server.connect("h2", 1);
 
-    assert_eq!(server.states(id), "INCONSISTENT: inconsistent inconsistent inconsistent");
+    assert_eq!(
+        server.states(id),
+        "INCONSISTENT: inconsistent inconsistent inconsistent"
+    );
     assert_eq!(server.doing(), "");
 }
 
@@ -438,7 +548,13 @@ fn a_rollback_goes_back_one_step() {
     server.fail("h1");
     server.succeed_all();
 
-    assert!(server.roll_back(failed).unwrap_err().detail.contains("rolled back already"));
+    assert!(
+        server
+            .roll_back(failed)
+            .unwrap_err()
+            .detail
+            .contains("rolled back already")
+    );
 
     server.roll_back(second).unwrap();
     server.succeed_all();
@@ -454,7 +570,10 @@ fn without_a_rollback_a_failure_leaves_all_as_it_is() {
     server.succeed("h1 h2 h3 h1");
 
     server.fail("h2");
-    assert_eq!((server.states(id).as_str(), server.doing().as_str()), ("FAILED: updated touched untouched", ""));
+    assert_eq!(
+        (server.states(id).as_str(), server.doing().as_str()),
+        ("FAILED: updated touched untouched", "")
+    );
     assert!(server.roll_back(id).unwrap_err().detail.contains("no_rollback"));
 }
 
@@ -475,18 +594,35 @@ fn bad_requests_name_the_field_or_the_hosts() {
         (json!({"check": " "}), Problem::Invalid, "`check` is empty"),
         (json!({"every": "0s"}), Problem::Invalid, "`every`"),
         (json!({}), Problem::Conflict, "not connected: h3"),
-        (json!({"on": "h3", "skip_absent": true}), Problem::Conflict, "not connected: h3"),
-        (json!({"skip_absent": true}), Problem::Conflict, "too old for updates on h2"),
+        (
+            json!({"on": "h3", "skip_absent": true}),
+            Problem::Conflict,
+            "not connected: h3",
+        ),
+        (
+            json!({"skip_absent": true}),
+            Problem::Conflict,
+            "too old for updates on h2",
+        ),
     ];
 
     for (body, problem, text) in cases {
         let refusal = server.start(&body).unwrap_err();
-        assert!(refusal.problem == problem && refusal.detail.contains(text), "{body}: {refusal:?}");
+        assert!(
+            refusal.problem == problem && refusal.detail.contains(text),
+            "{body}: {refusal:?}"
+        );
     }
     assert!(server.jobs.is_empty());
 
     server.start(&json!({"on": "h1"})).unwrap();
-    assert!(server.start(&json!({"on": "h1", "name": "db"})).unwrap_err().detail.contains("update 1 is running on h1"));
+    assert!(
+        server
+            .start(&json!({"on": "h1", "name": "db"}))
+            .unwrap_err()
+            .detail
+            .contains("update 1 is running on h1")
+    );
 }
 
 #[test]
@@ -495,10 +631,16 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
     // reports no plan. The result is the open orders after preparing, and the reason for a failure.
     let outcome = |plans: [(&str, &str); 3]| {
         let mut server = Server::with_hosts(3);
-        let start =
-            Start::new("olga".to_owned(), NewPatch::deserialize(json!({"on": "all"})).unwrap().into(), 1.into());
+        let start = Start::new(
+            "olga".to_owned(),
+            NewPatch::deserialize(json!({"on": "all"})).unwrap().into(),
+            1.into(),
+        );
         let refusal = server.request(Request::Start(Box::new(start.clone()))).unwrap_err();
-        assert!(refusal.detail.contains("too old for `patch` on h1, h2, h3"), "{refusal:?}");
+        assert!(
+            refusal.detail.contains("too old for `patch` on h1, h2, h3"),
+            "{refusal:?}"
+        );
 
         let hosts = ["h1", "h2", "h3"];
         for (host, (system, version)) in hosts.into_iter().zip(plans) {
@@ -517,10 +659,20 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
         (server.doing(), server.updates[&1].reason.clone().unwrap_or_default())
     };
 
-    assert_eq!(outcome([("debian 12", "2"), ("debian 12", "2"), ("debian 13", "3")]), ("h1 install".into(), "".into()));
+    assert_eq!(
+        outcome([("debian 12", "2"), ("debian 12", "2"), ("debian 13", "3")]),
+        ("h1 install".into(), "".into())
+    );
     let (doing, reason) = outcome([("debian 12", "2"), ("debian 13", "3"), ("debian 12", "3")]);
-    assert!(doing.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"), "{doing}: {reason}");
-    assert!(outcome([("", ""), ("debian 12", "2"), ("debian 12", "2")]).1.starts_with("h1 has not reported"));
+    assert!(
+        doing.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"),
+        "{doing}: {reason}"
+    );
+    assert!(
+        outcome([("", ""), ("debian 12", "2"), ("debian 12", "2")])
+            .1
+            .starts_with("h1 has not reported")
+    );
 }
 
 #[test]
@@ -528,11 +680,26 @@ fn only_a_change_of_health_is_an_event() {
     let mut server = Server::with_hosts(1);
 
     for state in ["healthy", "healthy", "unhealthy", "healthy"] {
-        server.facts("h1", &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}));
+        server.facts(
+            "h1",
+            &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}),
+        );
     }
     server.facts("h1", &json!({"options": 1}));
 
-    let kinds: Vec<&str> = server.events.iter().map(|event| event.split(' ').next().unwrap()).collect();
-    assert_eq!(kinds, ["component.healthy", "component.unhealthy", "component.healthy", "component.unknown"]);
+    let kinds: Vec<&str> = server
+        .events
+        .iter()
+        .map(|event| event.split(' ').next().unwrap())
+        .collect();
+    assert_eq!(
+        kinds,
+        [
+            "component.healthy",
+            "component.unhealthy",
+            "component.healthy",
+            "component.unknown"
+        ]
+    );
     assert_eq!(server.components["h1"].component.version, "2\u{fffd}");
 }

@@ -30,7 +30,10 @@ impl Build {
     #[must_use]
     pub fn find(places: &[&Path]) -> Self {
         let variable = |name: &str, built: Option<&str>| {
-            std::env::var(name).ok().or_else(|| built.map(str::to_owned)).filter(|value| !value.is_empty())
+            std::env::var(name)
+                .ok()
+                .or_else(|| built.map(str::to_owned))
+                .filter(|value| !value.is_empty())
         };
 
         if let Some(commit) = variable(COMMIT_VARIABLE, option_env!("HEARSAY_COMMIT")) {
@@ -38,7 +41,9 @@ impl Build {
             return Self { commit, dirty };
         }
 
-        let mut commits = places.iter().filter_map(|place| Some((place, git(place, &["rev-parse", "HEAD"])?)));
+        let mut commits = places
+            .iter()
+            .filter_map(|place| Some((place, git(place, &["rev-parse", "HEAD"])?)));
         let Some((place, commit)) = commits.next() else {
             return Self { commit: "unknown".to_owned(), dirty: false };
         };
@@ -52,9 +57,18 @@ impl Build {
 /// Runs git in the folder `place`, or in its parent folder if `place` is a file. Returns the trimmed output, or `None`
 /// if git fails.
 fn git(place: &Path, arguments: &[&str]) -> Option<String> {
-    let folder = if place.is_dir() { place } else { place.parent().filter(|p| !p.as_os_str().is_empty())? };
-    let output =
-        Command::new("git").arg("-C").arg(folder).args(arguments).stdin(Stdio::null()).stderr(Stdio::null()).output();
+    let folder = if place.is_dir() {
+        place
+    } else {
+        place.parent().filter(|p| !p.as_os_str().is_empty())?
+    };
+    let output = Command::new("git")
+        .arg("-C")
+        .arg(folder)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .output();
     let output = output.ok().filter(|output| output.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
@@ -103,7 +117,11 @@ fn machine() -> Machine {
         cpu: cpu_model(&std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default()),
         cores: std::thread::available_parallelism().map_or(1, |n| u32::try_from(n.get()).unwrap_or(u32::MAX)),
         memory_bytes,
-        kernel: format!("{} {}", uname.sysname().to_string_lossy(), uname.release().to_string_lossy()),
+        kernel: format!(
+            "{} {}",
+            uname.sysname().to_string_lossy(),
+            uname.release().to_string_lossy()
+        ),
         load: std::fs::read_to_string("/proc/loadavg")
             .ok()
             .and_then(|text| text.split_whitespace().next().map(str::to_owned))
@@ -113,7 +131,9 @@ fn machine() -> Machine {
 
 fn cpu_model(cpuinfo: &str) -> String {
     let model = cpuinfo.lines().find(|line| line.starts_with("model name"));
-    model.and_then(|line| line.split_once(':')).map_or_else(|| "unknown".to_owned(), |(_, name)| name.trim().to_owned())
+    model
+        .and_then(|line| line.split_once(':'))
+        .map_or_else(|| "unknown".to_owned(), |(_, name)| name.trim().to_owned())
 }
 
 #[cfg(test)]
@@ -126,12 +146,18 @@ mod tests {
 
     #[test]
     fn the_stamp_is_the_date_and_the_time_in_utc() {
-        assert_eq!(stamp(SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000)), "20231114-221320");
+        assert_eq!(
+            stamp(SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000)),
+            "20231114-221320"
+        );
     }
 
     #[test]
     fn the_cpu_model_is_the_first_one() {
-        assert_eq!(cpu_model("processor\t: 0\nmodel name\t: A CPU @ 2 GHz\nmodel name\t: B\n"), "A CPU @ 2 GHz");
+        assert_eq!(
+            cpu_model("processor\t: 0\nmodel name\t: A CPU @ 2 GHz\nmodel name\t: B\n"),
+            "A CPU @ 2 GHz"
+        );
         assert_eq!(cpu_model(""), "unknown");
     }
 
@@ -151,7 +177,10 @@ mod tests {
             return;
         }
 
-        assert_eq!(Build::find(&[outside.path()]), Build { commit: "unknown".to_owned(), dirty: false });
+        assert_eq!(
+            Build::find(&[outside.path()]),
+            Build { commit: "unknown".to_owned(), dirty: false }
+        );
         let inside = Path::new(env!("CARGO_MANIFEST_DIR"));
         if require(&[need::GIT_CHECKOUT]) {
             assert_eq!(Build::find(&[outside.path(), inside]).commit.len(), 40);

@@ -30,18 +30,27 @@ fn read(clock: ClockId) -> u64 {
 #[must_use]
 pub fn boot_id() -> String {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    identity(read("/proc/sys/kernel/random/boot_id").trim(), &read("/proc/self/timens_offsets"))
+    identity(
+        read("/proc/sys/kernel/random/boot_id").trim(),
+        &read("/proc/self/timens_offsets"),
+    )
 }
 
 /// Appends the offset of `CLOCK_BOOTTIME` to `boot_id`, unless that offset is zero. `offsets` has a line for each
 /// clock, with its name or number, seconds and nanoseconds (time_namespaces(7)).
 fn identity(boot_id: &str, offsets: &str) -> String {
-    let offset = offsets.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        // 7 is the number of `CLOCK_BOOTTIME`.
-        ["boottime" | "7", seconds, nanos] if (seconds, nanos) != ("0", "0") => Some(format!("/{seconds}/{nanos}")),
-        _ => None,
-    });
-    if boot_id.is_empty() { String::new() } else { format!("{boot_id}{}", offset.unwrap_or_default()) }
+    let offset = offsets
+        .lines()
+        .find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            // 7 is the number of `CLOCK_BOOTTIME`.
+            ["boottime" | "7", seconds, nanos] if (seconds, nanos) != ("0", "0") => Some(format!("/{seconds}/{nanos}")),
+            _ => None,
+        });
+    if boot_id.is_empty() {
+        String::new()
+    } else {
+        format!("{boot_id}{}", offset.unwrap_or_default())
+    }
 }
 
 #[cfg(test)]
@@ -51,8 +60,20 @@ mod tests {
     #[test]
     fn a_shifted_clock_has_another_identity() {
         assert_eq!(identity("b", ""), "b");
-        assert_eq!(identity("b", "monotonic           9         0\nboottime            0         0\n"), "b");
-        assert_eq!(identity("b", "monotonic           0         0\nboottime         -100         5\n"), "b/-100/5");
+        assert_eq!(
+            identity(
+                "b",
+                "monotonic           9         0\nboottime            0         0\n"
+            ),
+            "b"
+        );
+        assert_eq!(
+            identity(
+                "b",
+                "monotonic           0         0\nboottime         -100         5\n"
+            ),
+            "b/-100/5"
+        );
         assert_eq!(identity("", "boottime 1 0"), "");
     }
 
@@ -61,6 +82,9 @@ mod tests {
         let before = now_ns();
         std::thread::sleep(std::time::Duration::from_millis(20));
         let passed = now_ns() - before;
-        assert!((20_000_000..5_000_000_000).contains(&passed), "{passed} ns passed while 20 ms were slept");
+        assert!(
+            (20_000_000..5_000_000_000).contains(&passed),
+            "{passed} ns passed while 20 ms were slept"
+        );
     }
 }

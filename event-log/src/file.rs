@@ -20,8 +20,13 @@ pub fn open(path: &Path) -> io::Result<File> {
     let kind = file.metadata()?.file_type();
     match kind.is_file() {
         true => Ok(file),
-        false if kind.is_dir() => Err(io::Error::new(io::ErrorKind::IsADirectory, "this is a folder, not a file")),
-        false => Err(io::Error::other("this is a pipe or a device: save its contents to a file first")),
+        false if kind.is_dir() => Err(io::Error::new(
+            io::ErrorKind::IsADirectory,
+            "this is a folder, not a file",
+        )),
+        false => Err(io::Error::other(
+            "this is a pipe or a device: save its contents to a file first",
+        )),
     }
 }
 
@@ -65,8 +70,18 @@ mod tests {
         std::fs::write(&file, b"\xff\xfea\0\r\0\n\0").unwrap();
         assert_eq!(read_text(&file).unwrap(), "a\r\n");
 
-        assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-        for (path, part) in [(folder.path(), "folder"), (&pipe, "pipe"), (Path::new("/dev/zero"), "device")] {
+        assert!(
+            std::process::Command::new("mkfifo")
+                .arg(&pipe)
+                .status()
+                .unwrap()
+                .success()
+        );
+        for (path, part) in [
+            (folder.path(), "folder"),
+            (&pipe, "pipe"),
+            (Path::new("/dev/zero"), "device"),
+        ] {
             assert!(read(path).unwrap_err().to_string().contains(part), "{}", path.display());
         }
     }

@@ -41,8 +41,14 @@ pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreE
 
 /// Points the link `latest` to `name`. A new link is renamed over the old one, so that `latest` is never missing.
 fn point_latest(out: &Path, name: &str) -> io::Result<()> {
-    if out.join("latest").symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
-        return Err(io::Error::other("`latest` exists and is not a link: move it, or choose another folder"));
+    if out
+        .join("latest")
+        .symlink_metadata()
+        .is_ok_and(|entry| !entry.is_symlink())
+    {
+        return Err(io::Error::other(
+            "`latest` exists and is not a link: move it, or choose another folder",
+        ));
     }
 
     // The temporary link is named after the result, because a process id is not unique on a file system that several

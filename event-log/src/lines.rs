@@ -30,7 +30,11 @@ pub struct LineReader<R> {
 impl<R: AsyncRead + Unpin> LineReader<R> {
     /// Creates a reader of `input`.
     pub fn new(input: R) -> Self {
-        Self { input: BufReader::with_capacity(16 * 1024, input), line: Vec::new(), length_max: LINE_MAX }
+        Self {
+            input: BufReader::with_capacity(16 * 1024, input),
+            line: Vec::new(),
+            length_max: LINE_MAX,
+        }
     }
 
     /// Sets the maximum length of a line. Callers give an unknown peer a lower limit than an accepted node.
@@ -48,7 +52,11 @@ impl<R: AsyncRead + Unpin> LineReader<R> {
         loop {
             let available = self.input.fill_buf().await?;
             if available.is_empty() {
-                return if self.line.is_empty() { Ok(None) } else { Err(LineError::CutOff(self.line.len())) };
+                return if self.line.is_empty() {
+                    Ok(None)
+                } else {
+                    Err(LineError::CutOff(self.line.len()))
+                };
             }
 
             let newline = available.iter().position(|&byte| byte == b'\n');

@@ -87,7 +87,10 @@ impl NodeProgram {
     /// Fails if the file cannot be read.
     pub fn of(path: &Path) -> std::io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Self { name, sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)) })
+        Ok(Self {
+            name,
+            sha256: crate::trace::hexadecimal(&Sha256::digest(std::fs::read(path)?)),
+        })
     }
 }
 
@@ -95,7 +98,13 @@ impl ExtendedManifest {
     /// Combines the components of a log's first line.
     #[must_use]
     pub fn new(manifest: Manifest, extensions: Extensions, part: Option<Part>) -> Self {
-        Self { manifest, extensions, part, awaited: None, node_program: None }
+        Self {
+            manifest,
+            extensions,
+            part,
+            awaited: None,
+            node_program: None,
+        }
     }
 
     /// Returns the whole plan.

@@ -325,7 +325,10 @@ impl Fault {
             [] => Err("a fault needs one of loss, delay, drop_next, sleep, partition, leave, crash, churn".to_owned()),
             several => {
                 let names: Vec<&str> = several.iter().map(|(name, _)| *name).collect();
-                Err(format!("a fault can do only one thing, this one has {}", names.join(" and ")))
+                Err(format!(
+                    "a fault can do only one thing, this one has {}",
+                    names.join(" and ")
+                ))
             }
         }
     }
@@ -351,12 +354,22 @@ impl fmt::Display for Fault {
             }
             Ok(Action::Churn(churn)) => {
                 write!(f, "churn for {}:", churn.duration)?;
-                let kinds = [(churn.joins, "joins"), (churn.leaves, "leaves"), (churn.crashes, "crashes")];
-                let kinds =
-                    kinds.iter().filter(|(rate, _)| *rate > 0.0).map(|(rate, kind)| format!(" {rate} {kind}/s"));
+                let kinds = [
+                    (churn.joins, "joins"),
+                    (churn.leaves, "leaves"),
+                    (churn.crashes, "crashes"),
+                ];
+                let kinds = kinds
+                    .iter()
+                    .filter(|(rate, _)| *rate > 0.0)
+                    .map(|(rate, kind)| format!(" {rate} {kind}/s"));
                 f.write_str(&kinds.collect::<Vec<_>>().join(","))?;
                 // A churn has no fixed nodes, so the description of the nodes below is skipped.
-                return if self.at.get().is_zero() { Ok(()) } else { write!(f, " after {}", self.at) };
+                return if self.at.get().is_zero() {
+                    Ok(())
+                } else {
+                    write!(f, " after {}", self.at)
+                };
             }
             Err(reason) => return f.write_str(&reason),
         }
@@ -368,7 +381,11 @@ impl fmt::Display for Fault {
             Nodes::Named(names) => write!(f, " of {}", names.join(", "))?,
         }
 
-        if self.at.get().is_zero() { Ok(()) } else { write!(f, " after {}", self.at) }
+        if self.at.get().is_zero() {
+            Ok(())
+        } else {
+            write!(f, " after {}", self.at)
+        }
     }
 }
 
@@ -419,7 +436,10 @@ impl Plan {
         sizes.sort_unstable();
 
         let key = |size, setting: &Setting| RunKey { size, setting: setting.name.clone() };
-        sizes.iter().flat_map(|&size| self.settings.iter().map(move |setting| key(size, setting))).collect()
+        sizes
+            .iter()
+            .flat_map(|&size| self.settings.iter().map(move |setting| key(size, setting)))
+            .collect()
     }
 
     /// Returns the setting called `name`.
@@ -464,5 +484,9 @@ fn default_convergence_limit() -> Span {
 }
 
 fn default_settings() -> Vec<Setting> {
-    vec![Setting { name: "no faults".to_owned(), faults: Vec::new(), network: None }]
+    vec![Setting {
+        name: "no faults".to_owned(),
+        faults: Vec::new(),
+        network: None,
+    }]
 }

@@ -134,7 +134,11 @@ pub struct Summary {
 pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let file = path.display().to_string();
     let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    let mut lines = Lines { file: &file, input: BufReader::new(open), buffer: Vec::new() };
+    let mut lines = Lines {
+        file: &file,
+        input: BufReader::new(open),
+        buffer: Vec::new(),
+    };
     lines.first()
 }
 
@@ -166,9 +170,12 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
     let mut lines = Lines { file, input, buffer: Vec::new() };
     let manifest = lines.first()?;
     // The buffer still holds the first line, which is parsed a second time for the remaining keys.
-    let Rest { extensions, part, awaited, node_program } = serde_json::from_slice(&lines.buffer).map_err(|error| {
-        ReadError::Line { file: file.to_owned(), line: 1, message: format!("not a log's manifest: {error}") }
-    })?;
+    let Rest { extensions, part, awaited, node_program } =
+        serde_json::from_slice(&lines.buffer).map_err(|error| ReadError::Line {
+            file: file.to_owned(),
+            line: 1,
+            message: format!("not a log's manifest: {error}"),
+        })?;
     Ok(ExtendedManifest { manifest, extensions, part, awaited, node_program })
 }
 
@@ -188,7 +195,11 @@ pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError
 /// See [`read`].
 pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
     let mut lines = Lines { file, input, buffer: Vec::new() };
-    let mut summary = Summary { manifest: lines.first()?, truncated: false, unknown: 0 };
+    let mut summary = Summary {
+        manifest: lines.first()?,
+        truncated: false,
+        unknown: 0,
+    };
 
     for number in 2.. {
         if !lines.next(number)? {
@@ -203,7 +214,11 @@ pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> 
                 summary.unknown += 1;
             }
             Err(error) => {
-                return Err(ReadError::Line { file: file.to_owned(), line: number, message: error.to_string() });
+                return Err(ReadError::Line {
+                    file: file.to_owned(),
+                    line: number,
+                    message: error.to_string(),
+                });
             }
         }
     }
@@ -231,7 +246,11 @@ impl<R: BufRead> Lines<'_, R> {
     /// where the buffer is empty or holds a last line without a newline.
     fn next(&mut self, line: usize) -> Result<bool, ReadError> {
         self.buffer.clear();
-        let length = self.input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut self.buffer);
+        let length = self
+            .input
+            .by_ref()
+            .take(LINE_LENGTH_MAX as u64)
+            .read_until(b'\n', &mut self.buffer);
         length.map_err(|source| ReadError::Io { file: self.file.to_owned(), source })?;
 
         let complete = self.buffer.last() == Some(&b'\n');
@@ -258,7 +277,9 @@ fn manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
     }
 
     // The manifest may be in the format of release 0.1.0, with settings that have since been retired.
-    serde_json::from_slice(line).or_else(|error| compat::manifest::parse(line).unwrap_or(Err(error))).map_err(fail)
+    serde_json::from_slice(line)
+        .or_else(|error| compat::manifest::parse(line).unwrap_or(Err(error)))
+        .map_err(fail)
 }
 
 /// Returns true if a line has the fields that all records share, whatever its kind.

@@ -376,9 +376,12 @@ pub fn of_event(event: &gossip_core::Event<SocketAddr>) -> Option<RecordBody> {
             incarnation: *incarnation,
             from: *reported_by,
         },
-        Event::MemberForgotten { addr } => {
-            RecordBody::MemberChanged { member: *addr, state: MemberState::Forgotten, incarnation: 0, from: None }
-        }
+        Event::MemberForgotten { addr } => RecordBody::MemberChanged {
+            member: *addr,
+            state: MemberState::Forgotten,
+            incarnation: 0,
+            from: None,
+        },
         _ => return None,
     })
 }

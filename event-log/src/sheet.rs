@@ -63,33 +63,56 @@ impl Sheet {
         // Excel reads and writes a first line such as `sep=;`. Skipped lines are replaced by empty ones, so that the
         // line numbers stay correct.
         let is_skipped = |line: &str| line.trim_start().starts_with('#') || line.starts_with("sep=");
-        let lines: Vec<&str> = text.lines().map(|line| if is_skipped(line) { "" } else { line }).collect();
+        let lines: Vec<&str> = text
+            .lines()
+            .map(|line| if is_skipped(line) { "" } else { line })
+            .collect();
         let separator = separator(&lines);
 
         // Remove the leading bar from the rows of a Markdown table, so that their first cell lines up with the text
         // around the table.
-        let lines: Vec<&str> = lines.iter().map(|line| line.strip_prefix("| ").unwrap_or(line)).collect();
+        let lines: Vec<&str> = lines
+            .iter()
+            .map(|line| line.strip_prefix("| ").unwrap_or(line))
+            .collect();
         let text = lines.join("\n");
 
         let mut builder = csv::ReaderBuilder::new();
-        let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
+        let reader = builder
+            .delimiter(separator)
+            .has_headers(false)
+            .flexible(true)
+            .from_reader(text.as_bytes());
         let mut rows: Vec<Row> = Vec::new();
         for record in reader.into_records().map_while(Result::ok) {
             // The position of a record lies before any empty lines that the reader skipped, so add those lines.
-            let (line, start) = record.position().map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
+            let (line, start) = record
+                .position()
+                .map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
             let line = line + text.bytes().skip(start).take_while(|&byte| byte == b'\n').count();
 
             let cells: Vec<String> = record.iter().map(|cell| cell.trim().to_owned()).collect();
             // Skip empty rows, and the line of dashes below the header of a Markdown table.
-            if !cells.iter().all(|cell| cell.chars().all(|letter| matches!(letter, '-' | ':'))) {
+            if !cells
+                .iter()
+                .all(|cell| cell.chars().all(|letter| matches!(letter, '-' | ':')))
+            {
                 rows.push(Row { line, cells });
             }
         }
 
         // Give all rows the same width, without the columns on either side that are empty in every row.
         let is_filled = |cell: &String| !cell.is_empty();
-        let first = rows.iter().filter_map(|row| row.cells.iter().position(is_filled)).min().unwrap_or(0);
-        let last = rows.iter().filter_map(|row| row.cells.iter().rposition(is_filled)).max().unwrap_or(0);
+        let first = rows
+            .iter()
+            .filter_map(|row| row.cells.iter().position(is_filled))
+            .min()
+            .unwrap_or(0);
+        let last = rows
+            .iter()
+            .filter_map(|row| row.cells.iter().rposition(is_filled))
+            .max()
+            .unwrap_or(0);
         for row in &mut rows {
             row.cells.resize(last + 1, String::new());
             row.cells.drain(..first);
@@ -109,10 +132,19 @@ impl Sheet {
 /// tried last, because it may be a decimal mark.
 fn separator(lines: &[&str]) -> u8 {
     let count = |line: &str, separator: u8| {
-        line.split('"').step_by(2).flat_map(str::bytes).filter(|&byte| byte == separator).count()
+        line.split('"')
+            .step_by(2)
+            .flat_map(str::bytes)
+            .filter(|&byte| byte == separator)
+            .count()
     };
     let with = |least: usize| {
-        lines.iter().find_map(|line| b"\t;|,".iter().copied().find(|&separator| count(line, separator) >= least))
+        lines.iter().find_map(|line| {
+            b"\t;|,"
+                .iter()
+                .copied()
+                .find(|&separator| count(line, separator) >= least)
+        })
     };
     with(2).or_else(|| with(1)).unwrap_or(b',')
 }
@@ -152,8 +184,16 @@ impl Notation {
         let plain = match decimal_mark(text).or(self.mark) {
             Some(mark) => {
                 let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
-                let whole = if is_grouped(whole) { whole.replace(GROUP_MARKS, "") } else { whole.to_owned() };
-                if fraction.is_empty() { whole } else { format!("{whole}.{fraction}") }
+                let whole = if is_grouped(whole) {
+                    whole.replace(GROUP_MARKS, "")
+                } else {
+                    whole.to_owned()
+                };
+                if fraction.is_empty() {
+                    whole
+                } else {
+                    format!("{whole}.{fraction}")
+                }
             }
             None if text.contains(['.', ',']) && is_grouped(text) => {
                 return Err(format!(
@@ -163,7 +203,11 @@ impl Notation {
             None => text.to_owned(),
         };
 
-        plain.parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0).ok_or_else(wrong)
+        plain
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite() && *number >= 0.0)
+            .ok_or_else(wrong)
     }
 }
 
@@ -174,8 +218,11 @@ const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'
 fn is_grouped(text: &str) -> bool {
     let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
     let is_group = |(place, group): (usize, &&str)| {
-        let fits =
-            if place == 0 { (1..=3).contains(&group.len()) && !group.starts_with('0') } else { group.len() == 3 };
+        let fits = if place == 0 {
+            (1..=3).contains(&group.len()) && !group.starts_with('0')
+        } else {
+            group.len() == 3
+        };
         fits && group.bytes().all(|byte| byte.is_ascii_digit())
     };
 
@@ -195,20 +242,34 @@ mod tests {
 
     fn rows(bytes: &[u8]) -> Vec<(usize, String)> {
         let sheet = Sheet::parse(&decode(bytes).expect("text"));
-        sheet.rows.into_iter().map(|row| (row.line, row.cells.join("/"))).collect()
+        sheet
+            .rows
+            .into_iter()
+            .map(|row| (row.line, row.cells.join("/")))
+            .collect()
     }
 
     #[test]
     fn dialects_give_the_same_cells_and_the_right_lines() {
-        let utf16: Vec<u8> = "\u{feff}a\tµ\tc\r\n1\t2,5\t\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = "\u{feff}a\tµ\tc\r\n1\t2,5\t\r\n"
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         for (bytes, lines) in [
             ("a,µ,c\n1,\"2,5\",\n".as_bytes(), [1, 2]),
             ("\u{feff}sep=;\r\na;µ;c;;\r\n;;;;\r\n1;2,5\r\n\r\n".as_bytes(), [2, 4]),
-            ("# a, b, c\n\n| a | µ | c |\n|---|:-:|---|\n| 1 | 2,5 | |".as_bytes(), [3, 5]),
+            (
+                "# a, b, c\n\n| a | µ | c |\n|---|:-:|---|\n| 1 | 2,5 | |".as_bytes(),
+                [3, 5],
+            ),
             (b"a;\xb5;c\r\r\r1;2,5;\r", [1, 4]),
             (&utf16, [1, 2]),
         ] {
-            assert_eq!(rows(bytes), [(lines[0], "a/µ/c".to_owned()), (lines[1], "1/2,5/".to_owned())], "{bytes:?}");
+            assert_eq!(
+                rows(bytes),
+                [(lines[0], "a/µ/c".to_owned()), (lines[1], "1/2,5/".to_owned())],
+                "{bytes:?}"
+            );
         }
 
         assert!(decode(b"PK\x03\x04\0\0").is_err_and(|error| error.contains("as CSV")));
@@ -217,7 +278,9 @@ mod tests {
     #[test]
     fn the_other_numbers_of_a_file_decide_an_ambiguous_one() {
         let read = |text, others: &[&'static str], commas| {
-            Notation::of(others.iter().copied().chain([text]), commas).read(text).ok()
+            Notation::of(others.iter().copied().chain([text]), commas)
+                .read(text)
+                .ok()
         };
 
         assert_eq!(read("1,235", &["0,9"], true), Some(1.235));

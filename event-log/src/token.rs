@@ -68,7 +68,9 @@ impl Token {
 
     /// Returns HMAC-SHA-256 over a message, with this token as the key.
     pub(crate) fn authenticate(&self, message: &[u8]) -> Hmac<Sha256> {
-        Hmac::new_from_slice(self.0.as_bytes()).expect("HMAC takes a key of any length").chain_update(message)
+        Hmac::new_from_slice(self.0.as_bytes())
+            .expect("HMAC takes a key of any length")
+            .chain_update(message)
     }
 }
 
@@ -96,7 +98,10 @@ mod tests {
 
     #[test]
     fn messages_are_authenticated_as_in_test_case_2_of_rfc_4231() {
-        let tag = Token::new("Jefe".to_owned()).authenticate(b"what do ya want for nothing?").finalize().into_bytes();
+        let tag = Token::new("Jefe".to_owned())
+            .authenticate(b"what do ya want for nothing?")
+            .finalize()
+            .into_bytes();
         let tag: String = tag.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(tag, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
     }

@@ -66,7 +66,12 @@ impl Assembly {
         let mut out = BufWriter::new(File::create_new(path)?);
         out.write_all(&head)?;
         out.flush()?;
-        Ok(Self { out, head: head.len(), hash: Sha256::new(), records: 0 })
+        Ok(Self {
+            out,
+            head: head.len(),
+            hash: Sha256::new(),
+            records: 0,
+        })
     }
 
     /// Appends records, which `lines` supplies as serialised lines, and adds them to the hash.
@@ -120,7 +125,9 @@ impl Assembly {
     /// Overwrites the first line in place. `head` is padded with spaces, so that the records do not move.
     fn replace_head(mut self, mut head: Vec<u8>) -> io::Result<()> {
         if head.len() >= self.head {
-            return Err(io::Error::other("the final manifest does not fit into the reserved space"));
+            return Err(io::Error::other(
+                "the final manifest does not fit into the reserved space",
+            ));
         }
 
         head.resize(self.head - 1, b' ');
@@ -137,9 +144,15 @@ impl Assembly {
 pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(path)?);
     let mut first = Vec::new();
-    input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut first)?;
+    input
+        .by_ref()
+        .take(LINE_LENGTH_MAX as u64)
+        .read_until(b'\n', &mut first)?;
     if first.last() != Some(&b'\n') {
-        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a log begins with its manifest, a line of its own"));
+        return Err(io::Error::new(
+            io::ErrorKind::UnexpectedEof,
+            "a log begins with its manifest, a line of its own",
+        ));
     }
 
     let mut hash = Sha256::new();
@@ -172,14 +185,24 @@ mod tests {
     fn manifest() -> Manifest {
         let plan = Plan::parse("p", "name = \"p\"\n[cluster]\nsizes = [2]\n").expect("a plan");
         let build = Build { commit: "unknown".to_owned(), dirty: false };
-        describe("p-sim-x".to_owned(), &plan, Backend::Sim, build, std::time::SystemTime::UNIX_EPOCH)
+        describe(
+            "p-sim-x".to_owned(),
+            &plan,
+            Backend::Sim,
+            build,
+            std::time::SystemTime::UNIX_EPOCH,
+        )
     }
 
     /// Returns three serialised records of the run with the given index.
     fn run(run: u32) -> Vec<u8> {
         let mut bytes = Vec::new();
         for number in 0..3 {
-            let record = Record { number, at_ns: 5, what: RecordBody::RunEnded { complete: true } };
+            let record = Record {
+                number,
+                at_ns: 5,
+                what: RecordBody::RunEnded { complete: true },
+            };
             write_line(&mut bytes, &Line { run, node: MASTER.to_owned(), record }).expect("memory holds it");
         }
         bytes
@@ -197,16 +220,28 @@ mod tests {
         let unfinished = crate::read::read(&path).expect("a log at any time");
         assert_eq!((unfinished.lines.len(), &unfinished.manifest.trace_hash), (6, &None));
 
-        let simulation =
-            Simulation { records: 6, virtual_ns: u64::MAX, steps: u64::MAX, wall_ns: u64::MAX, threads: u32::MAX };
-        let whole = Manifest { trace_hash: Some(log.hash()), simulation: Some(simulation), ..manifest() };
+        let simulation = Simulation {
+            records: 6,
+            virtual_ns: u64::MAX,
+            steps: u64::MAX,
+            wall_ns: u64::MAX,
+            threads: u32::MAX,
+        };
+        let whole = Manifest {
+            trace_hash: Some(log.hash()),
+            simulation: Some(simulation),
+            ..manifest()
+        };
         log.finish(&whole).expect("written");
 
         let finished = crate::read::read(&path).expect("a log");
         assert_eq!(finished.lines, unfinished.lines);
         assert_eq!(
             finished.manifest,
-            Manifest { started_ns: finished.manifest.started_ns, ..finished.manifest.clone() }
+            Manifest {
+                started_ns: finished.manifest.started_ns,
+                ..finished.manifest.clone()
+            }
         );
 
         let (hash, records) = hash_of(&path).expect("a log");
@@ -224,7 +259,10 @@ mod tests {
 
         // This is the SHA-256 of "abc", from FIPS 180-2, appendix B.1.
         let published = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-        assert_eq!(hash("{\"any\": \"manifest\"}   \nabc").expect("a log"), (published.to_owned(), 0));
+        assert_eq!(
+            hash("{\"any\": \"manifest\"}   \nabc").expect("a log"),
+            (published.to_owned(), 0)
+        );
         assert_eq!(hash("other\nabc").expect("a log").0, published);
         assert_ne!(hash("other\nabc\n").expect("a log").0, published);
         assert!(hash("cut off").is_err());

@@ -34,7 +34,11 @@ impl Writer {
     /// # Errors
     /// If the file exists already or cannot be written.
     pub fn create_extended(path: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
-        let mut writer = Self { out: BufWriter::new(File::create_new(path)?), next: BTreeMap::new(), lines: 0 };
+        let mut writer = Self {
+            out: BufWriter::new(File::create_new(path)?),
+            next: BTreeMap::new(),
+            lines: 0,
+        };
         writer.put(manifest)?;
         writer.flush()?;
         Ok(writer)
@@ -46,7 +50,11 @@ impl Writer {
     /// # Errors
     /// If the file cannot be opened.
     pub fn append(path: &Path) -> io::Result<Self> {
-        Ok(Self { out: BufWriter::new(File::options().append(true).open(path)?), next: BTreeMap::new(), lines: 0 })
+        Ok(Self {
+            out: BufWriter::new(File::options().append(true).open(path)?),
+            next: BTreeMap::new(),
+            lines: 0,
+        })
     }
 }
 

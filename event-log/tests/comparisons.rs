@@ -36,13 +36,28 @@ setting = [
     )
     .unwrap();
 
-    let programs: Vec<_> = names(&plan).iter().map(|name| plan.program(name).map(|it| it.join(" "))).collect();
-    assert_eq!(programs, [Some("a".to_owned()), Some("b -x".to_owned()), None, None, None]);
-    assert_eq!([plan.topology("plan's"), plan.topology("own")], [&Topology::Line, &Topology::Tree]);
+    let programs: Vec<_> = names(&plan)
+        .iter()
+        .map(|name| plan.program(name).map(|it| it.join(" ")))
+        .collect();
+    assert_eq!(
+        programs,
+        [Some("a".to_owned()), Some("b -x".to_owned()), None, None, None]
+    );
+    assert_eq!(
+        [plan.topology("plan's"), plan.topology("own")],
+        [&Topology::Line, &Topology::Tree]
+    );
 
     let keys = plan.protocol("keys").config().unwrap();
-    assert_eq!((keys.strategy, keys.fanout, keys.synchronous_rounds), (Strategy::Push, Fanout::Fixed(2), false));
-    assert_eq!([plan.protocol("keys").preset, plan.protocol("preset").preset], [Preset::Wan, Preset::Lan]);
+    assert_eq!(
+        (keys.strategy, keys.fanout, keys.synchronous_rounds),
+        (Strategy::Push, Fanout::Fixed(2), false)
+    );
+    assert_eq!(
+        [plan.protocol("keys").preset, plan.protocol("preset").preset],
+        [Preset::Wan, Preset::Lan]
+    );
 
     let stored = serde_json::to_string(&plan.extensions).unwrap();
     assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
@@ -52,14 +67,23 @@ setting = [
 fn a_sweep_makes_a_setting_of_each_value() {
     let plan = parse("sweep = { fanout = [1, \"growing\", { heavy-tail = 2.5 }] }").unwrap();
     assert_eq!(names(&plan), ["fanout 1", "fanout growing", "fanout heavy-tail 2.5"]);
-    assert_eq!(plan.protocol("fanout growing").config().unwrap().fanout, Fanout::Growing);
+    assert_eq!(
+        plan.protocol("fanout growing").config().unwrap().fanout,
+        Fanout::Growing
+    );
 
     let plan = parse("sweep = { gossip_interval = [\"1.5s\"] }").unwrap();
-    assert_eq!(plan.sweep_point("gossip_interval 1s 500ms").unwrap().number, Some(1_500.0));
+    assert_eq!(
+        plan.sweep_point("gossip_interval 1s 500ms").unwrap().number,
+        Some(1_500.0)
+    );
 
     let settings = "setting = [{ name = \"a\", sizes = [4] }, { name = \"b\", program = [\"b\"] }]";
     let plan = parse(&format!("sweep = {{ loss = [0, 0.07] }}\n{settings}")).unwrap();
-    assert_eq!(names(&plan), ["a, loss 0 %", "a, loss 7 %", "b, loss 0 %", "b, loss 7 %"]);
+    assert_eq!(
+        names(&plan),
+        ["a, loss 0 %", "a, loss 7 %", "b, loss 0 %", "b, loss 7 %"]
+    );
     assert_eq!(
         [plan.describe_faults("a, loss 0 %"), plan.describe_faults("b, loss 7 %")].concat(),
         ["loss 7 % at all nodes"]
@@ -76,8 +100,14 @@ fn a_sweep_makes_a_setting_of_each_value() {
 #[test]
 fn faults_are_described_with_their_options() {
     for (fault, text) in [
-        ("loss = { probability = 0.1, duration = \"3s\" }, at = \"1s\"", "loss 10 % for 3s at all nodes after 1s"),
-        ("delay = { mean = \"5ms\" }, nodes = { share = 0.25 }", "delay 5ms at 25 % of the nodes"),
+        (
+            "loss = { probability = 0.1, duration = \"3s\" }, at = \"1s\"",
+            "loss 10 % for 3s at all nodes after 1s",
+        ),
+        (
+            "delay = { mean = \"5ms\" }, nodes = { share = 0.25 }",
+            "delay 5ms at 25 % of the nodes",
+        ),
         (
             "loss = { probability = 1, direction = \"in\" }, nodes = { random = 1 }, peers = { named = [\"n002\"] }",
             "loss 100 % at 1 node from n002",
@@ -91,7 +121,10 @@ fn faults_are_described_with_their_options() {
             "bandwidth 2Mbit/s with a queue of 1000 for 1s at all nodes, 3 times, every 5s",
         ),
     ] {
-        assert_eq!(with_fault(&format!("{{ {fault} }}")).unwrap().describe_faults("a"), [text]);
+        assert_eq!(
+            with_fault(&format!("{{ {fault} }}")).unwrap().describe_faults("a"),
+            [text]
+        );
     }
 }
 
@@ -104,8 +137,14 @@ fn a_share_follows_the_size_and_random_outages_spare_the_origin() {
     let plan = plan.unwrap();
 
     for run in plan.runs() {
-        let victims = &plan.strikes(&run, &Vec::from_iter((0..run.key.size).map(node_name))).unwrap()[0].victims;
-        assert!(victims.len() as u32 == run.key.size / 2 && !victims.contains(&"n002".to_owned()), "{victims:?}");
+        let victims = &plan
+            .strikes(&run, &Vec::from_iter((0..run.key.size).map(node_name)))
+            .unwrap()[0]
+            .victims;
+        assert!(
+            victims.len() as u32 == run.key.size / 2 && !victims.contains(&"n002".to_owned()),
+            "{victims:?}"
+        );
     }
 }
 
@@ -115,17 +154,44 @@ fn what_makes_no_sense_is_refused_with_its_line() {
     let repeated = format!("{{ {sleep}, repeat = {{ every = \"9s\", count = 2 }} }}");
 
     for (fault, part) in [
-        (format!("{{ {sleep} }}, {{ {sleep}, at = \"2s\" }}"), "already has another fault"),
-        (format!("{repeated}, {{ {sleep}, at = \"8s\" }}"), "already has another fault"),
-        (format!("{{ {sleep}, repeat = {{ every = \"2s\", count = 2 }} }}"), "every must be longer"),
+        (
+            format!("{{ {sleep} }}, {{ {sleep}, at = \"2s\" }}"),
+            "already has another fault",
+        ),
+        (
+            format!("{repeated}, {{ {sleep}, at = \"8s\" }}"),
+            "already has another fault",
+        ),
+        (
+            format!("{{ {sleep}, repeat = {{ every = \"2s\", count = 2 }} }}"),
+            "every must be longer",
+        ),
         (format!("{{ {sleep}, repeat = 3 }}"), "{ every = \"10s\", count = 3 }"),
         (format!("{{ {sleep}, peers = {{ random = 1 }} }}"), "remove peers"),
-        (format!("{{ {sleep}, bandwidth = {{ rate = \"1Mbps\" }} }}"), "only one thing"),
-        ("{ loss = { probability = 1 }, repeat = { every = \"2s\", count = 2 } }".to_owned(), "with a duration"),
-        ("{ loss = { probability = 1 }, duration = \"2s\" }".to_owned(), "a duration stands in the action"),
-        ("{ loss = { probability = 1, duration = \"0s\" } }".to_owned(), "does nothing"),
-        ("{ loss = { probability = 1 }, peers = { named = [\"n005\"] } }".to_owned(), "n001 to n004"),
-        ("{ loss = { probability = 1 }, nodes = { share = 25 } }".to_owned(), "such as 0.25"),
+        (
+            format!("{{ {sleep}, bandwidth = {{ rate = \"1Mbps\" }} }}"),
+            "only one thing",
+        ),
+        (
+            "{ loss = { probability = 1 }, repeat = { every = \"2s\", count = 2 } }".to_owned(),
+            "with a duration",
+        ),
+        (
+            "{ loss = { probability = 1 }, duration = \"2s\" }".to_owned(),
+            "a duration stands in the action",
+        ),
+        (
+            "{ loss = { probability = 1, duration = \"0s\" } }".to_owned(),
+            "does nothing",
+        ),
+        (
+            "{ loss = { probability = 1 }, peers = { named = [\"n005\"] } }".to_owned(),
+            "n001 to n004",
+        ),
+        (
+            "{ loss = { probability = 1 }, nodes = { share = 25 } }".to_owned(),
+            "such as 0.25",
+        ),
         ("{ crash = {}, nodes = { share = 0.7 } }".to_owned(), "two must stay"),
         (
             "{ loss = { probability = 1 }, nodes = { named = [\"n001\"] }, peers = { named = [\"n001\"] } }".to_owned(),
@@ -151,7 +217,10 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ("traffic = { rate = -1 }", "not a number of requests"),
         ("traffic = { rate = 1, request_bytes = 5000 }", "to fit into a datagram"),
         ("sweep = { fanout = [1], loss = [0] }", "exactly one key"),
-        ("sweep = { fanout = [1] }\nsetting = [{ name = \"a\", protocol = { fanout = 3 } }]", "a fanout of its own"),
+        (
+            "sweep = { fanout = [1] }\nsetting = [{ name = \"a\", protocol = { fanout = 3 } }]",
+            "a fanout of its own",
+        ),
         ("sweep = { fanout = [] }", "has 0 values"),
         ("sweep = { fanout = [1, 1] }", "appears twice"),
         ("sweep = { fanout = [0] }", "fanout"),
@@ -160,7 +229,10 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ("sweep = { delay = [10] }", "a time in quotes"),
         ("sweep = { members_max = [5] }", "less than the 10 nodes"),
         ("setting = [{ name = \"a\", protocol = { fanout = 0 } }]", "fanout"),
-        ("setting = [{ name = \"a\", protocol = {}, program = [\"a\"] }]", "this setting runs a program"),
+        (
+            "setting = [{ name = \"a\", protocol = {}, program = [\"a\"] }]",
+            "this setting runs a program",
+        ),
         (&format!("setting = {leave}"), "cannot be told to leave"),
     ] {
         let error = parse(rest).unwrap_err();
@@ -181,11 +253,18 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
         ExtendedPlan::load(&path).map_err(|error| error.to_string())
     };
 
-    assert!(load("0 1\n1 3\n2 3").unwrap_err().contains("in a cluster of 3, e.txt has no path from n001 to n003"));
+    assert!(
+        load("0 1\n1 3\n2 3")
+            .unwrap_err()
+            .contains("in a cluster of 3, e.txt has no path from n001 to n003")
+    );
     assert!(load("0 1\n1 2\n2 3\n3 4").unwrap_err().contains("add 5 to the sizes"));
 
     let plan = load("0 1\n0 2\n2 3").unwrap();
-    assert_eq!(plan.topology("b, loss 0 %").neighbours(3), [vec![1, 2], vec![0], vec![0]]);
+    assert_eq!(
+        plan.topology("b, loss 0 %").neighbours(3),
+        [vec![1, 2], vec![0], vec![0]]
+    );
 
     let stored = serde_json::to_string(&plan.extensions).unwrap();
     assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);

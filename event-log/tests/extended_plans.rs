@@ -35,9 +35,15 @@ fn parse(text: &str) -> Result<ExtendedPlan, String> {
 #[test]
 fn each_repetition_has_its_own_seed_and_a_setting_only_its_sizes() {
     let runs = parse(PLAN).unwrap().runs();
-    let listed: Vec<_> = runs.iter().map(|run| (run.index, run.repetition, run.key.size, &*run.key.setting)).collect();
+    let listed: Vec<_> = runs
+        .iter()
+        .map(|run| (run.index, run.repetition, run.key.size, &*run.key.setting))
+        .collect();
     let first = [(0, 0, 4, "plain"), (1, 0, 16, "plain"), (2, 0, 16, "faults")];
-    assert_eq!(listed, [first, [(3, 1, 4, "plain"), (4, 1, 16, "plain"), (5, 1, 16, "faults")]].concat());
+    assert_eq!(
+        listed,
+        [first, [(3, 1, 4, "plain"), (4, 1, 16, "plain"), (5, 1, 16, "faults")]].concat()
+    );
 
     // The first repetition has the plan's own seed, which is 1 by default.
     assert_eq!((runs[0].seed, runs[2].seed), (1, 1));
@@ -47,11 +53,19 @@ fn each_repetition_has_its_own_seed_and_a_setting_only_its_sizes() {
 #[test]
 fn faults_have_their_place_and_bursts() {
     let plan = parse(PLAN).unwrap();
-    assert_eq!((plan.place("faults", 0), plan.place("faults", 1)), (Place::Node, Place::Network));
+    assert_eq!(
+        (plan.place("faults", 0), plan.place("faults", 1)),
+        (Place::Node, Place::Network)
+    );
     assert!(plan.uses_reflector());
 
-    let strikes = plan.strikes(&plan.runs()[2], &(0..16).map(node_name).collect::<Vec<_>>()).unwrap();
-    assert_eq!(strikes[1].text, "loss 10 % at all nodes, in bursts of 5, in the network");
+    let strikes = plan
+        .strikes(&plan.runs()[2], &(0..16).map(node_name).collect::<Vec<_>>())
+        .unwrap();
+    assert_eq!(
+        strikes[1].text,
+        "loss 10 % at all nodes, in bursts of 5, in the network"
+    );
     assert_eq!(plan.extensions.idle.get(), Duration::from_secs(1));
 }
 
@@ -62,40 +76,83 @@ fn a_plan_without_the_keys_has_the_defaults_and_the_same_runs() {
     let plain = Plan::parse("p", text).unwrap();
     let extended = parse(text).unwrap();
     assert_eq!((&extended.plan, &extended.extensions), (&plain, &Extensions::default()));
-    assert_eq!(extended.runs().into_iter().map(|run| run.key).collect::<Vec<_>>(), plain.runs());
+    assert_eq!(
+        extended.runs().into_iter().map(|run| run.key).collect::<Vec<_>>(),
+        plain.runs()
+    );
 }
 
 #[test]
 fn a_program_that_reads_only_the_plan_never_runs_it_without_its_extensions() {
-    let error = Plan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4]").unwrap_err().to_string();
-    assert!(error.contains("unknown key `repeat`") && error.ends_with("`setting`"), "{error}");
+    let error = Plan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4]")
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("unknown key `repeat`") && error.ends_with("`setting`"),
+        "{error}"
+    );
 }
 
 #[test]
 fn errors_name_the_line_and_the_remedy() {
     for (old, new, expected) in [
         ("repeat = 2", "repeat = 0", "p.toml:2: repeat = 0 must be 1 to 10000"),
-        ("repeat = 2", "repeat = \"2\"", "p.toml:2: repeat = \"2\": string \"2\", expected a whole number"),
+        (
+            "repeat = 2",
+            "repeat = \"2\"",
+            "p.toml:2: repeat = \"2\": string \"2\", expected a whole number",
+        ),
         ("repeat = 2", "repaet = 2", "`setting`, `repeat`, `place`, `image`"),
-        ("repeat = 2", "image = \"a\\nRUN b\"", "p.toml:2: image = \"a\\nRUN b\" is not the name of an image"),
-        ("idle = \"1s\"", "idle = \"1\"", "p.toml:6: idle = \"1\": \"1\" is not a time"),
+        (
+            "repeat = 2",
+            "image = \"a\\nRUN b\"",
+            "p.toml:2: image = \"a\\nRUN b\" is not the name of an image",
+        ),
+        (
+            "idle = \"1s\"",
+            "idle = \"1\"",
+            "p.toml:6: idle = \"1\": \"1\" is not a time",
+        ),
         ("idle = \"1s\"", "idel = \"1s\"", "`every`, `idle`"),
-        ("sizes = [16]", "sizes = [17]", "p.toml:11: sizes: 17 is not among the sizes of [cluster]"),
+        (
+            "sizes = [16]",
+            "sizes = [17]",
+            "p.toml:11: sizes: 17 is not among the sizes of [cluster]",
+        ),
         ("sizes = [16]", "sizes = []", "p.toml:11: sizes = [] never runs"),
         ("sizes = [16]", "sizes = [4]", "two must stay"),
-        ("name = \"plain\"", "name = \"plain\"\nsizes = [16]", "p.toml:4: sizes: no setting is run with 4 nodes"),
-        ("burst = 5", "burst = 0.5", "p.toml:16: loss = { probability = 0.1, burst = 0.5 }: burst = 0.5 is not a mean"),
+        (
+            "name = \"plain\"",
+            "name = \"plain\"\nsizes = [16]",
+            "p.toml:4: sizes: no setting is run with 4 nodes",
+        ),
+        (
+            "burst = 5",
+            "burst = 0.5",
+            "p.toml:16: loss = { probability = 0.1, burst = 0.5 }: burst = 0.5 is not a mean",
+        ),
         ("burst = 5", "burst = nan", "is not a mean number"),
         ("burst = 5", "bursts = 5", "or `burst`"),
-        ("0.1, burst = 5", "0.9, burst = 5", "p.toml:16: setting \"faults\": bursts of 5 cannot lose 0.9"),
+        (
+            "0.1, burst = 5",
+            "0.9, burst = 5",
+            "p.toml:16: setting \"faults\": bursts of 5 cannot lose 0.9",
+        ),
         ("0.1, burst = 5", "1.0, burst = 5", "never ends"),
-        ("\"network\"", "\"switch\"", "p.toml:17: place = \"switch\": unknown value `switch`"),
+        (
+            "\"network\"",
+            "\"switch\"",
+            "p.toml:17: place = \"switch\": unknown value `switch`",
+        ),
     ] {
         let error = parse(&PLAN.replace(old, new)).expect_err(new);
         assert!(error.contains(expected), "{new}: {error}");
     }
 
-    assert!(parse(&PLAN.replace("0.1, burst = 5", "0.8, burst = 4")).is_ok(), "the limit itself is possible");
+    assert!(
+        parse(&PLAN.replace("0.1, burst = 5", "0.8, burst = 4")).is_ok(),
+        "the limit itself is possible"
+    );
 }
 
 #[test]
@@ -104,8 +161,14 @@ fn only_the_backend_local_refuses_faults_in_the_network() {
     for backend in [Backend::Docker, Backend::Netns, Backend::Sim] {
         plan.check_backend(Path::new("p.toml"), backend).unwrap();
     }
-    let error = plan.check_backend(Path::new("p.toml"), Backend::Local).unwrap_err().to_string();
-    assert!(error.contains("backend local") && error.contains("--backend docker, netns or sim"), "{error}");
+    let error = plan
+        .check_backend(Path::new("p.toml"), Backend::Local)
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("backend local") && error.contains("--backend docker, netns or sim"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -114,7 +177,10 @@ fn the_network_of_a_setting_replaces_the_time_per_byte() {
                 [[setting]]\nname = \"b\"\nnetwork = {}\n[[setting]]\nname = \"c\"\n\
                 network = { time_per_byte = \"1us\" }";
     let plan = parse(text).unwrap();
-    assert_eq!(["a", "b", "c"].map(|setting| plan.time_per_byte(setting).as_nanos()), [8, 0, 1_000]);
+    assert_eq!(
+        ["a", "b", "c"].map(|setting| plan.time_per_byte(setting).as_nanos()),
+        [8, 0, 1_000]
+    );
 }
 
 #[test]
@@ -123,8 +189,12 @@ fn parts_divide_the_runs() {
     assert!((0..20).all(|index| parts.iter().filter(|part| part.takes(index)).count() == 1));
     assert!(parts[0].takes(0) && parts[2].takes(5));
 
-    for (text, expected) in [("0/3", "count from 1"), ("4/3", "no part 4 of 3"), ("1/0", "no part"), ("/4", "such as")]
-    {
+    for (text, expected) in [
+        ("0/3", "count from 1"),
+        ("4/3", "no part 4 of 3"),
+        ("1/0", "no part"),
+        ("/4", "such as"),
+    ] {
         assert!(text.parse::<Part>().unwrap_err().contains(expected), "{text}");
     }
 }
@@ -133,7 +203,13 @@ fn parts_divide_the_runs() {
 fn the_manifest_stores_the_extensions_beside_the_plan() {
     let plan = parse(PLAN).unwrap();
     let build = Build { commit: "c".to_owned(), dirty: false };
-    let manifest = describe("r".to_owned(), &plan.plan, Backend::Netns, build, SystemTime::UNIX_EPOCH);
+    let manifest = describe(
+        "r".to_owned(),
+        &plan.plan,
+        Backend::Netns,
+        build,
+        SystemTime::UNIX_EPOCH,
+    );
     let whole = ExtendedManifest::new(manifest.clone(), plan.extensions.clone(), Part::new(2, 4));
 
     let folder = tempfile::tempdir().unwrap();

@@ -30,10 +30,19 @@ fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
 
 /// Returns the one-way times that are read from `text`, in microseconds. A matrix is returned row by row.
 fn micros(text: &str, keys: &str) -> Vec<u128> {
-    match load(text.as_bytes(), keys).unwrap_or_else(|error| panic!("{text}: {error}")).latency {
+    match load(text.as_bytes(), keys)
+        .unwrap_or_else(|error| panic!("{text}: {error}"))
+        .latency
+    {
         Latency::Table(times) => times.iter().map(|time| time.get().as_micros()).collect(),
         Latency::Regions(regions) => {
-            let constant = |cell: &Latency| if let Latency::Constant(time) = cell { time.get().as_micros() } else { 0 };
+            let constant = |cell: &Latency| {
+                if let Latency::Constant(time) = cell {
+                    time.get().as_micros()
+                } else {
+                    0
+                }
+            };
             regions.between.iter().flatten().map(constant).collect()
         }
         other => panic!("{other:?}"),
@@ -58,7 +67,10 @@ fn a_list_takes_its_unit_from_the_key_the_heading_or_the_line() {
 #[test]
 fn times_below_a_microsecond_are_read_with_a_warning() {
     let warning = load(b"34\n123\n", "").unwrap().warning().unwrap();
-    assert!(warning.contains("123ns") && warning.contains("unit = \"ms\""), "{warning}");
+    assert!(
+        warning.contains("123ns") && warning.contains("unit = \"ms\""),
+        "{warning}"
+    );
     assert_eq!(load(b"34\n123\n", ", unit = \"us\"").unwrap().warning(), None);
 }
 
@@ -66,22 +78,52 @@ fn times_below_a_microsecond_are_read_with_a_warning() {
 fn every_form_of_a_matrix_gives_the_same_regions() {
     let keys = ", unit = \"ms\", round_trip = true";
     for (text, keys) in [
-        (",Dallas,London,Tokyo\nDallas,,111,140\nLondon,111,,231\nTokyo,140,231,\n", keys),
-        ("Region,Dallas,London,Tokyo\nDallas,0,111,140\nLondon,,0,231\nTokyo,,,0\n", keys),
-        ("Region,Dallas,London,Tokyo\nDallas\nLondon,111\nTokyo,140,231\nMeasured in May\n", keys),
+        (
+            ",Dallas,London,Tokyo\nDallas,,111,140\nLondon,111,,231\nTokyo,140,231,\n",
+            keys,
+        ),
+        (
+            "Region,Dallas,London,Tokyo\nDallas,0,111,140\nLondon,,0,231\nTokyo,,,0\n",
+            keys,
+        ),
+        (
+            "Region,Dallas,London,Tokyo\nDallas\nLondon,111\nTokyo,140,231\nMeasured in May\n",
+            keys,
+        ),
         (
             ",Dallas,London,Tokyo,Mean,Remarks\nDallas,,111,140,125,ok\nLondon,111,,231,171,\nTotal,111,111,371,,\n",
             keys,
         ),
-        ("| Mean (ms) | A | B | C |\n| --- | :-: |\n| **A** | | 111 | 140 |\n| **B** | | | 231 |\nA caption\n", keys),
-        ("Region,London,Tokyo\nDallas,111,140\nLondon,,231\nMeasured in 2020\n", keys),
+        (
+            "| Mean (ms) | A | B | C |\n| --- | :-: |\n| **A** | | 111 | 140 |\n| **B** | | | 231 |\nA caption\n",
+            keys,
+        ),
+        (
+            "Region,London,Tokyo\nDallas,111,140\nLondon,,231\nMeasured in 2020\n",
+            keys,
+        ),
         ("Region,London,Tokyo\nDallas,111,140\nLondon,,231\n", keys),
         ("Region,Dallas,London\nLondon,111,\nTokyo,140,231\n", keys),
-        ("RTT (ms),Dallas,London,Tokyo\ntokyo,140,231,-\nDALLAS,n/a,111,140\nLondon,111,—,231\n", ""),
-        ("One-way times, in ms\n;Dallas;London;Tokyo\nDallas;;55,5;70\nLondon;;;115,5\n", ""),
-        ("from\tDallas [ms]\tLondon [ms]\tTokyo [ms]\nDallas\t\t55.5\t70\nLondon\t\t\t115.5\n", ", round_trip = false"),
-        ("# round trips\n| | us | eu | ap |\n|-|-|-|-|\n| us | | 111 ms | 0.14 s |\n| eu | | | 231ms |\n", ""),
-        (",\"Dallas, TX\",London,Tokyo\r\n\"Dallas, TX\",,111,140\r\nLondon,,,231\r\n,,,\r\n", keys),
+        (
+            "RTT (ms),Dallas,London,Tokyo\ntokyo,140,231,-\nDALLAS,n/a,111,140\nLondon,111,—,231\n",
+            "",
+        ),
+        (
+            "One-way times, in ms\n;Dallas;London;Tokyo\nDallas;;55,5;70\nLondon;;;115,5\n",
+            "",
+        ),
+        (
+            "from\tDallas [ms]\tLondon [ms]\tTokyo [ms]\nDallas\t\t55.5\t70\nLondon\t\t\t115.5\n",
+            ", round_trip = false",
+        ),
+        (
+            "# round trips\n| | us | eu | ap |\n|-|-|-|-|\n| us | | 111 ms | 0.14 s |\n| eu | | | 231ms |\n",
+            "",
+        ),
+        (
+            ",\"Dallas, TX\",London,Tokyo\r\n\"Dallas, TX\",,111,140\r\nLondon,,,231\r\n,,,\r\n",
+            keys,
+        ),
     ] {
         let expected = [1_000, 55_500, 70_000, 55_500, 1_000, 115_500, 70_000, 115_500, 1_000];
         assert_eq!(micros(text, keys), expected, "{text}");
@@ -98,27 +140,51 @@ fn directions_and_the_diagonal_keep_their_own_times() {
 fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
     let keys = ", unit = \"ms\", round_trip = true";
     for (text, keys, part) in [
-        (",a,b\na,,10\nb,10,\n", ", round_trip = true", "times:2: from a to b: 10 has no unit"),
+        (
+            ",a,b\na,,10\nb,10,\n",
+            ", round_trip = true",
+            "times:2: from a to b: 10 has no unit",
+        ),
         (",a,b\na,,10\nb,10,\n", ", unit = \"ms\"", "add round_trip = true"),
-        ("RTT (us),a,b\na,,10\nb,10,\n", keys, "times:1: the unit in \"RTT (us)\" contradicts"),
-        ("RTT (ms),a,b\na,,10\nb,10,\n", ", round_trip = false", "\"RTT (ms)\" contradicts `round_trip`"),
+        (
+            "RTT (us),a,b\na,,10\nb,10,\n",
+            keys,
+            "times:1: the unit in \"RTT (us)\" contradicts",
+        ),
+        (
+            "RTT (ms),a,b\na,,10\nb,10,\n",
+            ", round_trip = false",
+            "\"RTT (ms)\" contradicts `round_trip`",
+        ),
         (",a,b,c\na,,10,\nb,,,5\n", keys, "no time between a and c"),
         (",a,b\na,,10\n\nb,-3,\n", keys, "times:4: from b to a"),
         (",a,b\na,,inf\nb,3,\n", keys, "times:2: from a to b"),
         (",a,b\na,,1e30\nb,3,\n", keys, "longer than one day"),
         (",a,b\na,,10\na,10,\n", keys, "times:3: \"a\" names two rows"),
         (",a,b\nc,,10\nd,10,\n", keys, "no column is called \"c\""),
-        (",a,b\na,,10\nb,10,\nall,10,10\n", keys, "times:4: no column is called \"all\""),
+        (
+            ",a,b\na,,10\nb,10,\nall,10,10\n",
+            keys,
+            "times:4: no column is called \"all\"",
+        ),
         ("time,host\n5,7\n6,7\n", keys, "only one column"),
         ("latency\nn/a\n5\n7\n", keys, "times:2:"),
         ("about 3\n5\n7\n", keys, "times:1:"),
         ("NaN\n5\n7\n", keys, "times:1:"),
-        ("0,10,20,30\n10,0,5,7\n20,5,0,9\n", keys, "3 rows of 4 numbers are no square"),
+        (
+            "0,10,20,30\n10,0,5,7\n20,5,0,9\n",
+            keys,
+            "3 rows of 4 numbers are no square",
+        ),
         ("0,soon,1,1\n1,0,1,1\n1,1,0,1\n1,1,1,0\n", keys, "times:1: from 0 to 1"),
         ("1;120\n2;130\n", keys, "column = 2"),
         ("seq;time\n1;120\n2;130\n3;95\n", keys, "column = 2"),
         ("src,dst,first,second\na,b,1,2\nb,a,1,2\n", keys, "as in column = 3"),
-        ("src,dst,rtt\na,b,1\n,a,1\n", keys, "times:3: a site of this pair has no name"),
+        (
+            "src,dst,rtt\na,b,1\n,a,1\n",
+            keys,
+            "times:3: a site of this pair has no name",
+        ),
         ("0.5\n0.7\n", "", "times:1: 0.5 has no unit"),
         ("5\n7\n", ", unit = \"min\"", "`ms`"),
         ("5\n7\n", ", units = \"ms\"", "`round_trip`"),
@@ -176,16 +242,25 @@ fn squares_need_no_names() {
 fn pairs_may_have_either_direction_and_further_columns() {
     for (text, keys) in [
         ("src,dst,rtt\na,b,10\na,c,20\nb,c,40\n", ", unit = \"ms\""),
-        ("src,dst,rtt_ms\na,b,10\nb,a,10\nc,a,20\nA,C,20\nb,c,40\nc,b,-1\nc,c,0\n", ""),
+        (
+            "src,dst,rtt_ms\na,b,10\nb,a,10\nc,a,20\nA,C,20\nb,c,40\nc,b,-1\nc,c,0\n",
+            "",
+        ),
         (",src,dst,rtt\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
         (",0,1,2\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
         (",src,dst,rtt\n0,0,1,10.0\n1,0,2,20.0\n2,1,2,40.0\n", MS),
         ("a,b,10\na,c,20\nb,c,40\n", MS),
         ("city1;city2;ms\na;b;10,0\na;c;20\nb;c;40\n", MS),
         ("0 1 10\n0 2 20\n1 2 40\n", MS),
-        ("# i j rtt (ms)\n0.0e+00 1.0e+00 1.0e+01\n0.0e+00 2.0e+00 2.0e+01\n1.0e+00 2.0e+00 4.0e+01\n", ""),
+        (
+            "# i j rtt (ms)\n0.0e+00 1.0e+00 1.0e+01\n0.0e+00 2.0e+00 2.0e+01\n1.0e+00 2.0e+00 4.0e+01\n",
+            "",
+        ),
         ("avgRtt,To,From\n10,b,a\n20,c,a\n40,c,b\n", ", unit = \"ms\""),
-        ("from,to,p50,p99\na,b,1,10\na,c,1,20\nb,c,1,40\n", ", unit = \"ms\", round_trip = true, column = \"P99\""),
+        (
+            "from,to,p50,p99\na,b,1,10\na,c,1,20\nb,c,1,40\n",
+            ", unit = \"ms\", round_trip = true, column = \"P99\"",
+        ),
         (
             "\"source\",\"destination\",\"timestamp\",\"min\",\"avg\",\"max\",\"mdev\"\n\
              1,2,2020-07-19 00:00:30,1,9,99,1\n1,2,2020-07-19 01:00:30,1,10,99,1\n1,2,2020-07-19 02:00:30,1,500,999,1\n\
@@ -212,7 +287,11 @@ fn gaps_need_a_key_that_the_error_names() {
         // The gap between the first and the third site is filled with the detour over the second site, with the median
         // of the known times, or with a given time.
         for (gaps, time) in [("detour", 25_000), ("median", 12_500), ("7ms", 7_000)] {
-            assert_eq!(with(text, gaps), THREE.map(|it| if it == 10_000 { time } else { it }), "{text}");
+            assert_eq!(
+                with(text, gaps),
+                THREE.map(|it| if it == 10_000 { time } else { it }),
+                "{text}"
+            );
         }
         assert_eq!(with(text, "drop"), [1_000, 5_000, 5_000, 1_000], "{text}");
     }
@@ -221,16 +300,24 @@ fn gaps_need_a_key_that_the_error_names() {
     assert!(load(unequal.as_bytes(), MS).unwrap_err().contains("gaps = "));
     assert_eq!(with(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
     let text = described(unequal, &format!("{MS}, gaps = \"detour\""));
-    assert!(text.ends_with("4 sites, 6 times, 1 of 6 pairs filled, median 5.00ms one way"), "{text}");
+    assert!(
+        text.ends_with("4 sites, 6 times, 1 of 6 pairs filled, median 5.00ms one way"),
+        "{text}"
+    );
 }
 
 #[test]
 fn sites_are_selected_by_count_or_by_name() {
     let square = "0 10 20\n10 0 40\n20 40 0\n";
-    for (text, sites, time) in
-        [(square, "2", 5_000), (square, "[2, 1]", 20_000), ("src,dst,rtt\na,b,10\nb,c,40\n", "[\"C\", \"b\"]", 20_000)]
-    {
-        assert_eq!(micros(text, &format!("{MS}, sites = {sites}")), [1_000, time, time, 1_000]);
+    for (text, sites, time) in [
+        (square, "2", 5_000),
+        (square, "[2, 1]", 20_000),
+        ("src,dst,rtt\na,b,10\nb,c,40\n", "[\"C\", \"b\"]", 20_000),
+    ] {
+        assert_eq!(
+            micros(text, &format!("{MS}, sites = {sites}")),
+            [1_000, time, time, 1_000]
+        );
     }
 
     for (keys, part) in [
@@ -253,17 +340,41 @@ fn lists_that_may_be_misread_keep_their_meaning_and_get_a_warning() {
     // Each case has the file, the times as they are read (in microseconds), the remedy that the warning names, the key
     // that applies it, and the times that were meant (in milliseconds).
     for (text, read, remedy, key, meant) in [
-        ("1,120\n2,130\n3,95\n", vec![1_120, 2_130, 3_950], "column = 2", "column = 2", vec![95, 120, 130]),
-        ("1 120\n2 130\n", vec![1_120_000, 2_130_000], "column = 2", "column = 2", vec![120, 130]),
-        ("# rtt_ms\n1.2e+02\n9.0e+01\n", vec![90_000, 120_000], "round_trip = true", "round_trip = true", vec![45, 60]),
+        (
+            "1,120\n2,130\n3,95\n",
+            vec![1_120, 2_130, 3_950],
+            "column = 2",
+            "column = 2",
+            vec![95, 120, 130],
+        ),
+        (
+            "1 120\n2 130\n",
+            vec![1_120_000, 2_130_000],
+            "column = 2",
+            "column = 2",
+            vec![120, 130],
+        ),
+        (
+            "# rtt_ms\n1.2e+02\n9.0e+01\n",
+            vec![90_000, 120_000],
+            "round_trip = true",
+            "round_trip = true",
+            vec![45, 60],
+        ),
     ] {
         assert_eq!(micros(text, ms), read);
 
         let lines = described(text, ms);
-        assert!(lines.contains("warning: ") && lines.contains("times:1: ") && lines.contains(remedy), "{lines}");
+        assert!(
+            lines.contains("warning: ") && lines.contains("times:1: ") && lines.contains(remedy),
+            "{lines}"
+        );
 
         let keys = format!("{ms}, {key}");
-        assert_eq!(micros(text, &keys), meant.iter().map(|ms| ms * 1_000).collect::<Vec<u128>>());
+        assert_eq!(
+            micros(text, &keys),
+            meant.iter().map(|ms| ms * 1_000).collect::<Vec<u128>>()
+        );
         assert!(!described(text, &keys).contains("warning"));
     }
 
@@ -290,14 +401,20 @@ fn a_column_is_found_by_name_or_number() {
 /// rows and columns, and form 4 is a list of pairs.
 fn written(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> String {
     let row = |from: usize, separator: &str| {
-        (0..count).map(|to| if from == to { 0 } else { time(from, to) }.to_string()).collect::<Vec<_>>().join(separator)
+        (0..count)
+            .map(|to| if from == to { 0 } else { time(from, to) }.to_string())
+            .collect::<Vec<_>>()
+            .join(separator)
     };
     let header = (0..count).map(|to| format!(",{to}")).collect::<String>();
     let pairs = || (0..count).flat_map(|from| (0..count).filter(move |&to| to != from).map(move |to| (from, to)));
 
     let lines: Vec<String> = match form {
         0..3 => (0..count).map(|from| row(from, [" ", "\t", ";"][form])).collect(),
-        3 => [header].into_iter().chain((0..count).map(|from| format!("{from},{}", row(from, ",")))).collect(),
+        3 => [header]
+            .into_iter()
+            .chain((0..count).map(|from| format!("{from},{}", row(from, ","))))
+            .collect(),
         _ => ["src,dst,rtt".to_owned()]
             .into_iter()
             .chain(pairs().map(|(a, b)| format!("s{a},s{b},{}", time(a, b))))
@@ -327,10 +444,20 @@ fn many_sites_are_read_and_stored_compactly() {
 #[test]
 fn more_than_a_thousand_sites_need_a_selection() {
     let pairs: String = (1..=1_000).map(|to| format!("s0,s{to},10\n")).collect();
-    for text in [format!("src,dst,rtt\n{pairs}"), format!("0{}\n", " 10".repeat(2_000)).repeat(3)] {
-        assert!(load(text.as_bytes(), MS).unwrap_err().contains("more than 1000 sites: select some"));
+    for text in [
+        format!("src,dst,rtt\n{pairs}"),
+        format!("0{}\n", " 10".repeat(2_000)).repeat(3),
+    ] {
+        assert!(
+            load(text.as_bytes(), MS)
+                .unwrap_err()
+                .contains("more than 1000 sites: select some")
+        );
     }
-    assert_eq!(micros(&format!("src,dst,rtt\n{pairs}"), &format!("{MS}, sites = 2")), [1_000, 5_000, 5_000, 1_000]);
+    assert_eq!(
+        micros(&format!("src,dst,rtt\n{pairs}"), &format!("{MS}, sites = 2")),
+        [1_000, 5_000, 5_000, 1_000]
+    );
 }
 
 proptest! {

@@ -22,7 +22,12 @@ fn manifest() -> Manifest {
         version: "0.1.0".into(),
         commit: "unknown".into(),
         dirty: true,
-        machine: Machine { cpu: "a \"cpu\"".into(), cores: 2, memory_bytes: 1 << 33, ..Machine::default() },
+        machine: Machine {
+            cpu: "a \"cpu\"".into(),
+            cores: 2,
+            memory_bytes: 1 << 33,
+            ..Machine::default()
+        },
         clock_error_ns: 0,
         started: "2026-01-01T00:00:00Z".into(),
         started_ns: (1 << 53) + 1,
@@ -36,7 +41,11 @@ fn line(node: &str, number: u64) -> Line {
     Line {
         run: 0,
         node: node.into(),
-        record: Record { number, at_ns: number.saturating_mul(10), what: RecordBody::NodeStopped },
+        record: Record {
+            number,
+            at_ns: number.saturating_mul(10),
+            what: RecordBody::NodeStopped,
+        },
     }
 }
 
@@ -57,7 +66,10 @@ fn read_bytes(bytes: &[u8]) -> Result<Log, ReadError> {
 /// Returns the log with the version `schema` in its manifest, followed by the further JSON fields in `extra`.
 fn with_schema(bytes: &[u8], schema: Version, extra: &str) -> Vec<u8> {
     let text = String::from_utf8(bytes.to_vec()).expect("JSON is text");
-    let other = format!("\"schema\":{{\"major\":{},\"minor\":{}}}{extra}", schema.major, schema.minor);
+    let other = format!(
+        "\"schema\":{{\"major\":{},\"minor\":{}}}{extra}",
+        schema.major, schema.minor
+    );
     let own = format!("\"schema\":{{\"major\":{},\"minor\":{}}}", SCHEMA.major, SCHEMA.minor);
 
     let changed = text.replacen(&own, &other, 1);
@@ -69,15 +81,27 @@ fn with_schema(bytes: &[u8], schema: Version, extra: &str) -> Vec<u8> {
 fn what_was_written_is_read() {
     let lines = [line("n001", 0), line("master", 0), line("n001", 1), line("n002", 5)];
     let log = read_bytes(&text(&lines)).expect("a log");
-    assert_eq!(log, Log { manifest: manifest(), lines: lines.to_vec(), truncated: false, unknown: 0 });
+    assert_eq!(
+        log,
+        Log {
+            manifest: manifest(),
+            lines: lines.to_vec(),
+            truncated: false,
+            unknown: 0
+        }
+    );
 }
 
 #[test]
 fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
     let lines = [line("n001", 0), line("n001", 1), line("n001", 2)];
     let bytes = text(&lines);
-    let ends: Vec<usize> =
-        bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(end, _)| end + 1).collect();
+    let ends: Vec<usize> = bytes
+        .iter()
+        .enumerate()
+        .filter(|(_, byte)| **byte == b'\n')
+        .map(|(end, _)| end + 1)
+        .collect();
 
     for length in 0..=bytes.len() {
         let whole = ends.iter().filter(|end| **end <= length).count();
@@ -95,26 +119,44 @@ fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
 #[test]
 fn an_empty_file_and_one_without_a_manifest_are_no_logs() {
     let error = read_bytes(b"").expect_err("empty").to_string();
-    assert_eq!(error, "x.jsonl: a log begins with its manifest, this file is empty or was cut off in its first line");
+    assert_eq!(
+        error,
+        "x.jsonl: a log begins with its manifest, this file is empty or was cut off in its first line"
+    );
     let error = read_bytes(b"hello\n").expect_err("no JSON").to_string();
     assert!(error.starts_with("x.jsonl:1: not a log's manifest: "), "{error}");
-    let error = read_bytes(b"{\"schema\":{\"major\":1,\"minor\":0}}\n").expect_err("no manifest").to_string();
-    assert!(error.starts_with("x.jsonl:1: not a log's manifest: missing field `name`"), "{error}");
+    let error = read_bytes(b"{\"schema\":{\"major\":1,\"minor\":0}}\n")
+        .expect_err("no manifest")
+        .to_string();
+    assert!(
+        error.starts_with("x.jsonl:1: not a log's manifest: missing field `name`"),
+        "{error}"
+    );
 }
 
 #[test]
 fn another_major_version_is_refused_before_anything_else_is_read() {
     let bytes = b"{\"schema\":{\"major\":2,\"minor\":3},\"everything\":\"else\"}\nis different\n";
     let error = read_bytes(bytes).expect_err("a later version").to_string();
-    assert_eq!(error, "x.jsonl: schema 2.3, this program reads 1.5 and other minor versions of it");
+    assert_eq!(
+        error,
+        "x.jsonl: schema 2.3, this program reads 1.5 and other minor versions of it"
+    );
 
     let older = with_schema(&text(&[]), Version { major: 0, minor: 9 }, "");
-    assert!(matches!(read_bytes(&older), Err(ReadError::Version { found: Version { major: 0, minor: 9 }, .. })));
+    assert!(matches!(
+        read_bytes(&older),
+        Err(ReadError::Version { found: Version { major: 0, minor: 9 }, .. })
+    ));
 }
 
 #[test]
 fn fields_and_kinds_of_a_later_minor_version_are_ignored() {
-    let mut bytes = with_schema(&text(&[line("n001", 0)]), Version { major: 1, minor: 7 }, ",\"weather\":\"fine\"");
+    let mut bytes = with_schema(
+        &text(&[line("n001", 0)]),
+        Version { major: 1, minor: 7 },
+        ",\"weather\":\"fine\"",
+    );
     bytes
         .extend(b"{\"run\":0,\"node\":\"n001\",\"number\":1,\"at_ns\":10,\"what\":\"node_stopped\",\"mood\":[1,{}]}\n");
     bytes.extend(b"{\"run\":0,\"node\":\"n001\",\"number\":2,\"at_ns\":20,\"what\":\"node_danced\",\"steps\":3}\n");
@@ -134,7 +176,10 @@ fn an_unknown_kind_in_a_log_of_this_version_is_an_error_with_its_line() {
 
     let mut later = with_schema(&text(&[]), Version { major: 1, minor: 7 }, "");
     later.extend(b"{\"what\":\"is this\"}\n");
-    assert!(matches!(read_bytes(&later), Err(ReadError::Line { line: 2, .. })), "no record of any version");
+    assert!(
+        matches!(read_bytes(&later), Err(ReadError::Line { line: 2, .. })),
+        "no record of any version"
+    );
 }
 
 #[test]
@@ -144,11 +189,24 @@ fn a_record_that_comes_again_is_written_once() {
     let mut write = |node, number| writer.write(&line(node, number)).expect("memory can be written");
 
     assert_eq!(
-        [write("a", 0), write("a", 1), write("a", 0), write("a", 1), write("a", 2)],
+        [
+            write("a", 0),
+            write("a", 1),
+            write("a", 0),
+            write("a", 1),
+            write("a", 2)
+        ],
         [true, true, false, false, true]
     );
-    assert_eq!([write("b", 1), write("b", 0)], [true, false], "each node counts for itself");
-    assert_eq!((writer.next("a"), writer.next("b"), writer.next("c"), writer.lines()), (3, 2, 0, 4));
+    assert_eq!(
+        [write("b", 1), write("b", 0)],
+        [true, false],
+        "each node counts for itself"
+    );
+    assert_eq!(
+        (writer.next("a"), writer.next("b"), writer.next("c"), writer.lines()),
+        (3, 2, 0, 4)
+    );
 
     let expected = [line("a", 0), line("a", 1), line("a", 2), line("b", 1)];
     assert_eq!(read_bytes(&bytes).expect("a log").lines, expected);
@@ -188,8 +246,13 @@ fn a_file_is_never_written_over_and_is_readable_after_each_flush() {
     let error = Writer::create(&path, &manifest()).expect_err("it is there");
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
 
-    let missing = read(&folder.path().join("y.jsonl")).expect_err("it is not there").to_string();
-    assert!(missing.starts_with(&folder.path().join("y.jsonl").display().to_string()), "{missing}");
+    let missing = read(&folder.path().join("y.jsonl"))
+        .expect_err("it is not there")
+        .to_string();
+    assert!(
+        missing.starts_with(&folder.path().join("y.jsonl").display().to_string()),
+        "{missing}"
+    );
 }
 
 #[test]
@@ -199,7 +262,10 @@ fn an_endless_line_is_refused_before_it_is_held() {
         // The line is a terabyte long, so the reader must refuse it without reading it to its end.
         let endless = head.as_slice().chain(io::repeat(b'x').take(1 << 40));
         let error = read_from("x.jsonl", BufReader::new(endless)).expect_err("no log");
-        assert!(matches!(error, ReadError::Line { line: at, .. } if at == line), "{error}");
+        assert!(
+            matches!(error, ReadError::Line { line: at, .. } if at == line),
+            "{error}"
+        );
         assert!(error.to_string().contains("this is not a log"), "{error}");
     }
 }

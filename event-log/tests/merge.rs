@@ -31,11 +31,23 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
 
     for (run, start) in manifest.runs().into_iter().zip((uptime..).step_by(3)) {
         log.restart("n001");
-        let added = RecordBody::NodeAdded { name: "n001".to_owned(), addr: "10.0.0.1:1".parse().unwrap() };
+        let added = RecordBody::NodeAdded {
+            name: "n001".to_owned(),
+            addr: "10.0.0.1:1".parse().unwrap(),
+        };
         let ended = RecordBody::RunEnded { complete: true };
-        for (node, after, what) in [(MASTER, 0, added), (MASTER, 1, ended), ("n001", 2, RecordBody::NodeStopped)] {
-            let record = Record { number: log.next(node), at_ns: (start + after) * SECOND, what };
-            log.write(&Line { run: run.index, node: node.to_owned(), record }).unwrap();
+        for (node, after, what) in [
+            (MASTER, 0, added),
+            (MASTER, 1, ended),
+            ("n001", 2, RecordBody::NodeStopped),
+        ] {
+            let record = Record {
+                number: log.next(node),
+                at_ns: (start + after) * SECOND,
+                what,
+            };
+            log.write(&Line { run: run.index, node: node.to_owned(), record })
+                .unwrap();
         }
     }
 
@@ -52,16 +64,28 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
 
     assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
     let manifest = extended_manifest_of(&merged.join(RECORDS)).unwrap();
-    assert_eq!((manifest.part, manifest.runs().len(), manifest.manifest.trace_hash), (None, 5, None));
+    assert_eq!(
+        (manifest.part, manifest.runs().len(), manifest.manifest.trace_hash),
+        (None, 5, None)
+    );
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
     assert_eq!(lines.len(), 15);
     assert!(lines.is_sorted_by_key(|line| line.record.at_ns));
     for (index, run) in (0..).zip(lines.chunks(3)) {
-        let since: Vec<_> = run.iter().map(|line| (line.run, line.record.at_ns - run[0].record.at_ns)).collect();
+        let since: Vec<_> = run
+            .iter()
+            .map(|line| (line.run, line.record.at_ns - run[0].record.at_ns))
+            .collect();
         assert_eq!(since, [(index, 0), (index, SECOND), (index, 2 * SECOND)]);
     }
-    assert!(lines.iter().filter(|line| line.node == MASTER).map(|line| line.record.number).eq(0..10));
+    assert!(
+        lines
+            .iter()
+            .filter(|line| line.node == MASTER)
+            .map(|line| line.record.number)
+            .eq(0..10)
+    );
 }
 
 #[test]
@@ -71,7 +95,9 @@ fn a_run_from_another_machine_has_a_warning() {
     let merged = merge(&[part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
-    let warned = lines.iter().filter(|line| matches!(line.record.what, RecordBody::Warning { .. }));
+    let warned = lines
+        .iter()
+        .filter(|line| matches!(line.record.what, RecordBody::Warning { .. }));
     assert!(warned.map(|line| line.run).eq([1, 3]));
 }
 

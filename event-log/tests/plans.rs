@@ -74,7 +74,10 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
                 "nodes = { random = 1 }\nsleep = { duration = \"0s\" }",
                 "plan.toml:9: setting \"a\": sleep 0s of 1 node: duration = \"0s\" does nothing",
             ),
-            ("leave = true", "plan.toml:8: leave = true: boolean `true`, expected {}: a leave has no parameters"),
+            (
+                "leave = true",
+                "plan.toml:8: leave = true: boolean `true`, expected {}: a leave has no parameters",
+            ),
             (
                 "crash = { now = true }",
                 "plan.toml:8: crash = { now = true }: unknown key `now`, expected `restart` or `snapshot`",
@@ -190,7 +193,10 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
         )],
     );
 
-    assert!(Plan::parse("p", &format!("{BASE}{FAULT}crash = {{}}\nnodes = {{ random = 6 }}")).is_ok(), "two stay");
+    assert!(
+        Plan::parse("p", &format!("{BASE}{FAULT}crash = {{}}\nnodes = {{ random = 6 }}")).is_ok(),
+        "two stay"
+    );
 }
 
 #[test]
@@ -203,11 +209,26 @@ fn wrong_sections_are_refused_at_their_line() {
                 "plan.toml:7: cuont = 3: unknown key `cuont`, expected one of `count`, `payload_bytes`, `quiet`, `limit`, `every`",
             ),
             ("[events]\ncount = 0", "plan.toml:6: count = 0 must be 1 to 100000"),
-            ("[events]\nevery = \"0s\"", "plan.toml:6: every = 0s starts all events at once"),
-            ("[events]\ncount = 100001", "plan.toml:6: count = 100001 must be 1 to 100000"),
-            ("[events]\nlimit = \"0s\"", "plan.toml:6: limit = 0s gives up before an event can spread"),
-            ("[events]\nlimit = \"1s\"\nquiet = \"2s\"", "plan.toml:7: quiet = 2s is longer than limit = 1s"),
-            ("[events]\nlimit = \"1s\"", "plan.toml:5: quiet = 1s 500ms is longer than limit = 1s"),
+            (
+                "[events]\nevery = \"0s\"",
+                "plan.toml:6: every = 0s starts all events at once",
+            ),
+            (
+                "[events]\ncount = 100001",
+                "plan.toml:6: count = 100001 must be 1 to 100000",
+            ),
+            (
+                "[events]\nlimit = \"0s\"",
+                "plan.toml:6: limit = 0s gives up before an event can spread",
+            ),
+            (
+                "[events]\nlimit = \"1s\"\nquiet = \"2s\"",
+                "plan.toml:7: quiet = 2s is longer than limit = 1s",
+            ),
+            (
+                "[events]\nlimit = \"1s\"",
+                "plan.toml:5: quiet = 1s 500ms is longer than limit = 1s",
+            ),
             (
                 "[protocol]\npreset = \"lan\"\nfanout = 0",
                 "plan.toml:7: protocol: fanout must be 1 to 64, or the exponent of a heavy tail 1.5 to 10",
@@ -216,7 +237,10 @@ fn wrong_sections_are_refused_at_their_line() {
                 "[protocol]\nfanout = 300",
                 "plan.toml:6: fanout = 300: integer `300`, expected a whole number from 1 to 64, \"growing\", \"logarithmic\" or { heavy-tail = 2.5 }",
             ),
-            ("[protocol]\ngossip_interval = \"0s\"", "plan.toml:6: protocol: gossip_interval must be 1 ms to 1 day"),
+            (
+                "[protocol]\ngossip_interval = \"0s\"",
+                "plan.toml:6: protocol: gossip_interval must be 1 ms to 1 day",
+            ),
             (
                 "[protocol]\nstrategy = \"shout\"",
                 "plan.toml:6: strategy = \"shout\": unknown value `shout`, expected one of `push`, `pull`, `push-pull`, `eager`",
@@ -230,14 +254,26 @@ fn wrong_sections_are_refused_at_their_line() {
                 "[[setting]]\nname = \"a\"\n\n[[setting]]\nname = \"a\"",
                 "plan.toml:9: name = \"a\" appears twice: settings need distinct names",
             ),
-            ("[[setting]]\nname = \"\"", "plan.toml:6: name = \"\": a setting's name has 1 to 40 printable characters"),
-            ("[[setting]]\nfault = []", "plan.toml:5: [[setting]]: the key `name` is missing"),
-            ("[record]\ninputs_max_mib = 0", "plan.toml:6: inputs_max_mib = 0 leaves no room for a recording"),
+            (
+                "[[setting]]\nname = \"\"",
+                "plan.toml:6: name = \"\": a setting's name has 1 to 40 printable characters",
+            ),
+            (
+                "[[setting]]\nfault = []",
+                "plan.toml:5: [[setting]]: the key `name` is missing",
+            ),
+            (
+                "[record]\ninputs_max_mib = 0",
+                "plan.toml:6: inputs_max_mib = 0 leaves no room for a recording",
+            ),
             (
                 "[record]\ninput = true",
                 "plan.toml:6: input = true: unknown key `input`, expected `inputs` or `inputs_max_mib`",
             ),
-            ("[setting]\nname = \"a\"", "plan.toml:5: [setting]: expected a list: write [[…]] with double brackets"),
+            (
+                "[setting]\nname = \"a\"",
+                "plan.toml:5: [setting]: expected a list: write [[…]] with double brackets",
+            ),
             (
                 "[experiment]\nx = 1",
                 "plan.toml:5: [experiment]: unknown key `experiment`, expected one of `name`, `question`, `seed`, `cluster`, `network`, `protocol`, `events`, `application`, `record`, `setting`",
@@ -253,7 +289,10 @@ fn wrong_sections_are_refused_at_their_line() {
 #[test]
 fn a_wrong_head_or_cluster_is_refused_at_its_line() {
     for (text, expected) in [
-        ("", "plan.toml:1: the key `name` is missing; it stands above the first section: name = \"my-plan\""),
+        (
+            "",
+            "plan.toml:1: the key `name` is missing; it stands above the first section: name = \"my-plan\"",
+        ),
         (
             "[cluster]\nsizes = [8]",
             "plan.toml:1: the key `name` is missing; it stands above the first section: name = \"my-plan\"",
@@ -266,7 +305,10 @@ fn a_wrong_head_or_cluster_is_refused_at_its_line() {
             "seed = 1\nname = \"x y\"\n[cluster]\nsizes = [8]",
             "plan.toml:2: name = \"x y\" must be 1 to 40 letters, digits, '-' or '_'",
         ),
-        ("name = \"x\"\nname = \"y\"\n[cluster]\nsizes = [8]", "plan.toml:2: name = \"y\": duplicate key"),
+        (
+            "name = \"x\"\nname = \"y\"\n[cluster]\nsizes = [8]",
+            "plan.toml:2: name = \"y\": duplicate key",
+        ),
         (
             "name = \"x\"\nseed = -1\n[cluster]\nsizes = [8]",
             "plan.toml:2: seed = -1: integer `-1`, expected a whole number, not negative",
@@ -283,12 +325,18 @@ fn a_wrong_head_or_cluster_is_refused_at_its_line() {
             "name = \"x\"\n[cluster]\nsizes = [\n8,\n2000000]",
             "plan.toml:5: sizes: 2000000 is not a number of nodes (2 to 4096, simulated to 1000000)",
         ),
-        ("name = \"x\"\n[cluster]\nsizes = [8, 16, 8]", "plan.toml:3: sizes: 8 appears twice"),
+        (
+            "name = \"x\"\n[cluster]\nsizes = [8, 16, 8]",
+            "plan.toml:3: sizes: 8 appears twice",
+        ),
         (
             "name = \"x\"\napplication = \"worker\"\n[cluster]\nsizes = [8]",
             "plan.toml:2: application = \"worker\": expected a list of texts such as [\"python3\", \"worker.py\"]",
         ),
-        ("name = \"x\"\n[cluster]\nsizes = 8", "plan.toml:3: sizes = 8: integer `8`, expected a list such as [8, 16]"),
+        (
+            "name = \"x\"\n[cluster]\nsizes = 8",
+            "plan.toml:3: sizes = 8: integer `8`, expected a list such as [8, 16]",
+        ),
         (
             "name = \"x\"\n[cluster]\nsizes = [8]\nconvergence_limit = \"0s\"",
             "plan.toml:4: convergence_limit = 0s gives up before the cluster can form",
@@ -297,8 +345,14 @@ fn a_wrong_head_or_cluster_is_refused_at_its_line() {
             "setting = []\nname = \"x\"\n[cluster]\nsizes = [8]",
             "plan.toml:1: an empty list of settings runs nothing: leave it out",
         ),
-        ("hello world", "plan.toml:1: hello world: key with no value, expected `=`"),
-        ("name = \"x\"\n\n[cluster\nsizes = [8]", "plan.toml:3: [cluster: unclosed table, expected `]`"),
+        (
+            "hello world",
+            "plan.toml:1: hello world: key with no value, expected `=`",
+        ),
+        (
+            "name = \"x\"\n\n[cluster\nsizes = [8]",
+            "plan.toml:3: [cluster: unclosed table, expected `]`",
+        ),
     ] {
         assert_eq!(error(text), expected, "{text:?}");
     }
@@ -330,12 +384,23 @@ proptest! {
 fn defaults_are_filled_in_and_written_out() {
     let plan = Plan::parse("p", BASE).expect("a plan");
     assert_eq!((plan.seed, plan.events.count, plan.events.payload_bytes), (1, 20, 64));
-    assert_eq!((plan.events.quiet, plan.events.limit), (Span::from_millis(1_500), Span::from_millis(30_000)));
+    assert_eq!(
+        (plan.events.quiet, plan.events.limit),
+        (Span::from_millis(1_500), Span::from_millis(30_000))
+    );
     assert_eq!((plan.settings.len(), plan.settings[0].name.as_str()), (1, "no faults"));
 
     let written = toml::to_string(&plan).expect("a plan can be written");
-    for line in ["seed = 1", "convergence_limit = \"1m\"", "quiet = \"1s 500ms\"", "name = \"no faults\""] {
-        assert!(written.lines().any(|other| other == line), "{line:?} is not in\n{written}");
+    for line in [
+        "seed = 1",
+        "convergence_limit = \"1m\"",
+        "quiet = \"1s 500ms\"",
+        "name = \"no faults\"",
+    ] {
+        assert!(
+            written.lines().any(|other| other == line),
+            "{line:?} is not in\n{written}"
+        );
     }
 }
 
@@ -399,15 +464,26 @@ nodes = { random = 1 }
 fn a_plan_survives_being_written_and_read_in_toml_and_in_json() {
     let plan = Plan::parse("p", FULL).expect("a plan");
     let written = toml::to_string(&plan).expect("a plan can be written");
-    assert_eq!(Plan::parse("again", &written).expect("what was written can be read"), plan, "{written}");
+    assert_eq!(
+        Plan::parse("again", &written).expect("what was written can be read"),
+        plan,
+        "{written}"
+    );
     let json = serde_json::to_string(&plan).expect("a plan can be written");
-    assert_eq!(serde_json::from_str::<Plan>(&json).expect("what was written can be read"), plan, "{json}");
+    assert_eq!(
+        serde_json::from_str::<Plan>(&json).expect("what was written can be read"),
+        plan,
+        "{json}"
+    );
 }
 
 #[test]
 fn nodes_and_actions_are_read_as_they_are_written() {
     let plan = Plan::parse("p", FULL).expect("a plan");
-    let faults = &plan.setting("all kinds, 10 % & more").expect("the second setting").faults;
+    let faults = &plan
+        .setting("all kinds, 10 % & more")
+        .expect("the second setting")
+        .faults;
 
     let nodes: Vec<&Nodes> = faults.iter().map(|fault| &fault.nodes).collect();
     let named = |names: &[&str]| Nodes::Named(names.iter().map(ToString::to_string).collect());
@@ -462,7 +538,10 @@ fn runs_go_from_small_to_large_with_every_setting_at_each_size() {
 #[test]
 fn backends_print_as_they_are_written() {
     for backend in [Backend::Docker, Backend::Netns, Backend::Local, Backend::Sim] {
-        assert_eq!(serde_json::to_string(&backend).expect("plain data"), format!("\"{backend}\""));
+        assert_eq!(
+            serde_json::to_string(&backend).expect("plain data"),
+            format!("\"{backend}\"")
+        );
     }
 }
 
@@ -476,8 +555,16 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
             3,
             "5000 nodes are possible only in the simulator: local has at most 4096",
         ),
-        ("name = \"x\"\n[cluster]\nsizes = [8]\nstart = \"preloaded\"\n", 4, "the nodes of local join"),
-        ("name = \"x\"\n[cluster]\nsizes = [8]\n[network]\nloss = 0.1\n", 4, "only the simulator can choose it"),
+        (
+            "name = \"x\"\n[cluster]\nsizes = [8]\nstart = \"preloaded\"\n",
+            4,
+            "the nodes of local join",
+        ),
+        (
+            "name = \"x\"\n[cluster]\nsizes = [8]\n[network]\nloss = 0.1\n",
+            4,
+            "only the simulator can choose it",
+        ),
         (
             "name = \"x\"\n[cluster]\nsizes = [8]\n[[setting]]\nname = \"a\"\nnetwork = { latency = \"9ms\" }\n",
             6,
@@ -500,7 +587,10 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
         let plan = Plan::load(path).unwrap_or_else(|error| panic!("{error}"));
         plan.check_backend(path, Backend::Sim).expect("the simulator can");
         let error = plan.check_backend(path, Backend::Local).expect_err(text).to_string();
-        assert!(error.contains(&format!(":{line}: ")) && error.contains(words), "{error}");
+        assert!(
+            error.contains(&format!(":{line}: ")) && error.contains(words),
+            "{error}"
+        );
     }
 
     std::fs::write(path, "name = \"x\"\napplication = [\"a\"]\n[cluster]\nsizes = [8]\n").expect("written");
@@ -515,7 +605,9 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
             (Err(error), Some(reason)) => {
                 let error = error.to_string();
                 assert!(
-                    [":2: application", reason, "--backend local"].iter().all(|part| error.contains(part)),
+                    [":2: application", reason, "--backend local"]
+                        .iter()
+                        .all(|part| error.contains(part)),
                     "{error}"
                 );
             }
@@ -525,7 +617,10 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
 
     std::fs::write(path, "name = \"x\"\n[cluster]\nsizes = [8]\n").expect("written");
     for backend in [Backend::Docker, Backend::Netns, Backend::Local, Backend::Sim] {
-        Plan::load(path).expect("a plan").check_backend(path, backend).expect("all can");
+        Plan::load(path)
+            .expect("a plan")
+            .check_backend(path, backend)
+            .expect("all can");
     }
 }
 

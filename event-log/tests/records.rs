@@ -42,7 +42,11 @@ fn kind(what: &RecordBody) -> usize {
 
 /// Generates short texts, including some with characters that JSON must escape.
 fn text() -> impl Strategy<Value = String> {
-    prop_oneof!["[a-z0-9 ]{0,12}", "\\PC{0,8}", Just("\"quotes\" \\ and a\nnewline\u{0}".to_owned())]
+    prop_oneof![
+        "[a-z0-9 ]{0,12}",
+        "\\PC{0,8}",
+        Just("\"quotes\" \\ and a\nnewline\u{0}".to_owned())
+    ]
 }
 
 fn addr() -> impl Strategy<Value = SocketAddr> {
@@ -55,7 +59,11 @@ fn addr() -> impl Strategy<Value = SocketAddr> {
 
 /// Generates any `u64`, often one near the maximum. A reader that used floating point would be wrong above 2⁵³.
 fn count() -> impl Strategy<Value = u64> {
-    prop_oneof![any::<u64>(), (0_u64..100).prop_map(|below| u64::MAX - below), Just((1 << 53) + 1)]
+    prop_oneof![
+        any::<u64>(),
+        (0_u64..100).prop_map(|below| u64::MAX - below),
+        Just((1 << 53) + 1)
+    ]
 }
 
 /// Generates any finite floating-point number.
@@ -104,7 +112,9 @@ fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
         2 => (small(), text(), text())
             .prop_map(|(fault, text, target)| RecordBody::FaultOrdered { fault, text, target })
             .boxed(),
-        3 => (text(), addr()).prop_map(|(name, addr)| RecordBody::NodeAdded { name, addr }).boxed(),
+        3 => (text(), addr())
+            .prop_map(|(name, addr)| RecordBody::NodeAdded { name, addr })
+            .boxed(),
         4 => text().prop_map(|name| RecordBody::NodeKilled { name }).boxed(),
         5 => (text(), any::<i64>(), count())
             .prop_map(|(name, offset_ns, error_ns)| RecordBody::ClockOffset { name, offset_ns, error_ns })
@@ -117,7 +127,9 @@ fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
                 missing,
             })
             .boxed(),
-        7 => any::<bool>().prop_map(|complete| RecordBody::RunEnded { complete }).boxed(),
+        7 => any::<bool>()
+            .prop_map(|complete| RecordBody::RunEnded { complete })
+            .boxed(),
         8 => text().prop_map(|text| RecordBody::Warning { text }).boxed(),
         9 => (addr(), text(), count())
             .prop_map(|(addr, version, bytes)| RecordBody::NodeStarted { addr, version, receive_buffer_bytes: bytes })
@@ -137,7 +149,9 @@ fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
                 from,
             })
             .boxed(),
-        14 => (small(), any::<bool>()).prop_map(|(fault, active)| RecordBody::FaultApplied { fault, active }).boxed(),
+        14 => (small(), any::<bool>())
+            .prop_map(|(fault, active)| RecordBody::FaultApplied { fault, active })
+            .boxed(),
         15 => proptest::array::uniform7(count())
             .prop_map(|n| RecordBody::Traffic {
                 datagrams_sent: n[0],
@@ -150,14 +164,22 @@ fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
             })
             .boxed(),
         16 => fault_counts().prop_map(RecordBody::Faults).boxed(),
-        17 => btree_map(text(), count(), 0..4).prop_map(|counts| RecordBody::Counters { counts }).boxed(),
+        17 => btree_map(text(), count(), 0..4)
+            .prop_map(|counts| RecordBody::Counters { counts })
+            .boxed(),
         18 => text().prop_map(|text| RecordBody::Noted { text }).boxed(),
         other => unreachable!("kinds are numbered to {KIND_MAX}, not to {other}"),
     }
 }
 
 fn via() -> impl Strategy<Value = Via> {
-    prop_oneof![Just(Via::Push), Just(Via::Pull), Just(Via::Probe), Just(Via::Sync), Just(Via::Message)]
+    prop_oneof![
+        Just(Via::Push),
+        Just(Via::Pull),
+        Just(Via::Probe),
+        Just(Via::Sync),
+        Just(Via::Message)
+    ]
 }
 
 fn state() -> impl Strategy<Value = MemberState> {
@@ -181,10 +203,17 @@ fn span() -> impl Strategy<Value = Span> {
 
 fn impairment() -> impl Strategy<Value = Impairment> {
     let direction = || prop_oneof![Just(Direction::In), Just(Direction::Out)];
-    let distribution = prop_oneof![Just(Distribution::Fixed), Just(Distribution::Uniform), Just(Distribution::Normal)];
+    let distribution = prop_oneof![
+        Just(Distribution::Fixed),
+        Just(Distribution::Uniform),
+        Just(Distribution::Normal)
+    ];
     prop_oneof![
         (0.0..=1.0, direction()).prop_map(|(p, direction)| {
-            Impairment::Loss(Loss { probability: Probability::new(p).expect("within 0..=1"), direction })
+            Impairment::Loss(Loss {
+                probability: Probability::new(p).expect("within 0..=1"),
+                direction,
+            })
         }),
         (span(), span(), distribution, direction()).prop_map(|(mean, jitter, distribution, direction)| {
             Impairment::Delay(Delay { mean, jitter, distribution, direction })
@@ -225,7 +254,9 @@ fn report() -> impl Strategy<Value = Report> {
             life
         }),
         any::<([u8; 16], [u8; 32])>().prop_map(|(challenge, proof)| Report::Proof { challenge, proof }),
-        (0..=KIND_MAX).prop_flat_map(record).prop_map(|record| Report::Record { record }),
+        (0..=KIND_MAX)
+            .prop_flat_map(record)
+            .prop_map(|record| Report::Record { record }),
         count().prop_map(|next| Report::Collected { next }),
         (any::<u32>(), vec(addr(), 0..4)).prop_map(|(alive, members)| Report::View { alive, members }),
         (count(), count()).prop_map(|(sent_ns, clock_ns)| Report::Clock { sent_ns, clock_ns }),
@@ -282,9 +313,18 @@ proptest! {
 /// This test fixes the exact format of the log file. A change here needs a new schema version.
 #[test]
 fn records_look_like_this() {
-    let line = |number, what| Line { run: 1, node: "n001".into(), record: Record { number, at_ns: u64::MAX, what } };
+    let line = |number, what| Line {
+        run: 1,
+        node: "n001".into(),
+        record: Record { number, at_ns: u64::MAX, what },
+    };
     let from = "10.77.0.2:7400".parse().expect("an address");
-    let learnt = RecordBody::EventReceived { event: EventKey::new(from, 3), hops: 2, from, via: Via::Pull };
+    let learnt = RecordBody::EventReceived {
+        event: EventKey::new(from, 3),
+        hops: 2,
+        from,
+        via: Via::Pull,
+    };
     let changed = |from| RecordBody::MemberChanged {
         member: "[::1]:7400".parse().expect("an address"),
         state: MemberState::Suspect,
@@ -324,8 +364,14 @@ fn orders_look_like_this() {
             Order::Impair { fault: 2, impairment: sleep },
             r#"{"order":"impair","fault":2,"impairment":{"sleep":{"duration":"3s"}}}"#,
         ),
-        (Order::HoldClock { duration: Span::from_millis(5_000) }, r#"{"order":"hold_clock","duration":"5s"}"#),
-        (Order::Collect { acknowledged: 9 }, r#"{"order":"collect","acknowledged":9}"#),
+        (
+            Order::HoldClock { duration: Span::from_millis(5_000) },
+            r#"{"order":"hold_clock","duration":"5s"}"#,
+        ),
+        (
+            Order::Collect { acknowledged: 9 },
+            r#"{"order":"collect","acknowledged":9}"#,
+        ),
     ] {
         let (json, again) = through_json(&order);
         assert_eq!((json.as_str(), again), (expected, order));

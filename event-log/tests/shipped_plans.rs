@@ -23,7 +23,12 @@ fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
 
     files
         .into_iter()
-        .map(|path| (path.clone(), ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}")).plan))
+        .map(|path| {
+            (
+                path.clone(),
+                ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}")).plan,
+            )
+        })
         .collect()
 }
 
@@ -61,8 +66,18 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
     );
 
     for (path, plan) in &plans {
-        assert_eq!(path.file_stem().and_then(|stem| stem.to_str()), Some(plan.name.as_str()), "{}", path.display());
-        assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
+        assert_eq!(
+            path.file_stem().and_then(|stem| stem.to_str()),
+            Some(plan.name.as_str()),
+            "{}",
+            path.display()
+        );
+        assert!(
+            plan.question.ends_with('?'),
+            "{}: its question is {:?}",
+            path.display(),
+            plan.question
+        );
 
         // Four plans may have few events. `overview` is the default plan and must be short. The other three measure
         // crashes, and the cost of joining and of idle nodes.
@@ -75,16 +90,33 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
 #[test]
 fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
     let plans = plans_in("../experiments/plans/answer");
-    assert!(plans.len() >= 17, "a plan without and one with loss for each strategy, and those in virtual time");
+    assert!(
+        plans.len() >= 17,
+        "a plan without and one with loss for each strategy, and those in virtual time"
+    );
 
     for (path, plan) in &plans {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).expect("a name");
         assert_eq!(plan.name, format!("answer-{stem}"), "{}", path.display());
-        assert!(plan.question.ends_with('?'), "{}: its question is {:?}", path.display(), plan.question);
+        assert!(
+            plan.question.ends_with('?'),
+            "{}: its question is {:?}",
+            path.display(),
+            plan.question
+        );
 
         let simulated = stem.ends_with("-sim");
-        assert!(plan.events.count >= if simulated { 20 } else { 100 }, "{}", path.display());
-        assert_eq!(plan.settings.len(), if stem.ends_with("-loss") { 2 } else { 1 }, "{}", path.display());
+        assert!(
+            plan.events.count >= if simulated { 20 } else { 100 },
+            "{}",
+            path.display()
+        );
+        assert_eq!(
+            plan.settings.len(),
+            if stem.ends_with("-loss") { 2 } else { 1 },
+            "{}",
+            path.display()
+        );
     }
 }
 
@@ -105,7 +137,11 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
             if let Ok(Action::Sleep(sleep)) = fault.action() {
                 sleeps += 1;
                 let awake = sleep.duration.get() + spread;
-                assert!(awake <= shortest + config.probe_interval, "{}: {fault} reaches {shortest:?}", path.display());
+                assert!(
+                    awake <= shortest + config.probe_interval,
+                    "{}: {fault} reaches {shortest:?}",
+                    path.display()
+                );
             }
         }
     }
@@ -124,12 +160,20 @@ fn the_guide_tells_the_truth() {
     };
 
     let example = block("toml");
-    let plan = ExtendedPlan::parse("plan.toml", example).unwrap_or_else(|error| panic!("{error}")).plan;
+    let plan = ExtendedPlan::parse("plan.toml", example)
+        .unwrap_or_else(|error| panic!("{error}"))
+        .plan;
     let error = |text: &str| ExtendedPlan::parse("plan.toml", text).expect_err(text).to_string();
     assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
 
-    let spoiled = [("probability = 0.1 }", "probability = 1.4 }"), ("random = 2", "random = 9")];
-    let errors: Vec<String> = spoiled.iter().map(|(good, bad)| error(&example.replace(good, bad))).collect();
+    let spoiled = [
+        ("probability = 0.1 }", "probability = 1.4 }"),
+        ("random = 2", "random = 9"),
+    ];
+    let errors: Vec<String> = spoiled
+        .iter()
+        .map(|(good, bad)| error(&example.replace(good, bad)))
+        .collect();
     let quoted: Vec<&str> = block("text").lines().collect();
     assert_eq!(errors, quoted);
 }

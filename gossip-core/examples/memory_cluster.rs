@@ -14,7 +14,12 @@ const NODES: u16 = 100;
 const LATENCY: Duration = Duration::from_millis(1);
 
 fn main() {
-    let config = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
+        idle_calls: true,
+        ..Config::lan()
+    };
     let mut now = Instant::ZERO;
     let mut nodes: Vec<Node<u16>> = (0..NODES)
         .map(|addr| {
@@ -22,7 +27,8 @@ fn main() {
         })
         .collect();
     for node in &mut nodes {
-        node.handle(now, Input::Command(Command::Join { seeds: vec![0] })).expect("one seed is allowed");
+        node.handle(now, Input::Command(Command::Join { seeds: vec![0] }))
+            .expect("one seed is allowed");
     }
 
     // The datagrams in flight, as (arrival time, sender, receiver, bytes). All have the same latency, so they arrive in
@@ -52,23 +58,37 @@ fn main() {
         }
 
         if started.is_none() && nodes.iter().all(|node| node.live_members() == u32::from(NODES)) {
-            println!("all {NODES} nodes know each other after {} ms", now.since(Instant::ZERO).as_millis());
-            nodes[7].handle(now, Input::Command(Command::event(b"gossip"))).expect("short enough");
+            println!(
+                "all {NODES} nodes know each other after {} ms",
+                now.since(Instant::ZERO).as_millis()
+            );
+            nodes[7]
+                .handle(now, Input::Command(Command::event(b"gossip")))
+                .expect("short enough");
             started = Some(now);
             continue;
         }
 
         // Virtual time jumps to the next arrival or the next timer, whichever comes first.
-        let timer = nodes.iter().filter_map(Node::poll_timeout).min().expect("nodes have timers");
+        let timer = nodes
+            .iter()
+            .filter_map(Node::poll_timeout)
+            .min()
+            .expect("nodes have timers");
         match flying.front() {
             Some(&(arrival, ..)) if arrival <= timer => {
                 let (arrival, from, to, bytes) = flying.pop_front().expect("it was just seen");
                 now = arrival.max(now);
-                nodes[usize::from(to)].handle(now, Input::Datagram { from, bytes: &bytes }).expect("our own datagram");
+                nodes[usize::from(to)]
+                    .handle(now, Input::Datagram { from, bytes: &bytes })
+                    .expect("our own datagram");
             }
             _ => {
                 now = timer.max(now);
-                for node in nodes.iter_mut().filter(|node| node.poll_timeout().is_some_and(|due| due <= now)) {
+                for node in nodes
+                    .iter_mut()
+                    .filter(|node| node.poll_timeout().is_some_and(|due| due <= now))
+                {
                     node.handle(now, Input::Timeout).expect("a timeout is never refused");
                 }
             }

@@ -63,6 +63,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
     }
 
-    println!("{} bytes were recorded, and {equal} outputs are the same after the replay", bytes.len());
+    println!(
+        "{} bytes were recorded, and {equal} outputs are the same after the replay",
+        bytes.len()
+    );
     Ok(())
 }

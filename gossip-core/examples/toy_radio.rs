@@ -61,22 +61,34 @@ fn main() {
                 let from = stations[turn].local();
                 let bytes = &frame[..transmit.len];
                 let receiver = &mut stations[usize::from(transmit.to.number)];
-                receiver.handle(now, Input::Datagram { from, bytes }).expect("our own frame");
+                receiver
+                    .handle(now, Input::Datagram { from, bytes })
+                    .expect("our own frame");
             }
         }
 
         for node in &mut stations {
             while let Some(event) = node.poll_event() {
                 if let Event::UserEvent { payload, .. } = event {
-                    println!("{:>6} ms: {:?} heard {:?}", tick * 10, node.local(), String::from_utf8_lossy(&payload));
+                    println!(
+                        "{:>6} ms: {:?} heard {:?}",
+                        tick * 10,
+                        node.local(),
+                        String::from_utf8_lossy(&payload)
+                    );
                     knows.insert(node.local());
                 }
             }
         }
 
         if !started && stations.iter().all(|node| node.live_members() == 10) {
-            println!("{:>6} ms: all stations know each other after {frames} frames", tick * 10);
-            stations[3].handle(now, Input::Command(Command::event(b"QSL?"))).expect("short enough");
+            println!(
+                "{:>6} ms: all stations know each other after {frames} frames",
+                tick * 10
+            );
+            stations[3]
+                .handle(now, Input::Command(Command::event(b"QSL?")))
+                .expect("short enough");
             started = true;
         }
 

@@ -22,8 +22,16 @@ use gossip_core::{Command, Config, Event, Input, Instant, Node, Setup};
 )]
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
-    let local: SocketAddr = arguments.next().ok_or("usage: udp_loop IP:PORT [SEED_IP:PORT [SECONDS]]")?.parse()?;
-    let seeds: Vec<SocketAddr> = arguments.next().map(|seed| seed.parse()).transpose()?.into_iter().collect();
+    let local: SocketAddr = arguments
+        .next()
+        .ok_or("usage: udp_loop IP:PORT [SEED_IP:PORT [SECONDS]]")?
+        .parse()?;
+    let seeds: Vec<SocketAddr> = arguments
+        .next()
+        .map(|seed| seed.parse())
+        .transpose()?
+        .into_iter()
+        .collect();
     let seconds: u64 = arguments.next().map_or(Ok(10), |seconds| seconds.parse())?;
 
     let socket = UdpSocket::bind(local)?;
@@ -32,7 +40,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 
     // `RandomState` gets its keys from the operating system, so this needs no crate for random numbers.
     let random = || std::hash::RandomState::new().build_hasher().finish();
-    let setup = Setup { seed: random(), life: random(), ..Setup::new(local) };
+    let setup = Setup {
+        seed: random(),
+        life: random(),
+        ..Setup::new(local)
+    };
     let mut node = Node::new(now(), Config::local(), &setup)?;
     node.handle(now(), Input::Command(Command::Join { seeds }))?;
 
@@ -61,7 +73,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         }
 
         let Some(due) = node.poll_timeout() else { return Ok(()) };
-        let wait = due.since(now()).clamp(Duration::from_millis(1), Duration::from_millis(100));
+        let wait = due
+            .since(now())
+            .clamp(Duration::from_millis(1), Duration::from_millis(100));
         socket.set_read_timeout(Some(wait))?;
         match socket.recv_from(&mut buffer) {
             // An error can be ignored, because the node has dropped the datagram and counted it.
@@ -74,7 +88,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 
         if origin.elapsed() > next_event && origin.elapsed() < Duration::from_secs(seconds) {
             next_event += Duration::from_secs(2);
-            node.handle(now(), Input::Command(Command::event(format!("hello from {local}").as_bytes())))?;
+            node.handle(
+                now(),
+                Input::Command(Command::event(format!("hello from {local}").as_bytes())),
+            )?;
         } else if origin.elapsed() > Duration::from_secs(seconds) {
             // An error here means that the node is already leaving.
             let _ = node.handle(now(), Input::Command(Command::Leave));

@@ -143,7 +143,10 @@ impl<A> Command<A> {
     /// Returns the command that starts an event with default options.
     #[must_use]
     pub fn event(payload: &[u8]) -> Self {
-        Self::StartEvent { payload: Bytes::copy_from_slice(payload), options: EventOptions::default() }
+        Self::StartEvent {
+            payload: Bytes::copy_from_slice(payload),
+            options: EventOptions::default(),
+        }
     }
 }
 

@@ -52,7 +52,12 @@ const FILTER: usize = 3;
 
 impl Coordinate {
     /// The coordinate of a node that has no measurements yet.
-    const ORIGIN: Self = Self { position: [0; DIMENSIONS], height: HEIGHT_MIN, adjustment: 0, error: ERROR_MAX };
+    const ORIGIN: Self = Self {
+        position: [0; DIMENSIONS],
+        height: HEIGHT_MIN,
+        adjustment: 0,
+        error: ERROR_MAX,
+    };
 
     /// Moves this coordinate so that its distance to `other` comes closer to the measured `rtt` (equations 3 to 6).
     fn pull(&mut self, other: &Self, rtt: i64, rng: &mut Rng) {
@@ -153,7 +158,11 @@ impl<A: Address> Coordinates<A> {
             return false;
         }
 
-        let oldest = if self.order.len() >= self.max { self.order.pop_front() } else { None };
+        let oldest = if self.order.len() >= self.max {
+            self.order.pop_front()
+        } else {
+            None
+        };
         if let Some(oldest) = &oldest {
             self.peers.remove(oldest);
         }
@@ -166,7 +175,9 @@ impl<A: Address> Coordinates<A> {
     /// Updates this node's coordinate from a measured round trip. Does nothing if the member's coordinate is unknown.
     pub(crate) fn on_round_trip(&mut self, addr: &A, rtt: Duration, rng: &mut Rng) {
         let Some(peer) = self.peers.get_mut(addr) else { return };
-        let rtt = i64::try_from(rtt.as_nanos()).unwrap_or(i64::MAX).clamp(*RTT.start(), *RTT.end());
+        let rtt = i64::try_from(rtt.as_nanos())
+            .unwrap_or(i64::MAX)
+            .clamp(*RTT.start(), *RTT.end());
         peer.round_trips.rotate_left(1);
         peer.round_trips[FILTER - 1] = rtt;
 
@@ -205,13 +216,21 @@ mod tests {
     fn hand_worked_distances() {
         let here = at([0, 0, 0, 0], MS, ONE);
         let there = at([3 * MS, 0, -4 * MS, 0], 2 * MS, ONE);
-        assert_eq!(here.distance_to(&there), Duration::from_millis(8), "5 apart, 1 and 2 high");
+        assert_eq!(
+            here.distance_to(&there),
+            Duration::from_millis(8),
+            "5 apart, 1 and 2 high"
+        );
 
         let adjusted = Coordinate { adjustment: -3 * MS, ..there };
         assert_eq!(here.distance_to(&adjusted), Duration::from_millis(5));
 
         let absurd = Coordinate { adjustment: -9 * MS, ..there };
-        assert_eq!(here.distance_to(&absurd), Duration::from_millis(8), "no round trip is negative");
+        assert_eq!(
+            here.distance_to(&absurd),
+            Duration::from_millis(8),
+            "no round trip is negative"
+        );
     }
 
     #[test]
@@ -222,7 +241,11 @@ mod tests {
 
         assert_eq!(node.error, ONE * 15 / 16);
         assert_eq!(node.position, [3 * MS + MS * 3 / 8, 0, -4 * MS - MS / 2, 0]);
-        assert_eq!(node.height, 2 * MS + MS * 3 / 8, "the three parts of the step sum up to it");
+        assert_eq!(
+            node.height,
+            2 * MS + MS * 3 / 8,
+            "the three parts of the step sum up to it"
+        );
     }
 
     #[test]
@@ -238,7 +261,12 @@ mod tests {
             for y in extremes {
                 for (height, adjustment) in [(0, -FAR), (FAR, FAR), (0, FAR), (FAR, -FAR)] {
                     for rtt in [0, 1, 1_000_000, u64::MAX] {
-                        let lie = Coordinate { position: [x, y, x, y], height, adjustment, error: 1 << 10 };
+                        let lie = Coordinate {
+                            position: [x, y, x, y],
+                            height,
+                            adjustment,
+                            error: 1 << 10,
+                        };
                         let mut node = Coordinates::<u16>::new(4);
                         node.own.position = [y, -x, 0, 1];
                         let before = node.own;
@@ -273,7 +301,12 @@ mod tests {
                 let b = (a + 1 + rng.below(29) as usize) % 30;
                 let told = if b < 3 {
                     let far = if probe % 2 == 0 { FAR } else { -FAR };
-                    Coordinate { position: [far, -far, far, 0], height: FAR, adjustment: far, error: 1 << 10 }
+                    Coordinate {
+                        position: [far, -far, far, 0],
+                        height: FAR,
+                        adjustment: far,
+                        error: 1 << 10,
+                    }
                 } else {
                     nodes[b].own
                 };

@@ -29,9 +29,18 @@ const ATTEMPTS_MAX: u8 = 8;
 pub(crate) enum Due<A> {
     /// A query of this node has reached its deadline. The fields count the members that received it, that answered it,
     /// and that existed when it started.
-    Closed { id: EventId<A>, received: u32, answered: u32, members: u32 },
+    Closed {
+        id: EventId<A>,
+        received: u32,
+        answered: u32,
+        members: u32,
+    },
     /// An answer, or a receipt if `answer` is `None`, is to be sent to the origin. `again` is true for a repetition.
-    Respond { id: EventId<A>, answer: Option<Bytes>, again: bool },
+    Respond {
+        id: EventId<A>,
+        answer: Option<Bytes>,
+        again: bool,
+    },
     /// The origin has not acknowledged the answer or receipt, and this node stops repeating it.
     GivenUp,
     /// Nothing is left to do for a query.
@@ -90,7 +99,12 @@ pub(crate) struct Queries<A> {
 
 impl<A> Default for Queries<A> {
     fn default() -> Self {
-        Self { own: BTreeMap::new(), received: BTreeMap::new(), wakes: BTreeSet::new(), kept: 0 }
+        Self {
+            own: BTreeMap::new(),
+            received: BTreeMap::new(),
+            wakes: BTreeSet::new(),
+            kept: 0,
+        }
     }
 }
 
@@ -102,7 +116,12 @@ impl<A: Address> Queries<A> {
 
     /// Opens a query of this node. `members` is the number of other live members.
     pub(crate) fn start(&mut self, id: EventId<A>, deadline: Instant, members: u32) {
-        let own = OwnQuery { deadline, members, received: Slots::default(), answered: Slots::default() };
+        let own = OwnQuery {
+            deadline,
+            members,
+            received: Slots::default(),
+            answered: Slots::default(),
+        };
         self.own.insert(id.sequence, own);
         self.wakes.insert((deadline, id));
     }
@@ -118,19 +137,29 @@ impl<A: Address> Queries<A> {
         draw: &mut Draw<'_>,
     ) {
         let next = receipt.then(|| now + draw.first(deadline.since(now)));
-        let query = ReceivedQuery { deadline, answer: None, next, attempts: 0, is_direct: false };
+        let query = ReceivedQuery {
+            deadline,
+            answer: None,
+            next,
+            attempts: 0,
+            is_direct: false,
+        };
         self.wakes.insert((query.wake(), id));
         self.received.insert(id, query);
     }
 
     /// Removes the random delay from the receipt and the answer of a query that was just received.
     pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
-        self.update(id, |query| (query.next, query.is_direct) = (query.next.map(|_| now), true));
+        self.update(id, |query| {
+            (query.next, query.is_direct) = (query.next.map(|_| now), true)
+        });
     }
 
     /// Returns true if a query of this node is open, and a member is not known to have received it.
     pub(crate) fn awaits(&self, now: Instant, sequence: u64, member: Slot) -> bool {
-        self.own.get(&sequence).is_some_and(|own| own.deadline > now && !own.received.contains(member))
+        self.own
+            .get(&sequence)
+            .is_some_and(|own| own.deadline > now && !own.received.contains(member))
     }
 
     /// Ends a query of this node now.
@@ -158,15 +187,25 @@ impl<A: Address> Queries<A> {
     /// first. Returns the number of dropped queries.
     #[inline]
     pub(crate) fn shrink(&mut self, max: usize) -> u64 {
-        if self.received.len() <= max { 0 } else { self.drop_beyond(max) }
+        if self.received.len() <= max {
+            0
+        } else {
+            self.drop_beyond(max)
+        }
     }
 
     #[cold]
     fn drop_beyond(&mut self, max: usize) -> u64 {
         let mut dropped = 0;
         while self.received.len() > max.max(self.kept.into()) {
-            let first = self.received.iter().min_by_key(|(id, query)| (query.deadline, **id)).map(|(&id, _)| id);
-            let Some((first, query)) = first.and_then(|id| self.received.remove_entry(&id)) else { break };
+            let first = self
+                .received
+                .iter()
+                .min_by_key(|(id, query)| (query.deadline, **id))
+                .map(|(&id, _)| id);
+            let Some((first, query)) = first.and_then(|id| self.received.remove_entry(&id)) else {
+                break;
+            };
             self.wakes.remove(&(query.wake(), first));
             dropped += 1;
         }
@@ -185,7 +224,9 @@ impl<A: Address> Queries<A> {
     /// Schedules the answer to a query. Returns false if the query is unknown, has expired or was already answered.
     pub(crate) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes, draw: &mut Draw<'_>) -> bool {
         let is_open = |query: &&ReceivedQuery| query.answer.is_none() && query.deadline > now;
-        let Some(query) = self.received.get(&id).filter(is_open) else { return false };
+        let Some(query) = self.received.get(&id).filter(is_open) else {
+            return false;
+        };
 
         // If a receipt is still unsent, the answer replaces it and is sent at the receipt's time.
         let time = match query.next {
@@ -213,15 +254,22 @@ impl<A: Address> Queries<A> {
     /// Clears a member table slot in all open queries, so that the next member in that slot can respond. The responses
     /// so far still count.
     pub(crate) fn release(&mut self, member: Slot) {
-        let sets = self.own.values_mut().flat_map(|own| [&mut own.received, &mut own.answered]);
-        sets.filter_map(|set| set.words.get_mut(member as usize / 64)).for_each(|word| *word &= !(1 << (member % 64)));
+        let sets = self
+            .own
+            .values_mut()
+            .flat_map(|own| [&mut own.received, &mut own.answered]);
+        sets.filter_map(|set| set.words.get_mut(member as usize / 64))
+            .for_each(|word| *word &= !(1 << (member % 64)));
     }
 
     /// Handles the origin's acknowledgement of the answer, or of the receipt if `answer` is false. Returns true if the
     /// acknowledgement ends the retransmissions.
     pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, answer: bool) -> bool {
         // The acknowledgement of a receipt may arrive after the answer was given, and must not stop the answer.
-        let ends = self.received.get(&id).is_some_and(|query| query.attempts > 0 && query.answer.is_some() == answer);
+        let ends = self
+            .received
+            .get(&id)
+            .is_some_and(|query| query.attempts > 0 && query.answer.is_some() == answer);
         if ends && answer {
             self.forget(id);
         } else if ends {
@@ -232,7 +280,10 @@ impl<A: Address> Queries<A> {
 
     /// Returns the origin of each query whose answer is still being sent.
     pub(crate) fn awaiting_acknowledgement(&self) -> impl Iterator<Item = A> {
-        let sending = self.received.iter().filter(|(_, query)| query.answer.is_some() && query.next.is_some());
+        let sending = self
+            .received
+            .iter()
+            .filter(|(_, query)| query.answer.is_some() && query.next.is_some());
         sending.map(|(id, _)| id.origin)
     }
 
@@ -248,7 +299,12 @@ impl<A: Address> Queries<A> {
 
         if id.origin == local {
             let OwnQuery { members, received, answered, .. } = self.own.remove(&id.sequence)?;
-            return Some(Due::Closed { id, received: received.count, answered: answered.count, members });
+            return Some(Due::Closed {
+                id,
+                received: received.count,
+                answered: answered.count,
+                members,
+            });
         }
 
         let query = self.received.get_mut(&id)?;
@@ -261,7 +317,11 @@ impl<A: Address> Queries<A> {
         let due = if query.attempts < ATTEMPTS_MAX {
             query.attempts += 1;
             query.next = Some(now + draw.again());
-            Due::Respond { id, answer: query.answer.clone(), again: query.attempts > 1 }
+            Due::Respond {
+                id,
+                answer: query.answer.clone(),
+                again: query.attempts > 1,
+            }
         } else {
             query.next = None;
             Due::GivenUp
@@ -315,7 +375,9 @@ struct Slots {
 
 impl Slots {
     fn contains(&self, slot: Slot) -> bool {
-        self.words.get(slot as usize / 64).is_some_and(|word| word >> (slot % 64) & 1 == 1)
+        self.words
+            .get(slot as usize / 64)
+            .is_some_and(|word| word >> (slot % 64) & 1 == 1)
     }
 
     /// Adds a slot, and returns true if it was not in the set.
@@ -345,7 +407,10 @@ mod tests {
     /// Runs `work` with the random delays of a cluster so small that the first transmission is immediate. A round trip
     /// takes 100 ms.
     fn with<R>(work: impl FnOnce(&mut Draw<'_>) -> R) -> R {
-        let config = Config { probe_timeout: Duration::from_millis(100), ..Config::lan() };
+        let config = Config {
+            probe_timeout: Duration::from_millis(100),
+            ..Config::lan()
+        };
         work(&mut Draw::new(&mut Rng::new(1), 0, &config))
     }
 
@@ -366,7 +431,10 @@ mod tests {
         );
 
         queries.release(3);
-        assert_eq!([3, 4].map(|slot| queries.note(at(2), 5, slot, true)), [Noted::New, Noted::Duplicate]);
+        assert_eq!(
+            [3, 4].map(|slot| queries.note(at(2), 5, slot, true)),
+            [Noted::New, Noted::Duplicate]
+        );
     }
 
     #[test]
@@ -380,7 +448,10 @@ mod tests {
         assert_eq!(with(|draw| queries.take_due(1, at(200), draw)), receipt(true));
 
         assert!(!queries.on_acknowledged(ID, true), "not what was sent");
-        assert!(!queries.on_acknowledged(EventId { origin: 8, ..ID }, false), "not who asked");
+        assert!(
+            !queries.on_acknowledged(EventId { origin: 8, ..ID }, false),
+            "not who asked"
+        );
         assert!(queries.on_acknowledged(ID, false));
 
         assert_eq!(with(|draw| queries.take_due(1, at(9_999), draw)), None);
@@ -391,21 +462,38 @@ mod tests {
     #[test]
     fn an_answer_is_given_once_and_up_after_eight_times() {
         let mut queries = received(true);
-        assert!(with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"yes"), draw)));
-        assert!(!with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"no"), draw)), "answered");
+        assert!(with(|draw| queries.respond(
+            at(0),
+            ID,
+            Bytes::from_static(b"yes"),
+            draw
+        )));
+        assert!(
+            !with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"no"), draw)),
+            "answered"
+        );
 
         let mut due = Vec::new();
         for millis in 0..10_000 {
             due.extend(with(|draw| queries.take_due(1, at(millis), draw)));
         }
 
-        let answer = |again| Due::Respond { id: ID, answer: Some(Bytes::from_static(b"yes")), again };
+        let answer = |again| Due::Respond {
+            id: ID,
+            answer: Some(Bytes::from_static(b"yes")),
+            again,
+        };
         let mut expected = alloc::vec![answer(false)];
         expected.extend((1..8).map(|_| answer(true)));
         expected.push(Due::GivenUp);
         assert_eq!(due, expected, "the receipt goes with the answer");
 
-        assert!(!with(|draw| queries.respond(at(10_000), ID, Bytes::from_static(b"late"), draw)));
+        assert!(!with(|draw| queries.respond(
+            at(10_000),
+            ID,
+            Bytes::from_static(b"late"),
+            draw
+        )));
     }
 
     #[test]
@@ -413,9 +501,17 @@ mod tests {
         let mut queries = received(true);
         assert!(with(|draw| queries.take_due(1, at(0), draw)).is_some());
 
-        assert!(with(|draw| queries.respond(at(1), ID, Bytes::from_static(b"yes"), draw)));
+        assert!(with(|draw| queries.respond(
+            at(1),
+            ID,
+            Bytes::from_static(b"yes"),
+            draw
+        )));
         assert!(!queries.on_acknowledged(ID, false));
-        assert!(matches!(with(|draw| queries.take_due(1, at(5), draw)), Some(Due::Respond { answer: Some(_), .. })));
+        assert!(matches!(
+            with(|draw| queries.take_due(1, at(5), draw)),
+            Some(Due::Respond { answer: Some(_), .. })
+        ));
         assert!(queries.on_acknowledged(ID, true));
     }
 
@@ -463,7 +559,14 @@ mod tests {
         let mut draw = Draw::new(&mut rng, 10_000, &config);
         let longest = |draw: &mut Draw<'_>, within| (0..1_000).map(|_| draw.first(Duration::from_secs(within))).max();
 
-        assert!((9..10).contains(&longest(&mut draw, 60).unwrap().as_secs()), "ten thousand need ten seconds");
-        assert_eq!(longest(&mut draw, 4).unwrap().as_secs(), 1, "and take half of four if there are no more");
+        assert!(
+            (9..10).contains(&longest(&mut draw, 60).unwrap().as_secs()),
+            "ten thousand need ten seconds"
+        );
+        assert_eq!(
+            longest(&mut draw, 4).unwrap().as_secs(),
+            1,
+            "and take half of four if there are no more"
+        );
     }
 }

@@ -171,8 +171,12 @@ impl<A> Input<'_, A> {
     /// `None` if a key is missing.
     #[must_use]
     pub fn with_secrets(self, keys: &[Key]) -> Option<Self> {
-        let Input::Command(Command::SetKeyring { keyring: Some(keyring) }) = self else { return Some(self) };
-        Some(Input::Command(Command::SetKeyring { keyring: Some(keyring.with_secrets(keys)?) }))
+        let Input::Command(Command::SetKeyring { keyring: Some(keyring) }) = self else {
+            return Some(self);
+        };
+        Some(Input::Command(Command::SetKeyring {
+            keyring: Some(keyring.with_secrets(keys)?),
+        }))
     }
 }
 
@@ -198,9 +202,19 @@ impl Recording {
     pub fn new<A: Address + Serialize>(max: u64, birth: &Birth<A>) -> Result<Self, TypedError> {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&RECORDING_VERSION.to_le_bytes());
-        let mut recording = Self { bytes, taken: 0, max, outputs: Outputs::default(), ended: false };
+        let mut recording = Self {
+            bytes,
+            taken: 0,
+            max,
+            outputs: Outputs::default(),
+            ended: false,
+        };
         recording.push(birth)?;
-        if recording.ended { Err(TypedError::Encode) } else { Ok(recording) }
+        if recording.ended {
+            Err(TypedError::Encode)
+        } else {
+            Ok(recording)
+        }
     }
 
     /// Records an input. Call this before the node gets it, so that an input that causes a panic is recorded.
@@ -366,7 +380,9 @@ impl<'a> Reader<'a> {
         }
 
         let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
-        let mut birth: Birth<A> = reader.next_value()?.ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
+        let mut birth: Birth<A> = reader
+            .next_value()?
+            .ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
         if version == RECORDING_VERSION - 1 {
             birth.labels.push((A4A1164.0.into(), A4A1164.1.into()));
         }
@@ -399,7 +415,9 @@ impl<'a> Reader<'a> {
     /// Returns [`ReplayError::Damaged`] if the frame is damaged.
     pub fn next_frame<A: Address + Deserialize<'a>>(&mut self) -> Result<Option<Frame<'a, A>>, ReplayError> {
         if self.bytes.get(FRAME_HEAD_LEN) == Some(&REQUEST_TAG) {
-            return Ok(self.next_value()?.map(|(_, at, request): (u8, _, _)| Frame::Request(at, request)));
+            return Ok(self
+                .next_value()?
+                .map(|(_, at, request): (u8, _, _)| Frame::Request(at, request)));
         }
         Ok(self.next_value()?.map(Frame::Entry))
     }
@@ -421,7 +439,9 @@ impl<'a> Reader<'a> {
             return Err(damaged);
         }
 
-        let Some((value, rest)) = rest.split_at_checked(len) else { return Ok(None) };
+        let Some((value, rest)) = rest.split_at_checked(len) else {
+            return Ok(None);
+        };
         if crc32fast::hash(value) != u32::from_le_bytes([c0, c1, c2, c3]) {
             return Err(damaged);
         }
@@ -472,10 +492,16 @@ impl fmt::Display for ReplayError {
         match self {
             Self::Foreign => f.write_str("this is no recording of a node"),
             Self::Version(version) => {
-                write!(f, "the recording has version {version}, and this program reads version {RECORDING_VERSION}")?;
+                write!(
+                    f,
+                    "the recording has version {version}, and this program reads version {RECORDING_VERSION}"
+                )?;
                 f.write_str(" (see docs/compatibility.md)")
             }
-            Self::Damaged { at } => write!(f, "the recording is damaged at byte {at}, or of another program version"),
+            Self::Damaged { at } => write!(
+                f,
+                "the recording is damaged at byte {at}, or of another program version"
+            ),
             Self::Keys => f.write_str("the node had keys, which no recording holds, and not all of them were given"),
             Self::Config(error) => write!(f, "the recorded configuration is not valid: {error}"),
             Self::Snapshot(error) => write!(f, "the recorded snapshot cannot be used: {error}"),

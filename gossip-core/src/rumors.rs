@@ -76,7 +76,11 @@ const QUERY_POOL: usize = 1;
 
 /// Returns the index of the pool to which an identity belongs.
 const fn pool_of<A>(id: &EventId<A>) -> usize {
-    if id.sequence & QUERY_BIT == 0 { EVENT_POOL } else { QUERY_POOL }
+    if id.sequence & QUERY_BIT == 0 {
+        EVENT_POOL
+    } else {
+        QUERY_POOL
+    }
 }
 
 /// Kept events of one priority.
@@ -243,7 +247,12 @@ impl<A: Address> Rumors<A> {
         config: &Config,
     ) -> Evicted {
         let slot = self.remember(id, Start::new(now, Duration::ZERO), now + remembered(config), false);
-        self.keep(slot, Kept::new(now, payload, attributes, 0, Duration::ZERO, config), config).1
+        self.keep(
+            slot,
+            Kept::new(now, payload, attributes, 0, Duration::ZERO, config),
+            config,
+        )
+        .1
     }
 
     /// Handles a received copy of an event, which may have waited unread since `delayed_since`. Returns what became of
@@ -318,7 +327,13 @@ impl<A: Address> Rumors<A> {
         }
 
         let ids = self.note_identity(now, id, stated_age, config);
-        (Received::New { payload: Bytes::copy_from_slice(rumor.payload), kept: false }, Evicted { events: 0, ids })
+        (
+            Received::New {
+                payload: Bytes::copy_from_slice(rumor.payload),
+                kept: false,
+            },
+            Evicted { events: 0, ids },
+        )
     }
 
     /// Adds the identity of an event that is not known. Returns the number of identities that this displaces.
@@ -338,7 +353,14 @@ impl<A: Address> Rumors<A> {
     /// Adds a record for an identity that is not known, and returns its slot.
     fn remember(&mut self, id: EventId<A>, started: Start, forget: Instant, is_restored: bool) -> u32 {
         let serial = self.next_serial();
-        let record = Record { id, serial, started, forget, is_restored, event: None };
+        let record = Record {
+            id,
+            serial,
+            started,
+            forget,
+            is_restored,
+            event: None,
+        };
         let slot = self.free.pop().unwrap_or_else(|| {
             self.records.push(None);
             self.records.len() as u32 - 1
@@ -372,7 +394,9 @@ impl<A: Address> Rumors<A> {
             }
 
             let serial = self.next_serial();
-            let record = self.records[slot as usize].as_mut().expect("a record that was just found");
+            let record = self.records[slot as usize]
+                .as_mut()
+                .expect("a record that was just found");
             self.ids.remove(&(pool_of(&record.id), record.serial));
             self.deadlines.remove(&(record.forget, slot));
             self.deadlines.insert((event.expires, slot));
@@ -394,7 +418,10 @@ impl<A: Address> Rumors<A> {
 
     /// Drops the oldest event of the lowest priority. Its identity stays.
     fn evict_oldest(&mut self) {
-        let oldest = self.classes.iter().find_map(|class| class.slots.first_key_value().map(|(_, &slot)| slot));
+        let oldest = self
+            .classes
+            .iter()
+            .find_map(|class| class.slots.first_key_value().map(|(_, &slot)| slot));
         if let Some(slot) = oldest {
             self.drop_event(slot);
         }
@@ -504,7 +531,10 @@ impl<A: Address> Rumors<A> {
     pub(crate) fn forgotten(&self) -> impl Iterator<Item = Remembered<A>> {
         let Floors { newer, older } = &self.floors;
         older.iter().chain(newer).map(|(&(origin, life), &number)| Remembered {
-            id: EventId { origin, sequence: u64::from(life) << 32 | u64::from(number) },
+            id: EventId {
+                origin,
+                sequence: u64::from(life) << 32 | u64::from(number),
+            },
             remaining: Duration::ZERO,
             age: Duration::ZERO,
         })
@@ -533,7 +563,12 @@ impl<A: Address> Rumors<A> {
                 let remaining = remaining.clamp(remembered(config).saturating_sub(age), remembered(config));
                 // `taken_ago` comes from a wall clock, so it is not subtracted from `remaining`. An identity that is
                 // forgotten too early would make this node refuse the earlier events of that origin that it missed.
-                self.remember(id, Start::new(now, age.saturating_add(taken_ago)), now + remaining, true);
+                self.remember(
+                    id,
+                    Start::new(now, age.saturating_add(taken_ago)),
+                    now + remaining,
+                    true,
+                );
             }
         }
 
@@ -579,7 +614,11 @@ impl<A: Address> Rumors<A> {
     /// highest priority comes first, and within a priority the newest event.
     pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = Stamped<'_, A>> {
         self.classes.iter().rev().flat_map(move |class| {
-            let events = class.slots.values().rev().filter_map(|&slot| Some((slot, self.event(slot)?)));
+            let events = class
+                .slots
+                .values()
+                .rev()
+                .filter_map(|&slot| Some((slot, self.event(slot)?)));
             events
                 .take_while(move |(_, (_, event))| event.received >= since)
                 .filter(|&(slot, _)| !class.backlog.had(slot))
@@ -625,7 +664,15 @@ impl Kept {
         config: &Config,
     ) -> Self {
         let expires = now + lifetime(&attributes, config).saturating_sub(age);
-        Self { payload, attributes, stamp: 0, hops, received: now, age, expires }
+        Self {
+            payload,
+            attributes,
+            stamp: 0,
+            hops,
+            received: now,
+            age,
+            expires,
+        }
     }
 
     /// Returns the event as this node sends it.
@@ -662,7 +709,9 @@ fn age_at_most(now: Instant, stated_age: Duration, delayed_since: Option<Instant
 
 /// Returns the time for which an event is sent, from its start on.
 pub(crate) fn lifetime(attributes: &RumorAttributes, config: &Config) -> Duration {
-    let own = attributes.lifetime_ms.map_or(Duration::MAX, |lifetime| Duration::from_millis(u64::from(lifetime)));
+    let own = attributes
+        .lifetime_ms
+        .map_or(Duration::MAX, |lifetime| Duration::from_millis(u64::from(lifetime)));
     own.min(config.event_lifetime)
 }
 

@@ -85,12 +85,19 @@ impl fmt::Display for SnapshotError {
         match self {
             Self::Foreign => f.write_str("this is no snapshot of a node"),
             Self::Version(version) => {
-                write!(f, "the snapshot has version {version}, this program reads version {SNAPSHOT_VERSION}")
+                write!(
+                    f,
+                    "the snapshot has version {version}, this program reads version {SNAPSHOT_VERSION}"
+                )
             }
             Self::Length { len, stated } => write!(f, "the snapshot has {len} bytes and should have {stated}"),
             Self::Damaged => f.write_str("the snapshot is damaged: its checksum does not match"),
             Self::Malformed => f.write_str("the contents of the snapshot are not valid"),
-            Self::Cluster(tag) => write!(f, "the snapshot is of a node of another cluster, with tag {:#06x}", tag.0),
+            Self::Cluster(tag) => write!(
+                f,
+                "the snapshot is of a node of another cluster, with tag {:#06x}",
+                tag.0
+            ),
             Self::Address => f.write_str("the snapshot is of a node at another address"),
         }
     }
@@ -194,7 +201,9 @@ impl<'a, A: Address> Snapshot<'a, A> {
         }
 
         let current = read_body(cluster, header.clone());
-        current.or_else(|| compat::read_first_layout(cluster, header)).ok_or(SnapshotError::Malformed)
+        current
+            .or_else(|| compat::read_first_layout(cluster, header))
+            .ok_or(SnapshotError::Malformed)
     }
 
     /// Returns the seeds of the node.
@@ -210,7 +219,8 @@ impl<'a, A: Address> Snapshot<'a, A> {
     /// Returns the event identities that the node remembered.
     pub(crate) fn events(&self) -> impl Iterator<Item = Remembered<A>> {
         let mut last = [0; 3];
-        self.events.entries(move |reader, previous| read_remembered(reader, previous, &mut last))
+        self.events
+            .entries(move |reader, previous| read_remembered(reader, previous, &mut last))
     }
 }
 
@@ -244,7 +254,12 @@ fn read_body<A: Address>(cluster: ClusterTag, mut reader: Reader<'_>) -> Option<
 
 /// Reads the address and the incarnation of the node.
 fn read_identity<A: Address>(reader: &mut Reader<'_>) -> Option<(A, u32)> {
-    Some((reader.address()?, reader.varint32().filter(|&incarnation| incarnation <= INCARNATION_MAX)?))
+    Some((
+        reader.address()?,
+        reader
+            .varint32()
+            .filter(|&incarnation| incarnation <= INCARNATION_MAX)?,
+    ))
 }
 
 /// Reads everything from the metadata to the end.
@@ -253,13 +268,18 @@ fn read_state<A: Address>(
     (local, incarnation): (A, u32),
     mut reader: Reader<'_>,
 ) -> Option<Snapshot<'_, A>> {
-    let metadata = Metadata { version: reader.varint32()?, bytes: reader.string(METADATA_MAX)? };
+    let metadata = Metadata {
+        version: reader.varint32()?,
+        bytes: reader.string(METADATA_MAX)?,
+    };
     let seeds = read_list(&mut reader, read_address::<A>)?;
     let members = read_list(&mut reader, read_address::<A>)?;
 
     let forgotten_before = reader.varint()?.checked_sub(1).map(Duration::from_millis);
     let mut last = [0; 3];
-    let events = read_list(&mut reader, |reader, previous| read_remembered::<A>(reader, previous, &mut last))?;
+    let events = read_list(&mut reader, |reader, previous| {
+        read_remembered::<A>(reader, previous, &mut last)
+    })?;
 
     let address = PhantomData;
     reader.rest().is_empty().then_some(Snapshot {
@@ -342,7 +362,9 @@ impl<'v> Composer<'v> {
     }
 
     pub(crate) fn addresses<A: Address>(&mut self, addresses: impl Iterator<Item = A>) {
-        self.list(A::ENCODED_MAX, addresses, |writer, previous, address| write_address(writer, previous, &address));
+        self.list(A::ENCODED_MAX, addresses, |writer, previous, address| {
+            write_address(writer, previous, &address)
+        });
     }
 
     pub(crate) fn events<A: Address>(
@@ -355,14 +377,18 @@ impl<'v> Composer<'v> {
         self.append(ENTRY_MAX, |writer| writer.varint(forgotten_before));
 
         let mut last = [0; 3];
-        self.list(A::ENCODED_MAX, entries, |writer, previous, Remembered { id, remaining, age }| {
-            write_address(writer, previous, &id.origin)?;
-            for (last, number) in last.iter_mut().zip([id.sequence, millis(remaining), millis(age)]) {
-                writer.varint(zigzag(number.wrapping_sub(*last).cast_signed()))?;
-                *last = number;
-            }
-            Some(())
-        });
+        self.list(
+            A::ENCODED_MAX,
+            entries,
+            |writer, previous, Remembered { id, remaining, age }| {
+                write_address(writer, previous, &id.origin)?;
+                for (last, number) in last.iter_mut().zip([id.sequence, millis(remaining), millis(age)]) {
+                    writer.varint(zigzag(number.wrapping_sub(*last).cast_signed()))?;
+                    *last = number;
+                }
+                Some(())
+            },
+        );
     }
 
     pub(crate) fn finish(self) {

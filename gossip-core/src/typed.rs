@@ -41,7 +41,11 @@ impl core::error::Error for TypedError {}
 /// Returns [`TypedError::Encode`] if the value cannot be serialised or is too long.
 pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, TypedError> {
     let bytes = bincode::serde::encode_to_vec(value, CONFIG).map_err(|_| TypedError::Encode)?;
-    if bytes.len() <= LIMIT { Ok(bytes) } else { Err(TypedError::Encode) }
+    if bytes.len() <= LIMIT {
+        Ok(bytes)
+    } else {
+        Err(TypedError::Encode)
+    }
 }
 
 /// Decodes a value that takes up all of `bytes`. The value may borrow from them.
@@ -50,7 +54,11 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, TypedError> {
 /// Returns [`TypedError::Decode`] if the bytes are not exactly one value of this type.
 pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, TypedError> {
     let decoded = bincode::serde::borrow_decode_from_slice(bytes, CONFIG);
-    decoded.ok().filter(|(_, len)| *len == bytes.len()).map(|(value, _)| value).ok_or(TypedError::Decode)
+    decoded
+        .ok()
+        .filter(|(_, len)| *len == bytes.len())
+        .map(|(value, _)| value)
+        .ok_or(TypedError::Decode)
 }
 
 #[cfg(test)]

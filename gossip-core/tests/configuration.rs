@@ -10,7 +10,10 @@ const TABLE: &str = include_str!("../docs/configuration.md");
 /// that no field can be missed.
 fn values(config: &Config) -> BTreeMap<String, String> {
     let text = format!("{config:?}");
-    let body = text.strip_prefix("Config { ").and_then(|text| text.strip_suffix(" }")).expect("a struct");
+    let body = text
+        .strip_prefix("Config { ")
+        .and_then(|text| text.strip_suffix(" }"))
+        .expect("a struct");
 
     // Split at the commas that are not inside a nested value.
     let mut fields = Vec::new();
@@ -39,7 +42,10 @@ fn values(config: &Config) -> BTreeMap<String, String> {
 /// Converts a value from its `Debug` form to that of the table: durations become milliseconds, and `ClusterTag` and
 /// `Fixed` are unwrapped.
 fn plain(value: &str) -> String {
-    let unwrapped = value.strip_prefix("ClusterTag(").and_then(|value| value.strip_suffix(')')).unwrap_or(value);
+    let unwrapped = value
+        .strip_prefix("ClusterTag(")
+        .and_then(|value| value.strip_suffix(')'))
+        .unwrap_or(value);
     let number = |digits: &str, scale: f64| digits.parse::<f64>().ok().map(|span| format!("{}", span * scale));
     let span = |value: &str| match value.strip_suffix("ms") {
         Some(digits) => number(digits, 1.0),
@@ -47,7 +53,11 @@ fn plain(value: &str) -> String {
     };
 
     span(unwrapped).unwrap_or_else(|| {
-        unwrapped.strip_prefix("Fixed(").and_then(|law| law.strip_suffix(')')).unwrap_or(unwrapped).to_owned()
+        unwrapped
+            .strip_prefix("Fixed(")
+            .and_then(|law| law.strip_suffix(')'))
+            .unwrap_or(unwrapped)
+            .to_owned()
     })
 }
 
@@ -67,9 +77,14 @@ fn the_table_has_every_setting_and_the_values_of_the_presets() {
             // Columns 3 to 6 are the presets. Columns 8 and 9 give the cost of a larger and of a smaller value.
             assert_eq!(row.len(), 10, "{row:?}");
             let name = row[0].trim_matches('`');
-            let value = values.remove(name).unwrap_or_else(|| panic!("there is no value {name}"));
+            let value = values
+                .remove(name)
+                .unwrap_or_else(|| panic!("there is no value {name}"));
             assert_eq!(row[3 + column], value, "{name} of preset {column}");
-            assert!(!row[8].is_empty() && (!row[9].is_empty() || name == "cluster"), "{name}: what does it cost?");
+            assert!(
+                !row[8].is_empty() && (!row[9].is_empty() || name == "cluster"),
+                "{name}: what does it cost?"
+            );
         }
         assert!(values.is_empty(), "no row for {values:?}");
     }

@@ -33,7 +33,12 @@ fn address(index: usize) -> SocketAddr {
 }
 
 fn config() -> Config {
-    Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(2), coordinates_max: 64, ..Config::lan() }
+    Config {
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(2),
+        coordinates_max: 64,
+        ..Config::lan()
+    }
 }
 
 fn node(index: usize, now: Instant) -> Node<SocketAddr> {
@@ -41,7 +46,11 @@ fn node(index: usize, now: Instant) -> Node<SocketAddr> {
     let setup = Setup {
         seed: index as u64,
         life: index as u64,
-        metadata: if index.is_multiple_of(2) { metadata.as_bytes() } else { &[] },
+        metadata: if index.is_multiple_of(2) {
+            metadata.as_bytes()
+        } else {
+            &[]
+        },
         ..Setup::new(address(index))
     };
     Node::new(now, config(), &setup).expect("a valid configuration")
@@ -54,7 +63,11 @@ fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
     members.sort_by_key(|member| member.addr);
     for member in members {
         let metadata = String::from_utf8_lossy(member.metadata);
-        let _ = writeln!(text, "= {} {:?} {} {metadata:?}", member.addr, member.state, member.incarnation);
+        let _ = writeln!(
+            text,
+            "= {} {:?} {} {metadata:?}",
+            member.addr, member.state, member.incarnation
+        );
     }
 
     told.iter().for_each(|line| text.push_str(line));
@@ -65,13 +78,23 @@ fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
 fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
     match event {
         Event::UserEvent { id, payload, .. } => {
-            told.insert(format!("= event {} {} {:?}\n", id.origin, id.sequence, String::from_utf8_lossy(payload)));
+            told.insert(format!(
+                "= event {} {} {:?}\n",
+                id.origin,
+                id.sequence,
+                String::from_utf8_lossy(payload)
+            ));
         }
         Event::Message { from, payload } => {
             told.insert(format!("= message {from} {:?}\n", String::from_utf8_lossy(payload)));
         }
         Event::Query { id, payload, .. } => {
-            told.insert(format!("= query {} {} {:?}\n", id.origin, id.sequence, String::from_utf8_lossy(payload)));
+            told.insert(format!(
+                "= query {} {} {:?}\n",
+                id.origin,
+                id.sequence,
+                String::from_utf8_lossy(payload)
+            ));
         }
         Event::Stamp { id, stamp, .. } => {
             told.insert(format!("= stamp {} {} {stamp}\n", id.origin, id.sequence));
@@ -108,23 +131,48 @@ fn record() -> String {
                 at(
                     &mut nodes[1],
                     now,
-                    Command::StartEvent { payload: "plain".into(), options: EventOptions::default() },
+                    Command::StartEvent {
+                        payload: "plain".into(),
+                        options: EventOptions::default(),
+                    },
                 );
             }
             3_100 => {
-                let options = EventOptions { priority: Priority::Urgent, lifetime: Some(Duration::from_secs(30)) };
-                at(&mut nodes[2], now, Command::StartEvent { payload: "urgent, short, first".into(), options });
-                at(&mut nodes[2], now, Command::StartEvent { payload: "and second".into(), options });
+                let options = EventOptions {
+                    priority: Priority::Urgent,
+                    lifetime: Some(Duration::from_secs(30)),
+                };
+                at(
+                    &mut nodes[2],
+                    now,
+                    Command::StartEvent { payload: "urgent, short, first".into(), options },
+                );
+                at(
+                    &mut nodes[2],
+                    now,
+                    Command::StartEvent { payload: "and second".into(), options },
+                );
             }
             4_000 => at(&mut nodes[3], now, Command::SetMetadata { metadata: "changed".into() }),
             4_500 => {
                 let payload = Bytes::from("who is there?");
                 let deadline = Duration::from_secs(5);
                 let options = QueryOptions::default();
-                at(&mut nodes[LISTENER], now, Command::StartQuery { payload: payload.clone(), deadline, options });
+                at(
+                    &mut nodes[LISTENER],
+                    now,
+                    Command::StartQuery { payload: payload.clone(), deadline, options },
+                );
                 at(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
             }
-            5_000 => at(&mut nodes[4], now, Command::Send { to: address(LISTENER), payload: "from 4 to 0".into() }),
+            5_000 => at(
+                &mut nodes[4],
+                now,
+                Command::Send {
+                    to: address(LISTENER),
+                    payload: "from 4 to 0".into(),
+                },
+            ),
             // All nodes receive many events. The listener is deaf during the second series, which has to be repaired.
             6_000..6_060 | 8_000..8_012 => {
                 let payload = format!("{ms} {}", "long ".repeat(20));
@@ -161,7 +209,9 @@ fn record() -> String {
                 let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
                 let _ = writeln!(text, "{ms} {} {hex}", address(from));
             }
-            nodes[to].handle(now, Input::Datagram { from: address(from), bytes: &bytes }).expect("a valid datagram");
+            nodes[to]
+                .handle(now, Input::Datagram { from: address(from), bytes: &bytes })
+                .expect("a valid datagram");
         }
 
         for index in 0..NODES {
@@ -173,7 +223,12 @@ fn record() -> String {
             while let Some(transmit) = nodes[index].poll_transmit(now, &mut buffer) {
                 let to = (0..NODES).find(|&to| address(to) == transmit.to);
                 if let Some(to) = to.filter(|_| up[index] && !deaf[index]) {
-                    flights.push_back((now + Duration::from_millis(2), index, to, buffer[..transmit.len].to_vec()));
+                    flights.push_back((
+                        now + Duration::from_millis(2),
+                        index,
+                        to,
+                        buffer[..transmit.len].to_vec(),
+                    ));
                 }
             }
 
@@ -202,7 +257,11 @@ fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
         let hex = field();
         let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
         let bytes = (0..hex.len()).step_by(2).map(byte).collect();
-        (Instant::from_millis(ms.parse().expect("milliseconds")), from.parse().expect("an address"), bytes)
+        (
+            Instant::from_millis(ms.parse().expect("milliseconds")),
+            from.parse().expect("an address"),
+            bytes,
+        )
     })
 }
 
@@ -214,7 +273,11 @@ fn recorded(version: u8) -> String {
 
 /// Returns the name of an enum value's variant.
 fn kind<T: std::fmt::Debug>(value: &T) -> String {
-    format!("{value:?}").split([' ', '(', '{']).next().unwrap_or_default().to_owned()
+    format!("{value:?}")
+        .split([' ', '(', '{'])
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 #[test]
@@ -235,7 +298,10 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
         }
         assert!(items.iter().all(|item| encoder.push(item)));
         let len = encoder.finish();
-        assert!(buffer[wire::HEADER_LEN..len] == bytes[wire::HEADER_LEN..], "{message:?}");
+        assert!(
+            buffer[wire::HEADER_LEN..len] == bytes[wire::HEADER_LEN..],
+            "{message:?}"
+        );
     }
 
     let heard: Vec<&str> = kinds.keys().map(String::as_str).collect();
@@ -274,13 +340,18 @@ fn check_knowledge(version: u8) {
     let mut listener = node(LISTENER, Instant::from_millis(1_000));
     let mut told = BTreeSet::new();
     listener
-        .handle(Instant::from_millis(1_000), Input::Command(Command::Join { seeds: vec![address(1)] }))
+        .handle(
+            Instant::from_millis(1_000),
+            Input::Command(Command::Join { seeds: vec![address(1)] }),
+        )
         .expect("a valid command");
 
     let mut buffer = [0; 1400];
     // The node's timers are not served, because nobody would answer its pings.
     let mut hear = |now: Instant, from: SocketAddr, bytes: &[u8]| {
-        listener.handle(now, Input::Datagram { from, bytes }).expect("a valid datagram");
+        listener
+            .handle(now, Input::Datagram { from, bytes })
+            .expect("a valid datagram");
         while listener.poll_transmit(now, &mut buffer).is_some() {}
         while let Some(event) = listener.poll_event() {
             note(&event, &mut told);

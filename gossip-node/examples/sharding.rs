@@ -30,7 +30,12 @@ async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_members();
     while changes.next().await.is_some() {
         let members = agent.members_now();
-        let workers = || members.iter().filter(|member| member.state == State::Alive).map(|member| &*member.name);
+        let workers = || {
+            members
+                .iter()
+                .filter(|member| member.state == State::Alive)
+                .map(|member| &*member.name)
+        };
         let is_mine = |shard| workers().max_by_key(|worker| weight(worker, shard)) == Some(name);
 
         // A value of `None` removes the key of a shard that belongs to another worker.
@@ -53,7 +58,10 @@ async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
         entries.sort_by(|a, b| a.key.cmp(&b.key));
         // Strictly ascending keys mean that no shard has two workers.
         if busy == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key) {
-            println!("{workers} workers: {}", entries.iter().map(|entry| &*entry.who).collect::<Vec<_>>().join(" "));
+            println!(
+                "{workers} workers: {}",
+                entries.iter().map(|entry| &*entry.who).collect::<Vec<_>>().join(" ")
+            );
             break;
         }
     }
@@ -67,7 +75,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut agents = Vec::new();
     for (host, name) in (1..).zip(["a", "b", "c"]) {
         let transport = network.bind(SocketAddr::from(([10, 0, 0, host], 7400)))?;
-        let (agent, _) = Agent::builder().name(name).transport(transport).join("10.0.0.1").start().await?;
+        let (agent, _) = Agent::builder()
+            .name(name)
+            .transport(transport)
+            .join("10.0.0.1")
+            .start()
+            .await?;
         tokio::spawn(work(name, agent.clone()));
         agents.push(agent);
     }

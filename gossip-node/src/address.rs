@@ -16,8 +16,10 @@ use crate::{Agent, Config, Driver, Error, PORT, Transport};
 
 /// Addresses outside the local network, which are used to find the default route. Nothing is sent to them: the kernel
 /// only reports the source address that it would use.
-const ELSEWHERE: [IpAddr; 2] =
-    [IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1))];
+const ELSEWHERE: [IpAddr; 2] = [
+    IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
+    IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
+];
 
 /// Prefixes of the names of bridges that lead only to the containers and virtual machines of this host.
 const INTERNAL_BRIDGES: [&str; 6] = ["docker", "br-", "podman", "cni", "virbr", "lxc"];
@@ -94,9 +96,14 @@ impl Agent {
 
 /// Uses an application's transport in place of a socket. The agent gets the transport's address.
 pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(Socket, Own), Error> {
-    let set = [("bind", &config.bind), ("advertise", &config.advertise)].into_iter().find(|(_, text)| text.is_some());
+    let set = [("bind", &config.bind), ("advertise", &config.advertise)]
+        .into_iter()
+        .find(|(_, text)| text.is_some());
     if let Some((key, _)) = set {
-        return Err(Error::config(key, "an agent with a transport has the transport's address: omit this"));
+        return Err(Error::config(
+            key,
+            "an agent with a transport has the transport's address: omit this",
+        ));
     }
 
     let address = transport.address().canonical();
@@ -109,7 +116,13 @@ pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(S
     check_families(address.ip(), address.ip(), &config.join)?;
 
     let source = Some(address.ip());
-    let own = Own { bound: address, advertised: address, source, seed_port: address.port(), is_guess: false };
+    let own = Own {
+        bound: address,
+        advertised: address,
+        source,
+        seed_port: address.port(),
+        is_guess: false,
+    };
     Ok((Socket::custom(transport), own))
 }
 
@@ -125,7 +138,11 @@ pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
     let (mut bound, mut socket) = open()?;
 
     // Long messages need the TCP port of the same number, but the kernel chooses a UDP port without regard to TCP.
-    for _ in 0..if address.port() == 0 && config.long_messages { PORT_ATTEMPTS } else { 0 } {
+    for _ in 0..if address.port() == 0 && config.long_messages {
+        PORT_ATTEMPTS
+    } else {
+        0
+    } {
         if TcpListener::bind(bound).is_err() {
             (bound, socket) = open()?;
         }
@@ -142,7 +159,10 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
     let (named, public_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
     if named.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || public_port == Some(0) {
         let text = config.advertise.as_deref().unwrap_or_default();
-        return Err(Error::config("advertise", format!("others cannot reach {text}: name an address, or omit it")));
+        return Err(Error::config(
+            "advertise",
+            format!("others cannot reach {text}: name an address, or omit it"),
+        ));
     }
 
     let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
@@ -164,14 +184,24 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
 /// all seeds are IP addresses of the other family.
 fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result<(), Error> {
     let mismatch = |key, ip: IpAddr, own: String| {
-        Err(Error::config(key, format!("{ip} is {}, and this agent {own}", if ip.is_ipv4() { "IPv4" } else { "IPv6" })))
+        Err(Error::config(
+            key,
+            format!(
+                "{ip} is {}, and this agent {own}",
+                if ip.is_ipv4() { "IPv4" } else { "IPv6" }
+            ),
+        ))
     };
 
     if advertised.is_ipv4() != bound.is_ipv4() && bound != Ipv6Addr::UNSPECIFIED {
         return mismatch("advertise", advertised, format!("is bound to {bound}"));
     }
 
-    let other = |seed: &String| literal(seed).map(|found| found.ip).filter(|ip| ip.is_ipv4() != advertised.is_ipv4());
+    let other = |seed: &String| {
+        literal(seed)
+            .map(|found| found.ip)
+            .filter(|ip| ip.is_ipv4() != advertised.is_ipv4())
+    };
     match seeds.iter().map(other).collect::<Option<Vec<_>>>().as_deref() {
         Some(&[seed, ..]) if bound == advertised => mismatch("join", seed, format!("is bound to {bound}")),
         Some(&[seed, ..]) => mismatch("join", seed, format!("advertises {advertised}")),
@@ -189,12 +219,18 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
 
     // A bare number is refused, because the system's resolver would read it as an IPv4 address.
     if host.parse::<u16>().is_ok() {
-        return Err(Error::config(key, format!("{host} is no address: for a port write :{host}")));
+        return Err(Error::config(
+            key,
+            format!("{host} is no address: for a port write :{host}"),
+        ));
     }
 
     let all = interfaces();
     let wrong = |problem: String| {
-        let known: Vec<_> = all.iter().map(|interface| format!("{} ({})", interface.ip(), interface.name)).collect();
+        let known: Vec<_> = all
+            .iter()
+            .map(|interface| format!("{} ({})", interface.ip(), interface.name))
+            .collect();
         Error::config(key, format!("{problem}. This machine has {}", known.join(", ")))
     };
 
@@ -204,16 +240,28 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
         return Err(wrong(format!("{host:?} is no subnet with an address of this machine")));
     }
     if ips.is_empty() {
-        let unknown = |error| wrong(format!("{host:?} is no IP address, interface with an address or host ({error})"));
+        let unknown = |error| {
+            wrong(format!(
+                "{host:?} is no IP address, interface with an address or host ({error})"
+            ))
+        };
         let found = resolve(host).await.map_err(unknown)?;
         ips.extend(found.iter().filter(|found| !found.is_own_name).map(|found| found.ip));
     }
 
     // Among several candidates, a local address is preferred, then the source address towards the seeds, and then an
     // address of the same family as that source (IPv4 if there is none).
-    let towards_seed = if ips.len() > 1 { towards_seeds(seeds, None).await } else { None };
+    let towards_seed = if ips.len() > 1 {
+        towards_seeds(seeds, None).await
+    } else {
+        None
+    };
     let wants_ipv4 = towards_seed.is_none_or(|ip| ip.is_ipv4());
-    Ok((ips.into_iter().min_by_key(|&ip| (!is_local(ip), Some(ip) != towards_seed, ip.is_ipv4() != wants_ipv4)), port))
+    Ok((
+        ips.into_iter()
+            .min_by_key(|&ip| (!is_local(ip), Some(ip) != towards_seed, ip.is_ipv4() != wants_ipv4)),
+        port,
+    ))
 }
 
 /// Returns whether `ip` is in `subnet`, or `None` if the text is not a subnet of the same address family.
@@ -235,14 +283,26 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
 async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
     let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
     let any = || {
-        let usable = interfaces().into_iter().filter(|interface| is_like(interface.ip(), like));
+        let usable = interfaces()
+            .into_iter()
+            .filter(|interface| is_like(interface.ip(), like));
         let is_internal = |name: &str| INTERNAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
-        let rank = |it: &Interface| (it.is_loopback(), !it.is_oper_up(), is_internal(&it.name), it.ip().is_ipv6());
+        let rank = |it: &Interface| {
+            (
+                it.is_loopback(),
+                !it.is_oper_up(),
+                is_internal(&it.name),
+                it.ip().is_ipv6(),
+            )
+        };
         usable.min_by_key(rank).map(|it| it.ip())
     };
 
     let supported = towards_seeds(seeds, like).await.or_else(routed);
-    (supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()), supported.is_none())
+    (
+        supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()),
+        supported.is_none(),
+    )
 }
 
 /// Returns the source address from which this machine reaches the first reachable seed. A loopback address counts only
@@ -276,7 +336,11 @@ fn towards(target: IpAddr) -> Option<IpAddr> {
 }
 
 fn interfaces() -> Vec<Interface> {
-    if_addrs::get_if_addrs().into_iter().flatten().filter(|interface| is_usable(interface.ip())).collect()
+    if_addrs::get_if_addrs()
+        .into_iter()
+        .flatten()
+        .filter(|interface| is_usable(interface.ip()))
+        .collect()
 }
 
 /// Returns false for the unspecified address, and for a link-local IPv6 address. A link-local address needs a scope,
@@ -296,5 +360,9 @@ fn is_like(ip: IpAddr, like: Option<IpAddr>) -> bool {
 }
 
 fn unspecified(like: IpAddr) -> IpAddr {
-    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+    if like.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    }
 }

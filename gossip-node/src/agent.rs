@@ -41,7 +41,13 @@ pub struct Agent {
 
 impl Agent {
     pub(crate) fn new(handle: Handle, reader: Reader, address: SocketAddr, ended: watch::Receiver<()>) -> Self {
-        Self { handle, publishing: Arc::default(), reader, address, ended }
+        Self {
+            handle,
+            publishing: Arc::default(),
+            reader,
+            address,
+            ended,
+        }
     }
 
     /// Starts an agent with a configuration, like `Builder::from(config).start()`. See [`Agent::builder`].
@@ -88,7 +94,12 @@ impl Agent {
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
-        Ok(self.members_with_generations().await?.into_iter().map(|(member, _)| member).collect())
+        Ok(self
+            .members_with_generations()
+            .await?
+            .into_iter()
+            .map(|(member, _)| member)
+            .collect())
     }
 
     /// Returns the generation of a member, which is given by name or address. The generation rises with each restart
@@ -99,7 +110,8 @@ impl Agent {
     /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
-        self.with(move |driver| Ok(driver.origin(driver.find(&member, true)?).generation)).await?
+        self.with(move |driver| Ok(driver.origin(driver.find(&member, true)?).generation))
+            .await?
     }
 
     /// Works like `members`, but also returns each member's generation.
@@ -107,8 +119,9 @@ impl Agent {
         let deadline = Instant::now() + INTRODUCTION_MAX;
         loop {
             let is_due = Instant::now() >= deadline;
-            if let Some(rows) =
-                self.with(move |driver| (is_due || !driver.awaits_tags()).then(|| driver.rows())).await?
+            if let Some(rows) = self
+                .with(move |driver| (is_due || !driver.awaits_tags()).then(|| driver.rows()))
+                .await?
             {
                 return Ok(members::list(rows));
             }
@@ -121,7 +134,9 @@ impl Agent {
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn counters(&self) -> Result<Counters, Error> {
-        let (mut counters, bound) = self.with(|driver| (driver.counters(), driver.network.socket.bound())).await?;
+        let (mut counters, bound) = self
+            .with(|driver| (driver.counters(), driver.network.socket.bound()))
+            .await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
     }
@@ -192,5 +207,9 @@ impl Agent {
 
 /// Refuses an empty name for an event or query. Listeners select events and queries by their names.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    if name.is_empty() { Err(Error::config("name", "an event or query needs one")) } else { Ok(()) }
+    if name.is_empty() {
+        Err(Error::config("name", "an event or query needs one"))
+    } else {
+        Ok(())
+    }
 }

@@ -38,7 +38,11 @@ impl Agent {
 
 impl From<Config> for Builder {
     fn from(config: Config) -> Self {
-        Self { config, extras: Extras::new(Box::new(()), Overrides::default()), own_thread: false }
+        Self {
+            config,
+            extras: Extras::new(Box::new(()), Overrides::default()),
+            own_thread: false,
+        }
     }
 }
 
@@ -116,7 +120,9 @@ impl Builder {
 
     /// Adds a key and its value to the agent's initial state, which is in place before the agent meets any member.
     pub fn state(mut self, key: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
-        self.extras.state.insert(key.into(), Some(Bytes::copy_from_slice(value.as_ref())));
+        self.extras
+            .state
+            .insert(key.into(), Some(Bytes::copy_from_slice(value.as_ref())));
         self
     }
 
@@ -188,6 +194,8 @@ impl Builder {
 
 impl fmt::Debug for Builder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Builder").field("config", &self.config).finish_non_exhaustive()
+        f.debug_struct("Builder")
+            .field("config", &self.config)
+            .finish_non_exhaustive()
     }
 }

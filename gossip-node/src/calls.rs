@@ -55,7 +55,14 @@ pub(crate) enum Service {
 }
 
 impl Service {
-    const ALL: [Self; 6] = [Self::Hello, Self::Tags, Self::Keys, Self::Inventory, Self::Response, Self::Forget];
+    const ALL: [Self; 6] = [
+        Self::Hello,
+        Self::Tags,
+        Self::Keys,
+        Self::Inventory,
+        Self::Response,
+        Self::Forget,
+    ];
 }
 
 /// The length of a call's header: the service byte and the call id.
@@ -113,7 +120,10 @@ impl Calls {
         }
 
         let service = Service::ALL.into_iter().find(|&known| known as u8 == kind)?;
-        self.requests.as_ref()?.try_send(Incoming { from, id, service, payload }).ok()
+        self.requests
+            .as_ref()?
+            .try_send(Incoming { from, id, service, payload })
+            .ok()
     }
 }
 
@@ -166,7 +176,8 @@ impl WeakHandle {
 
         for (attempt, pause) in PAUSES_MS.into_iter().enumerate() {
             let payload = payload.clone();
-            self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0)).await??;
+            self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0))
+                .await??;
             if let Ok(response) = timeout(Duration::from_millis(pause), &mut response).await {
                 return response.map_err(|_| Error::Ended);
             }
@@ -201,7 +212,10 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
 
     let mut served: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
-        let known = served.iter().find(|(call, _)| *call == (from, id)).map(|(_, response)| response.clone());
+        let known = served
+            .iter()
+            .find(|(call, _)| *call == (from, id))
+            .map(|(_, response)| response.clone());
         let again = known.is_some();
 
         let response = match (known, service) {
@@ -222,7 +236,9 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
         }
 
         // A failure to send is ignored, because the caller may no longer be a member.
-        let _ = agent.with(move |driver| driver.send_call(from, (RESPONSE, id), &response, again)).await?;
+        let _ = agent
+            .with(move |driver| driver.send_call(from, (RESPONSE, id), &response, again))
+            .await?;
     }
     Ok(())
 }

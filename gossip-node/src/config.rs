@@ -125,9 +125,14 @@ impl Config {
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
         let wrong = |reason: String| Error::config(key, reason);
         let bytes = || size::parse(text).map_err(wrong);
-        let switch = || text.parse().map_err(|_| wrong(format!("{text:?} is neither true nor false")));
+        let switch = || {
+            text.parse()
+                .map_err(|_| wrong(format!("{text:?} is neither true nor false")))
+        };
         let pair = |part: &str| {
-            let (key, value) = part.split_once('=').ok_or_else(|| wrong(format!("{part:?} is not KEY=VALUE")))?;
+            let (key, value) = part
+                .split_once('=')
+                .ok_or_else(|| wrong(format!("{part:?} is not KEY=VALUE")))?;
             Ok((key.to_owned(), value.to_owned()))
         };
         let pairs = || parts(text).map(pair).collect::<Result<_, Error>>();
@@ -147,7 +152,12 @@ impl Config {
                 self.protocol = Protocol { preset, ..Protocol::default() };
             }
             "data" => self.data = Some(text.into()),
-            "seed" => self.seed = Some(text.parse().map_err(|_| wrong(format!("{text:?} is not a whole number")))?),
+            "seed" => {
+                self.seed = Some(
+                    text.parse()
+                        .map_err(|_| wrong(format!("{text:?} is not a whole number")))?,
+                )
+            }
             "state_max" => self.state_max = Some(bytes()?),
             "state_memory" => self.state_memory = Some(bytes()?),
             "initial_state" => self.initial_state = pairs()?,
@@ -163,7 +173,10 @@ impl Config {
     /// and lets explicit settings override both.
     pub(crate) fn core(&self) -> Result<gossip_core::Config, Error> {
         if self.long_messages && !cfg!(feature = "long-messages") {
-            return Err(Error::config("long_messages", "this program lacks the feature long-messages of gossip-node"));
+            return Err(Error::config(
+                "long_messages",
+                "this program lacks the feature long-messages of gossip-node",
+            ));
         }
 
         let mut protocol = self.protocol.clone();
@@ -216,7 +229,11 @@ mod tests {
         for (key, text, part) in [
             ("tags", "rack", "tags: \"rack\" is not KEY=VALUE"),
             ("seed", "many", "seed: \"many\" is not a whole number"),
-            ("protocol", "moon", "protocol: unknown variant `moon`, expected one of `lan`"),
+            (
+                "protocol",
+                "moon",
+                "protocol: unknown variant `moon`, expected one of `lan`",
+            ),
             ("colour", "red", "colour: there is no such key"),
         ] {
             let error = config.set(key, text).unwrap_err().to_string();
@@ -236,7 +253,11 @@ mod tests {
             ("localhost", None),
             ("", None),
         ] {
-            assert_eq!(parse_address(text), address.map(|address| address.parse().unwrap()), "{text}");
+            assert_eq!(
+                parse_address(text),
+                address.map(|address| address.parse().unwrap()),
+                "{text}"
+            );
         }
     }
 
@@ -244,7 +265,10 @@ mod tests {
     fn what_a_plan_says_about_the_protocol_comes_first() {
         let mut config = Config::default();
         let core = config.core().unwrap();
-        assert_eq!((core.name_index, core.coordinates_max, core.tombstone_lifetime.as_secs()), (true, 1024, 3600));
+        assert_eq!(
+            (core.name_index, core.coordinates_max, core.tombstone_lifetime.as_secs()),
+            (true, 1024, 3600)
+        );
 
         config.protocol.coordinates_max = Some(0);
         config.network = Some("blue".to_owned());
@@ -252,6 +276,12 @@ mod tests {
         assert_eq!((core.coordinates_max, core.cluster), (0, ClusterTag::from_name("blue")));
 
         config.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(gossip_core::Fanout::Fixed(0)));
-        assert!(config.core().unwrap_err().to_string().starts_with("protocol: fanout must be"));
+        assert!(
+            config
+                .core()
+                .unwrap_err()
+                .to_string()
+                .starts_with("protocol: fanout must be")
+        );
     }
 }

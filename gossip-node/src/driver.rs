@@ -111,7 +111,9 @@ pub(crate) enum Phase {
 
 impl Driver {
     pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: Parts) -> Self {
-        let Parts { hook, time, wall, config, keyring, state, tasks, .. } = parts;
+        let Parts {
+            hook, time, wall, config, keyring, state, tasks, ..
+        } = parts;
         let mut long_tags = LongTags::default();
         if let Some(me) = node.member(&node.local()) {
             long_tags.set(me.addr, me.metadata, config.tags.clone());
@@ -146,7 +148,9 @@ impl Driver {
         };
 
         // The history's member list includes this agent from the start.
-        let me = driver.record_of(driver.node.local()).map(|record| (driver.node.local(), record));
+        let me = driver
+            .record_of(driver.node.local())
+            .map(|record| (driver.node.local(), record));
         driver.history.with_members(|members| members.extend(me));
         driver
     }
@@ -196,7 +200,9 @@ impl Driver {
     /// readers can catch up.
     fn receive(&mut self, buffer: &mut [u8]) {
         for _ in 0..READS_MAX {
-            let Some((len, from)) = self.network.socket.receive(buffer) else { return };
+            let Some((len, from)) = self.network.socket.receive(buffer) else {
+                return;
+            };
             let at = self.now();
             self.on_received(at, from, &buffer[..len]);
             if self.shown.lines_since_yield >= 4 * LINES_PER_TURN {
@@ -241,7 +247,12 @@ impl Driver {
         self.note_solitude(now);
 
         let state_due = self.serve_state(now);
-        let due = [state_due, self.node.poll_timeout(), self.hook.poll_timeout(), self.introduction_due()];
+        let due = [
+            state_due,
+            self.node.poll_timeout(),
+            self.hook.poll_timeout(),
+            self.introduction_due(),
+        ];
         let due = due.into_iter().flatten().min();
         due.map_or(SLEEP_MAX, |due| due.since(self.now()))
     }
@@ -316,7 +327,11 @@ impl Driver {
         ];
 
         let core = self.node.counters();
-        let all = core.iter().chain(socket).chain(self.network.counters()).chain(self.state.counters());
+        let all = core
+            .iter()
+            .chain(socket)
+            .chain(self.network.counters())
+            .chain(self.state.counters());
         #[cfg(feature = "long-messages")]
         let all = all.chain(self.long.counters());
         all.collect()
@@ -350,7 +365,10 @@ impl Drop for Driver {
 
         let mut counters = self.counters();
         counters.extend(
-            self.network.socket.bound().map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
+            self.network
+                .socket
+                .bound()
+                .map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
         );
         let now = self.now();
         self.hook.observe(now, Step::End { counters: &counters });

@@ -45,7 +45,10 @@ impl Metadata {
     pub(crate) fn write(&self, max: usize) -> Result<Bytes, Error> {
         let name = self.name.as_deref().unwrap_or_default();
         if self.name.is_some() && (name.is_empty() || name.len() > NAME_LEN_MAX || name.contains(char::is_control)) {
-            return Err(Error::config("name", format!("{name:?} must be 1 to {NAME_LEN_MAX} printable bytes")));
+            return Err(Error::config(
+                "name",
+                format!("{name:?} must be 1 to {NAME_LEN_MAX} printable bytes"),
+            ));
         }
 
         let mut bytes = BytesMut::new();
@@ -66,7 +69,10 @@ impl Metadata {
             put(&mut bytes, "tags", value)?;
         }
         if bytes.len() > max {
-            let reason = format!("name and tags take {} bytes, and all members store them: at most {max}", bytes.len());
+            let reason = format!(
+                "name and tags take {} bytes, and all members store them: at most {max}",
+                bytes.len()
+            );
             return Err(Error::config("tags", reason));
         }
 
@@ -135,7 +141,10 @@ fn tags_len(tags: &Tags) -> usize {
 
 /// Returns the marker at the end of the metadata, or `None` if the metadata contain all tags.
 pub(crate) fn marker(metadata: &[u8]) -> Option<String> {
-    texts(metadata).filter(|texts| texts.len().is_multiple_of(2))?.pop().filter(|last| last.starts_with(MARKER_START))
+    texts(metadata)
+        .filter(|texts| texts.len().is_multiple_of(2))?
+        .pop()
+        .filter(|last| last.starts_with(MARKER_START))
 }
 
 /// Encodes a whole set of tags as alternating keys and values, each preceded by its length as a varint.
@@ -143,7 +152,9 @@ pub(crate) fn write_tags(tags: &Tags) -> Vec<u8> {
     let mut buffer = vec![0; 2 * tags_len(tags)];
     let mut writer = Writer::new(&mut buffer);
     for text in tags.iter().flat_map(|(key, value)| [key, value]) {
-        writer.string(text.as_bytes()).expect("a length is shorter than its text");
+        writer
+            .string(text.as_bytes())
+            .expect("a length is shorter than its text");
     }
     writer.written().to_vec()
 }
@@ -194,8 +205,12 @@ pub(crate) fn read_query(mut bytes: Bytes) -> Option<(String, Vec<String>, Bytes
 
 /// Appends a string with a one-byte length. `key` names the setting that the error blames if the string is too long.
 fn put(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error> {
-    let len = u8::try_from(text.len())
-        .map_err(|_| Error::config(key, format!("{} bytes are more than the 255 that are allowed", text.len())))?;
+    let len = u8::try_from(text.len()).map_err(|_| {
+        Error::config(
+            key,
+            format!("{} bytes are more than the 255 that are allowed", text.len()),
+        )
+    })?;
     bytes.put_u8(len);
     bytes.put_slice(text.as_bytes());
     Ok(())
@@ -217,7 +232,10 @@ mod tests {
     use super::*;
 
     fn tags(pairs: &[(&str, &str)]) -> Tags {
-        pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
+        pairs
+            .iter()
+            .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
     }
 
     #[test]
@@ -225,7 +243,11 @@ mod tests {
         for (name, pairs, bytes) in [
             (None, &[][..], &b""[..]),
             (Some("n1"), &[], b"\x02n1"),
-            (Some("n1"), &[("rack", "7"), ("old", "")], b"\x02n1\x03old\x00\x04rack\x017"),
+            (
+                Some("n1"),
+                &[("rack", "7"), ("old", "")],
+                b"\x02n1\x03old\x00\x04rack\x017",
+            ),
             (None, &[("a", "b")], b"\x00\x01a\x01b"),
         ] {
             let metadata = Metadata { name: name.map(str::to_owned), tags: tags(pairs) };
@@ -241,14 +263,25 @@ mod tests {
     fn long_tags_leave_metadata_that_old_agents_read() {
         for len in 0..=497 {
             let all = tags(&[("big", &"v".repeat(len)), ("role", "web1")]);
-            let bytes = Metadata { name: Some("n1".to_owned()), tags: all.clone() }.write(256).unwrap();
+            let bytes = Metadata { name: Some("n1".to_owned()), tags: all.clone() }
+                .write(256)
+                .unwrap();
             assert!(bytes.len() <= 256);
             assert_eq!(marker(&bytes).is_some(), len > 238, "{len}");
-            assert_eq!(Metadata::read(&bytes).tags, if len > 238 { tags(&[("role", "web1")]) } else { all.clone() });
+            assert_eq!(
+                Metadata::read(&bytes).tags,
+                if len > 238 {
+                    tags(&[("role", "web1")])
+                } else {
+                    all.clone()
+                }
+            );
             assert_eq!(read_tags(&write_tags(&all)), Some(all));
         }
 
-        let error = Metadata { name: None, tags: tags(&[("k", &"v".repeat(510))]) }.write(256).unwrap_err();
+        let error = Metadata { name: None, tags: tags(&[("k", &"v".repeat(510))]) }
+            .write(256)
+            .unwrap_err();
         assert!(error.to_string().contains("513 bytes"), "{error}");
     }
 
@@ -279,7 +312,10 @@ mod tests {
         let to = ["n2".to_owned(), "n3".to_owned()];
         let query = write_query("load", &to, b"?").unwrap();
         assert_eq!(query, &b"\x04load\x02\x02n2\x02n3?"[..]);
-        assert_eq!(read_query(query.clone()), Some(("load".to_owned(), to.to_vec(), Bytes::from("?"))));
+        assert_eq!(
+            read_query(query.clone()),
+            Some(("load".to_owned(), to.to_vec(), Bytes::from("?")))
+        );
 
         assert!(write_event(&"n".repeat(256), b"").is_err());
         for bytes in [&b""[..], b"\x03ab", b"\x01\xff"] {

@@ -141,7 +141,13 @@ impl EventKind {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at / 1000;
-        write!(f, "{:02}:{:02}:{:02}  ", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60)?;
+        write!(
+            f,
+            "{:02}:{:02}:{:02}  ",
+            seconds / 3600 % 24,
+            seconds / 60 % 60,
+            seconds % 60
+        )?;
         escape(f, &self.who)?;
         write!(f, "  {}", self.what.kind())?;
 
@@ -170,7 +176,13 @@ impl fmt::Display for Event {
 
 /// Writes `text` with its control characters escaped.
 fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
-    text.chars().try_for_each(|c| if c.is_control() { write!(f, "{}", c.escape_default()) } else { f.write_char(c) })
+    text.chars().try_for_each(|c| {
+        if c.is_control() {
+            write!(f, "{}", c.escape_default())
+        } else {
+            f.write_char(c)
+        }
+    })
 }
 
 /// The data of a line that its [`Event`] does not hold: the Lamport stamp and the originating member.
@@ -206,8 +218,18 @@ struct Lines {
 impl History {
     pub(crate) fn new(wall: Wall) -> Self {
         let first = wall.now_ms() * NUMBERS_PER_MILLISECOND;
-        let lines = Lines { kept: VecDeque::new(), members: BTreeMap::new(), wall, bytes: 0, first, next: first };
-        Self { lines: Arc::new(Mutex::new(lines)), news: watch::Sender::new(()) }
+        let lines = Lines {
+            kept: VecDeque::new(),
+            members: BTreeMap::new(),
+            wall,
+            bytes: 0,
+            first,
+            next: first,
+        };
+        Self {
+            lines: Arc::new(Mutex::new(lines)),
+            news: watch::Sender::new(()),
+        }
     }
 
     /// Appends a line and returns its number. The oldest lines are dropped if the history is full.
@@ -227,7 +249,12 @@ impl History {
         };
 
         let details = Details { origin: Some(origin), ..Details::default() };
-        self.append(lines, member.name, EventKind::Member { change, address, tags: member.tags }, details);
+        self.append(
+            lines,
+            member.name,
+            EventKind::Member { change, address, tags: member.tags },
+            details,
+        );
     }
 
     /// Runs `function` on the members' records, without appending a line.
@@ -243,7 +270,9 @@ impl History {
         lines.kept.push_back((Arc::new(event), details));
 
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
-            let Some((oldest, _)) = lines.kept.pop_front() else { break };
+            let Some((oldest, _)) = lines.kept.pop_front() else {
+                break;
+            };
             lines.bytes -= size(&oldest);
         }
 
@@ -253,7 +282,10 @@ impl History {
     }
 
     pub(crate) fn reader(&self) -> Reader {
-        Reader { lines: Arc::clone(&self.lines), news: self.news.subscribe() }
+        Reader {
+            lines: Arc::clone(&self.lines),
+            news: self.news.subscribe(),
+        }
     }
 }
 
@@ -301,7 +333,10 @@ impl Reader {
         *next = oldest;
         let at = lines.wall.now_ms();
         let what = EventKind::Gap { missed };
-        Some((Event { id: oldest - 1, at, who: String::new(), what }, Details::default()))
+        Some((
+            Event { id: oldest - 1, at, who: String::new(), what },
+            Details::default(),
+        ))
     }
 }
 
@@ -420,7 +455,11 @@ mod tests {
     use super::*;
 
     fn push(history: &History, payload: impl Into<Bytes>) -> u64 {
-        history.push("n1".to_owned(), EventKind::Message { payload: payload.into() }, Details::default())
+        history.push(
+            "n1".to_owned(),
+            EventKind::Message { payload: payload.into() },
+            Details::default(),
+        )
     }
 
     /// Reads all available lines. A line becomes `Ok` with its number relative to the first line, and a gap becomes
@@ -449,8 +488,16 @@ mod tests {
         assert_eq!(read(&reader, Some(0)), [Ok(0), Ok(1)]);
         assert_eq!(read(&reader, Some(first)), [Ok(1)]);
         assert_eq!(read(&reader, Some(first + 1)), [], "all is read");
-        assert_eq!(read(&reader, Some(1)), [Err(None), Ok(0), Ok(1)], "a number of an earlier life");
-        assert_eq!(read(&reader, Some(u64::MAX)), [Err(None), Ok(0), Ok(1)], "its clock was ahead");
+        assert_eq!(
+            read(&reader, Some(1)),
+            [Err(None), Ok(0), Ok(1)],
+            "a number of an earlier life"
+        );
+        assert_eq!(
+            read(&reader, Some(u64::MAX)),
+            [Err(None), Ok(0), Ok(1)],
+            "its clock was ahead"
+        );
     }
 
     #[test]
@@ -464,7 +511,11 @@ mod tests {
 
         let lines = read(&reader, Some(first));
         assert_eq!((lines[0], lines[1], lines.len()), (Err(Some(1)), Ok(2), 1 + LINES_MAX));
-        assert_eq!(read(&reader, Some(0))[0], Ok(2), "who asks for what is kept misses nothing");
+        assert_eq!(
+            read(&reader, Some(0))[0],
+            Ok(2),
+            "who asks for what is kept misses nothing"
+        );
     }
 
     #[test]
@@ -485,14 +536,24 @@ mod tests {
         let line = |who: &str, what| Event { id: 1, at, who: who.to_owned(), what }.to_string();
         let name = "deploy".to_owned();
         let payload = Bytes::from("v2\n\u{1b}[2J");
-        let query = EventKind::Query { name: "load".to_owned(), payload: Bytes::new(), ends_at: 0 };
+        let query = EventKind::Query {
+            name: "load".to_owned(),
+            payload: Bytes::new(),
+            ends_at: 0,
+        };
         let address = "127.0.0.3:7400".parse().unwrap();
 
         for (line, text) in [
-            (line("n\t1", EventKind::Event { name, payload }), "n\\t1  event  deploy v2\\n\\u{1b}[2J"),
+            (
+                line("n\t1", EventKind::Event { name, payload }),
+                "n\\t1  event  deploy v2\\n\\u{1b}[2J",
+            ),
             (line("n1", query), "n1  query  load"),
             (
-                line("n3", EventKind::Member { change: Change::Dead, address, tags: Tags::new() }),
+                line(
+                    "n3",
+                    EventKind::Member { change: Change::Dead, address, tags: Tags::new() },
+                ),
                 "n3  member.dead  127.0.0.3:7400",
             ),
         ] {

@@ -85,7 +85,10 @@ impl Driver {
 
     /// Returns the address with the current generation of its member, or with generation 0 if the member is unknown.
     pub(crate) fn origin(&self, address: SocketAddr) -> Origin {
-        Origin { address, generation: self.node.member(&address).map_or(0, |member| member.life()) }
+        Origin {
+            address,
+            generation: self.node.member(&address).map_or(0, |member| member.life()),
+        }
     }
 
     /// Returns the address of the member with this name or address.
@@ -110,16 +113,39 @@ impl Driver {
     /// Like [`find`](Self::find), but fails unless the member is live.
     pub(crate) fn find_live(&self, member: &str) -> Result<SocketAddr, Error> {
         let address = self.find(member, true)?;
-        let is_live = self.node().member(&address).is_some_and(|member| member.state.is_live());
-        if is_live { Ok(address) } else { Err(Error::NotAlive(member.to_owned())) }
+        let is_live = self
+            .node()
+            .member(&address)
+            .is_some_and(|member| member.state.is_live());
+        if is_live {
+            Ok(address)
+        } else {
+            Err(Error::NotAlive(member.to_owned()))
+        }
     }
 }
 
 /// Decodes the rows into members, each with its generation. They are sorted by name, and then by address.
 pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
-    let read = |Row { address, state, generation, metadata, long_tags, rtt }: Row| {
+    let read = |Row {
+                    address,
+                    state,
+                    generation,
+                    metadata,
+                    long_tags,
+                    rtt,
+                }: Row| {
         let Metadata { name, tags } = Metadata::read(&metadata).with(long_tags);
-        (Member { name: name.unwrap_or_else(|| address.to_string()), address, state, tags, rtt }, generation)
+        (
+            Member {
+                name: name.unwrap_or_else(|| address.to_string()),
+                address,
+                state,
+                tags,
+                rtt,
+            },
+            generation,
+        )
     };
 
     let mut members: Vec<_> = rows.into_iter().map(read).collect();

@@ -118,10 +118,16 @@ impl MemoryNetwork {
     /// If the address is in use.
     pub fn bind(&self, address: SocketAddr) -> io::Result<MemoryTransport> {
         let mut links = self.lock();
-        let ports = if address.port() == 0 { 32_768..=u16::MAX } else { address.port()..=address.port() };
+        let ports = if address.port() == 0 {
+            32_768..=u16::MAX
+        } else {
+            address.port()..=address.port()
+        };
         let is_free = |address: &SocketAddr| links.ports.get(address).is_none_or(mpsc::Sender::is_closed);
-        let address =
-            ports.map(|port| SocketAddr::new(address.ip(), port)).find(is_free).ok_or(ErrorKind::AddrInUse)?;
+        let address = ports
+            .map(|port| SocketAddr::new(address.ip(), port))
+            .find(is_free)
+            .ok_or(ErrorKind::AddrInUse)?;
 
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
         links.ports.insert(address, sender);
@@ -138,7 +144,10 @@ impl MemoryNetwork {
     /// # Panics
     /// If the probability is not between 0 and 1.
     pub fn set_loss(&self, probability: f64) {
-        assert!((0.0..=1.0).contains(&probability), "a probability is from 0 to 1, not {probability}");
+        assert!(
+            (0.0..=1.0).contains(&probability),
+            "a probability is from 0 to 1, not {probability}"
+        );
         self.lock().loss = probability;
     }
 
@@ -194,8 +203,13 @@ impl MemoryNetwork {
         }
 
         let (ours, theirs) = tokio::io::duplex(1 << 17);
-        let accepted = links.listeners.get(&to).and_then(|listener| listener.try_send(theirs).ok());
-        accepted.map(|()| ours).ok_or_else(|| ErrorKind::ConnectionRefused.into())
+        let accepted = links
+            .listeners
+            .get(&to)
+            .and_then(|listener| listener.try_send(theirs).ok());
+        accepted
+            .map(|()| ours)
+            .ok_or_else(|| ErrorKind::ConnectionRefused.into())
     }
 }
 
@@ -207,7 +221,11 @@ impl Default for MemoryNetwork {
 
 impl Links {
     fn is_cut(&self, from: SocketAddr, to: SocketAddr) -> bool {
-        self.cuts.contains(&(from, to)) || self.partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
+        self.cuts.contains(&(from, to))
+            || self
+                .partitions
+                .iter()
+                .any(|side| side.contains(&from) != side.contains(&to))
     }
 }
 

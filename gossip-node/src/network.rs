@@ -47,14 +47,24 @@ impl Network {
     }
 
     pub(crate) fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-        self.paths.counters().into_iter().chain([("seeds_dropped", self.book.dropped)])
+        self.paths
+            .counters()
+            .into_iter()
+            .chain([("seeds_dropped", self.book.dropped)])
     }
 }
 
 impl Driver {
     /// Borrows the network mutably, together with the read-only view of the agent that `Paths` needs.
     pub(crate) fn network_at(&mut self, now: Instant) -> (&mut Network, View<'_>) {
-        (&mut self.network, View { now, node: &self.node, keyring: self.keyring.as_ref() })
+        (
+            &mut self.network,
+            View {
+                now,
+                node: &self.node,
+                keyring: self.keyring.as_ref(),
+            },
+        )
     }
 
     /// Processes a packet from the socket.

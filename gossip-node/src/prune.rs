@@ -57,7 +57,11 @@ impl Driver {
         let is_gone = |member: SocketAddr| {
             self.node.member(&member).is_none() || self.request(Request::Forget { member }).is_ok()
         };
-        if Reader::new(request).address().is_some_and(is_gone) { Bytes::from_static(FORGOTTEN) } else { Bytes::new() }
+        if Reader::new(request).address().is_some_and(is_gone) {
+            Bytes::from_static(FORGOTTEN)
+        } else {
+            Bytes::new()
+        }
     }
 }
 
@@ -73,7 +77,13 @@ mod tests {
         let network = MemoryNetwork::seeded(1);
         let address = |number| SocketAddr::from(([10, 0, 0, number], 7400));
         let start = async |number| {
-            Agent::builder().transport(network.bind(address(number)).unwrap()).join(address(1)).start().await.unwrap().0
+            Agent::builder()
+                .transport(network.bind(address(number)).unwrap())
+                .join(address(1))
+                .start()
+                .await
+                .unwrap()
+                .0
         };
         let n1 = start(1).await;
         let n2 = start(2).await;

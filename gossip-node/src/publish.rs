@@ -110,7 +110,8 @@ impl Agent {
     /// # Errors
     /// The same as for [`event`](Self::event), and also if the lifetime exceeds the protocol's `event_lifetime`.
     pub async fn event_with(&self, name: &str, payload: impl AsRef<[u8]>, options: EventOptions) -> Result<u64, Error> {
-        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), (options, false), None).await
+        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), (options, false), None)
+            .await
     }
 
     /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`] after `OFFER_TIMEOUT`. A refused event is
@@ -145,14 +146,19 @@ impl Agent {
         // Each priority has a fair lock, which serves as the queue of its waiting callers.
         let queue = &self.publishing[options.priority as usize];
         let _turn = match deadline {
-            Some(deadline) => timeout_at(deadline, queue.lock()).await.map_err(|_| Error::Overloaded)?,
+            Some(deadline) => timeout_at(deadline, queue.lock())
+                .await
+                .map_err(|_| Error::Overloaded)?,
             None => queue.lock().await,
         };
 
         while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
             let name = name.to_owned();
             let payload = payload.clone();
-            match self.with(move |driver| driver.start_event(name, payload, options, coalesce)).await? {
+            match self
+                .with(move |driver| driver.start_event(name, payload, options, coalesce))
+                .await?
+            {
                 Err(Error::Refused(CommandError::NoRoom)) => sleep(RETRY_INTERVAL).await,
                 result => return result,
             }
@@ -231,7 +237,8 @@ impl Driver {
 
         let stamp = self.clock.tick(self.wall.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
-        self.stamped(command, stamp).map_err(|error| without_frame(error, overhead))?;
+        self.stamped(command, stamp)
+            .map_err(|error| without_frame(error, overhead))?;
 
         Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
     }
@@ -256,16 +263,32 @@ impl Driver {
 
         let began = self.now();
         self.begin_state_handover(began);
-        self.handover.get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) }).lost.subscribe()
+        self.handover
+            .get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) })
+            .lost
+            .subscribe()
     }
 
     /// Checks the handover, and announces the leave once everything is confirmed or the timeout has passed. The
     /// timeouts need no timer, because gossip rounds wake the driver often enough.
     pub(crate) fn continue_handover(&mut self, now: Instant) {
-        let Some(handover) = self.handover.as_ref().filter(|handover| handover.lost.borrow().is_none()) else { return };
+        let Some(handover) = self
+            .handover
+            .as_ref()
+            .filter(|handover| handover.lost.borrow().is_none())
+        else {
+            return;
+        };
 
-        let lost = Lost { events: self.node.events_not_handed_over(), state: self.is_state_at_risk() };
-        let lost = if self.expects_members(now) { lost } else { Lost::default() };
+        let lost = Lost {
+            events: self.node.events_not_handed_over(),
+            state: self.is_state_at_risk(),
+        };
+        let lost = if self.expects_members(now) {
+            lost
+        } else {
+            Lost::default()
+        };
 
         let timeout = match lost.error() {
             Some(_) => HANDOVER_TIMEOUT,
@@ -300,11 +323,16 @@ impl Driver {
 
     /// Returns the asker of each answer, short or long, whose arrival has not been confirmed.
     fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
-        self.node.answers_unconfirmed().chain(self.queries.receiving_long_responses())
+        self.node
+            .answers_unconfirmed()
+            .chain(self.queries.receiving_long_responses())
     }
 
     fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {
-        let names: Vec<_> = members.take(NAMES_MAX).map(|member| self.who(member).escape_debug().to_string()).collect();
+        let names: Vec<_> = members
+            .take(NAMES_MAX)
+            .map(|member| self.who(member).escape_debug().to_string())
+            .collect();
         if !names.is_empty() {
             warn!("leaving, although {} did not confirm {what}", names.join(", "));
         }
@@ -312,7 +340,11 @@ impl Driver {
 
     /// Returns false if this agent is the whole cluster: all others have left, or it was not told to join any.
     fn expects_members(&self, now: Instant) -> bool {
-        let mut others = self.node.members().filter(|member| member.addr != self.node.local()).peekable();
+        let mut others = self
+            .node
+            .members()
+            .filter(|member| member.addr != self.node.local())
+            .peekable();
         if others.peek().is_none() {
             return self.awaits_seeds(now);
         }

@@ -57,7 +57,12 @@ impl Query {
     /// Returns a query to all members, with no payload and a timeout of 5 s.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), payload: Bytes::new(), to: Vec::new(), timeout: Duration::from_secs(5) }
+        Self {
+            name: name.into(),
+            payload: Bytes::new(),
+            to: Vec::new(),
+            timeout: Duration::from_secs(5),
+        }
     }
 }
 
@@ -180,7 +185,10 @@ impl Queries {
             return false;
         }
 
-        let first = self.asked.iter().min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
+        let first = self
+            .asked
+            .iter()
+            .min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
         let dropped = first.map(|(&line, _)| line).and_then(|line| self.asked.remove(&line));
         dropped.is_some_and(|query| !query.is_answered)
     }
@@ -195,12 +203,17 @@ impl Queries {
 
     /// Returns the askers of the long responses that are on their way.
     pub(crate) fn receiving_long_responses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.sending.iter().filter_map(|token| token.upgrade().as_deref().copied())
+        self.sending
+            .iter()
+            .filter_map(|token| token.upgrade().as_deref().copied())
     }
 
     /// Returns the number of open requests that this agent has not responded to.
     pub(crate) fn unanswered_requests(&self, now: Instant) -> usize {
-        self.asked.values().filter(|query| query.is_request && !query.is_answered && query.ends_at > now).count()
+        self.asked
+            .values()
+            .filter(|query| query.is_request && !query.is_answered && query.ends_at > now)
+            .count()
     }
 
     /// Passes a member's receipt to the query's reader, if a receipt from that member is still awaited.
@@ -218,7 +231,9 @@ impl Queries {
         // An answer implies a receipt.
         self.on_receipt(sequence, origin.address, who.clone());
 
-        let Some(open) = self.open.get_mut(&sequence) else { return };
+        let Some(open) = self.open.get_mut(&sequence) else {
+            return;
+        };
         if open.expected.remove(&origin.address) {
             let reply = result.map_or_else(Reply::Failure, |payload| Reply::Answer(Answer { who, payload }, origin));
             self.lost += u64::from(open.answers.try_send(reply).is_err());
@@ -254,7 +269,12 @@ impl Driver {
                 if self.queries.asked(
                     now,
                     line,
-                    Asked { id, ends_at: now + respond_within, is_answered: false, is_request },
+                    Asked {
+                        id,
+                        ends_at: now + respond_within,
+                        is_answered: false,
+                        is_request,
+                    },
                 ) {
                     self.warnings.note(Trouble::QueriesDropped);
                 }
@@ -280,7 +300,8 @@ impl Driver {
     }
 
     pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, result: Outcome) {
-        self.queries.on_answer(sequence, self.origin(from), self.who(from), result);
+        self.queries
+            .on_answer(sequence, self.origin(from), self.who(from), result);
     }
 
     /// Answers a query, given the number of its line.
@@ -308,7 +329,10 @@ impl Driver {
         }
         request::check(&result, is_request)?;
 
-        let is_sent = match result.ok().map(|payload| self.command(Command::Respond { id, payload })) {
+        let is_sent = match result
+            .ok()
+            .map(|payload| self.command(Command::Respond { id, payload }))
+        {
             Some(Err(CommandError::PayloadTooLong { .. })) if is_request => false,
             sent => sent.transpose()?.is_some(),
         };
@@ -324,9 +348,10 @@ impl Driver {
 /// caller's own payload.
 pub(crate) fn without_frame(error: CommandError, overhead: usize) -> CommandError {
     match error {
-        CommandError::PayloadTooLong { len, max } => {
-            CommandError::PayloadTooLong { len: len - overhead, max: max.saturating_sub(overhead) }
-        }
+        CommandError::PayloadTooLong { len, max } => CommandError::PayloadTooLong {
+            len: len - overhead,
+            max: max.saturating_sub(overhead),
+        },
         other => other,
     }
 }

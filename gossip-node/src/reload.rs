@@ -41,7 +41,9 @@ impl Agent {
     /// # Errors
     /// Fails if a value cannot be used. In that case nothing has changed.
     pub async fn reload(&self, mut config: Config) -> Result<Reloaded, Error> {
-        let (old, locks) = self.with(|driver| (driver.config.clone(), Arc::clone(&driver.key_locks))).await?;
+        let (old, locks) = self
+            .with(|driver| (driver.config.clone(), Arc::clone(&driver.key_locks)))
+            .await?;
 
         // A change of Serf's settings needs a restart. Until then, the old `keyring` setting stays in use too.
         let postponed = config.serf.differences(&old.serf);
@@ -51,8 +53,15 @@ impl Agent {
 
         if config.name != old.name || config.tags != old.tags {
             let own = self.with(|driver| driver.own_metadata()).await?;
-            self.check_tags(config.name.clone(), if config.tags == old.tags { &own.tags } else { &config.tags })
-                .await?;
+            self.check_tags(
+                config.name.clone(),
+                if config.tags == old.tags {
+                    &own.tags
+                } else {
+                    &config.tags
+                },
+            )
+            .await?;
         }
 
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
@@ -67,7 +76,10 @@ impl Agent {
             self.with(Driver::serve_seeds).await?;
         }
 
-        Ok(Reloaded { restart: [reloaded.restart, postponed].concat(), ..reloaded })
+        Ok(Reloaded {
+            restart: [reloaded.restart, postponed].concat(),
+            ..reloaded
+        })
     }
 }
 
@@ -120,7 +132,14 @@ impl Driver {
 
         // The fixed keys keep their old values, so the next reload reports them again.
         let Config { name, join, tags, keyring, protocol, .. } = config;
-        self.config = Config { name, join, tags, keyring, protocol, ..std::mem::take(&mut self.config) };
+        self.config = Config {
+            name,
+            join,
+            tags,
+            keyring,
+            protocol,
+            ..std::mem::take(&mut self.config)
+        };
         Ok(Reloaded { changed, restart })
     }
 }

@@ -31,7 +31,13 @@ pub(crate) struct Record {
 impl Record {
     pub(crate) fn member(&self, address: SocketAddr) -> Member {
         let Metadata { name, tags } = Metadata::read(&self.metadata).with(self.long_tags.clone());
-        Member { name: name.unwrap_or_else(|| address.to_string()), address, state: self.state, tags, rtt: None }
+        Member {
+            name: name.unwrap_or_else(|| address.to_string()),
+            address,
+            state: self.state,
+            tags,
+            rtt: None,
+        }
     }
 }
 
@@ -63,7 +69,10 @@ impl Agent {
     #[must_use]
     pub fn members_now(&self) -> Vec<Member> {
         let (records, _) = self.reader.members();
-        let mut members: Vec<Member> = records.iter().map(|(&address, record)| record.member(address)).collect();
+        let mut members: Vec<Member> = records
+            .iter()
+            .map(|(&address, record)| record.member(address))
+            .collect();
         members.sort_by(|a, b| (&a.name, a.address).cmp(&(&b.name, b.address)));
         members
     }
@@ -72,7 +81,11 @@ impl Agent {
     /// included. A slow reader may skip changes, but always ends up with the present members.
     #[must_use]
     pub fn watch_members(&self) -> MemberWatch {
-        let mut watch = MemberWatch { events: self.events(None), seen: BTreeMap::new(), changes: VecDeque::new() };
+        let mut watch = MemberWatch {
+            events: self.events(None),
+            seen: BTreeMap::new(),
+            changes: VecDeque::new(),
+        };
         watch.catch_up();
         watch
     }
@@ -93,7 +106,12 @@ impl MemberWatch {
 
         // A member is gone if its address is no longer listed, or now has another name.
         let is_listed = |old: &Member| present.get(&old.address).is_some_and(|(new, _)| new.name == old.name);
-        let gone: Vec<_> = self.seen.values().filter(|old| !is_listed(&old.member)).cloned().collect();
+        let gone: Vec<_> = self
+            .seen
+            .values()
+            .filter(|old| !is_listed(&old.member))
+            .cloned()
+            .collect();
         for MemberChange { mut member, generation, .. } in gone {
             if member.state == State::Alive {
                 member.state = State::Dead;
@@ -117,14 +135,20 @@ impl MemberWatch {
         }
 
         changes.sort_by_key(|(_, member, _)| member.state == State::Alive);
-        changes.into_iter().for_each(|(change, member, generation)| self.queue(change, member, generation));
+        changes
+            .into_iter()
+            .for_each(|(change, member, generation)| self.queue(change, member, generation));
     }
 
     /// Queues the change of membership that an entry of the history reports, if any.
     fn on_line(&mut self, Event { who, what, .. }: Event) {
         // An entry without an origin is a gap: this reader was too slow, and has missed entries.
-        let Some(origin) = self.events.origin() else { return self.catch_up() };
-        let EventKind::Member { change, address, tags } = what else { return };
+        let Some(origin) = self.events.origin() else {
+            return self.catch_up();
+        };
+        let EventKind::Member { change, address, tags } = what else {
+            return;
+        };
 
         let state = match (change, self.seen.get(&address)) {
             (Change::Alive, _) => State::Alive,
@@ -135,7 +159,11 @@ impl MemberWatch {
             (_, None) => return,
         };
 
-        self.queue(change, Member { name: who, address, state, tags, rtt: None }, origin.generation);
+        self.queue(
+            change,
+            Member { name: who, address, state, tags, rtt: None },
+            origin.generation,
+        );
     }
 
     fn queue(&mut self, change: Change, member: Member, generation: u32) {
@@ -155,7 +183,9 @@ impl Stream for MemberWatch {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<MemberChange>> {
         let this = self.get_mut();
         while this.changes.is_empty() {
-            let Some(line) = ready!(Pin::new(&mut this.events).poll_next(context)) else { return Poll::Ready(None) };
+            let Some(line) = ready!(Pin::new(&mut this.events).poll_next(context)) else {
+                return Poll::Ready(None);
+            };
             this.on_line(line);
         }
 

@@ -172,8 +172,15 @@ impl Driver {
             return false;
         }
 
-        let view = View { now, node: &self.node, keyring: self.keyring.as_ref() };
-        self.network.book.named(&self.seeds).any(|seed| !seed.causes(view, &self.network.paths).is_empty())
+        let view = View {
+            now,
+            node: &self.node,
+            keyring: self.keyring.as_ref(),
+        };
+        self.network
+            .book
+            .named(&self.seeds)
+            .any(|seed| !seed.causes(view, &self.network.paths).is_empty())
     }
 
     pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
@@ -196,8 +203,15 @@ impl Driver {
         let causes = self.causes(texts, since);
         let now = self.now();
         let (network, view) = self.network_at(now);
-        let mut members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
-        if members.any(|member| network.book.has_responded(member, since)) { Ok(()) } else { Err(causes) }
+        let mut members = network
+            .book
+            .named(texts)
+            .flat_map(|seed| seed.members(view, &network.paths));
+        if members.any(|member| network.book.has_responded(member, since)) {
+            Ok(())
+        } else {
+            Err(causes)
+        }
     }
 
     /// Returns a cause for each host of the seeds in `texts` that is neither this agent nor a member that has responded
@@ -208,13 +222,21 @@ impl Driver {
 
         let now = self.now();
         let (network, view) = self.network_at(now);
-        let members = network.book.named(texts).flat_map(|seed| seed.members(view, &network.paths));
-        let silent: Vec<_> = members.filter(|&member| !network.book.has_responded(member, since)).collect();
+        let members = network
+            .book
+            .named(texts)
+            .flat_map(|seed| seed.members(view, &network.paths));
+        let silent: Vec<_> = members
+            .filter(|&member| !network.book.has_responded(member, since))
+            .collect();
         if !silent.is_empty() {
             network.book.call_again_after(now, CALL_INTERVAL);
         }
 
-        let causes = network.book.named(texts).flat_map(|seed| seed.causes(view, &network.paths));
+        let causes = network
+            .book
+            .named(texts)
+            .flat_map(|seed| seed.causes(view, &network.paths));
         causes.chain(silent.into_iter().map(Trouble::NoAnswer)).collect()
     }
 
@@ -255,12 +277,20 @@ impl Driver {
         let now = self.now();
         let configured = self.config.join.clone();
         let (network, view) = self.network_at(now);
-        network.book.warnings(view, &network.paths).into_iter().for_each(|cause| network.warnings.note(cause));
+        network
+            .book
+            .warnings(view, &network.paths)
+            .into_iter()
+            .for_each(|cause| network.warnings.note(cause));
 
         let obsolete = network.book.obsolete(view, &network.paths, &configured);
         self.seeds.retain(|seed| !obsolete.contains(seed));
 
-        if self.node.live_members() < 2 && !self.node.seeds().is_empty() { TICK_JOINING } else { TICK }
+        if self.node.live_members() < 2 && !self.node.seeds().is_empty() {
+            TICK_JOINING
+        } else {
+            TICK
+        }
     }
 }
 

@@ -33,6 +33,9 @@ impl SerfSettings {
             ("tags_file", self.tags_file != other.tags_file),
             ("encrypt_key", self.encrypt_key != other.encrypt_key),
         ];
-        differs.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
+        differs
+            .into_iter()
+            .filter_map(|(name, differs)| differs.then_some(name))
+            .collect()
     }
 }

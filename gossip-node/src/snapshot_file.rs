@@ -118,7 +118,9 @@ impl SnapshotFile {
             }
 
             (pause, waited, saved_events) = ((pause * 2).min(self.interval), Duration::ZERO, events);
-            let Ok(bytes) = agent.with(Driver::snapshot).await else { return };
+            let Ok(bytes) = agent.with(Driver::snapshot).await else {
+                return;
+            };
             self.save(bytes).await;
         }
     }

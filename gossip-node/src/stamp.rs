@@ -45,7 +45,9 @@ impl Clock {
     /// Returns the stamp of a received event or query, and advances the clock to it. If no stamp was announced, the
     /// event gets a new local one.
     pub(crate) fn receive(&mut self, unix_ms: u64) -> Stamp {
-        let Some(wire) = self.announced.take() else { return self.tick(unix_ms, false) };
+        let Some(wire) = self.announced.take() else {
+            return self.tick(unix_ms, false);
+        };
 
         let time = wire >> 1;
         self.time = self.time.max(time.min(TIME_MAX));
@@ -66,6 +68,9 @@ mod tests {
 
         assert_eq!(behind.receive(1_000), cause);
         assert_eq!(behind.tick(1_000, false).time, cause.time + 1);
-        assert_eq!(behind.receive(1_000), Stamp { time: cause.time + 2, ..Stamp::default() });
+        assert_eq!(
+            behind.receive(1_000),
+            Stamp { time: cause.time + 2, ..Stamp::default() }
+        );
     }
 }

@@ -46,7 +46,13 @@ pub(crate) struct Extras {
 
 impl Extras {
     pub(crate) fn new(hook: Box<dyn Hook>, overrides: Overrides) -> Self {
-        Self { hook, transport: None, keys: None, state: Changes::new(), overrides }
+        Self {
+            hook,
+            transport: None,
+            keys: None,
+            state: Changes::new(),
+            overrides,
+        }
     }
 }
 
@@ -68,15 +74,28 @@ pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(A
         }),
     };
 
-    std::thread::Builder::new().name("gossip".to_owned()).spawn(run).map_err(failed)?;
+    std::thread::Builder::new()
+        .name("gossip".to_owned())
+        .spawn(run)
+        .map_err(failed)?;
     started.await.map_err(|_| Error::Ended)?
 }
 
 /// Starts an agent on the current runtime. Returns its handle and a reader of its events.
 pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
-    let Extras { mut hook, transport, keys, state: initial, overrides } = extras;
+    let Extras {
+        mut hook,
+        transport,
+        keys,
+        state: initial,
+        overrides,
+    } = extras;
     let core = config.core()?;
-    let metadata = Metadata { name: config.name.clone(), tags: config.tags.clone() }.write(core.metadata_max)?;
+    let metadata = Metadata {
+        name: config.name.clone(),
+        tags: config.tags.clone(),
+    }
+    .write(core.metadata_max)?;
     let has_own_keys = keys.is_some();
     let keyring = first_keyring(&config, keys).await?;
 
@@ -155,7 +174,10 @@ fn launch(
 
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
-    Ok((Agent::new(handle, reader, local, run(driver, timer, calls, file)), events))
+    Ok((
+        Agent::new(handle, reader, local, run(driver, timer, calls, file)),
+        events,
+    ))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a
@@ -164,7 +186,9 @@ fn random_numbers(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnM
     let mut repeatable = memory.and_then(|network| network.random_numbers(seed));
     move || match &mut repeatable {
         Some(rng) => Ok(rng.next_u64()),
-        None => SysRng.try_next_u64().map_err(|error| Error::config("seed", error.to_string())),
+        None => SysRng
+            .try_next_u64()
+            .map_err(|error| Error::config("seed", error.to_string())),
     }
 }
 
@@ -231,7 +255,15 @@ async fn make_node(
         *file = unusable.set_aside(&problem).await;
     }
 
-    hook.observe(now, Step::Start { config: &config, setup, snapshot: None, receive_buffer });
+    hook.observe(
+        now,
+        Step::Start {
+            config: &config,
+            setup,
+            snapshot: None,
+            receive_buffer,
+        },
+    );
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
 }
 
@@ -243,7 +275,9 @@ async fn snapshot_file(named: Option<(PathBuf, Duration)>, data: Option<&Path>) 
     };
 
     let place = folder.to_owned();
-    let created = spawn_blocking(move || std::fs::create_dir_all(&place)).await.map_err(|_| Error::Ended)?;
+    let created = spawn_blocking(move || std::fs::create_dir_all(&place))
+        .await
+        .map_err(|_| Error::Ended)?;
     created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
     Ok(Some(SnapshotFile::new(folder)))
 }

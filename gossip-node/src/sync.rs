@@ -188,7 +188,12 @@ impl WeakHandle {
             }
 
             "the other members have only just started or joined, and may not know the whole cluster".clone_into(cause);
-            sleep(if has_grown { GROWTH_INTERVAL } else { GROWTH_INTERVAL.min(recall_left) }).await;
+            sleep(if has_grown {
+                GROWTH_INTERVAL
+            } else {
+                GROWTH_INTERVAL.min(recall_left)
+            })
+            .await;
         };
 
         self.with(move |driver| {
@@ -301,7 +306,12 @@ impl Driver {
         let seeds = network.book.members(view, &network.paths);
         let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
         let others = others.filter(|member| !seeds.contains(member));
-        let all = seeds.iter().copied().take(SOURCES_MAX).chain(others).take(CANDIDATES_MAX);
+        let all = seeds
+            .iter()
+            .copied()
+            .take(SOURCES_MAX)
+            .chain(others)
+            .take(CANDIDATES_MAX);
 
         Ok(all.map(|member| (member, self.who(member))).collect())
     }
@@ -327,8 +337,10 @@ impl Driver {
             return Ok(None);
         }
 
-        let Some(member) =
-            self.node.member(&address).filter(|it| item.is_departed || it.incarnation >= item.incarnation)
+        let Some(member) = self
+            .node
+            .member(&address)
+            .filter(|it| item.is_departed || it.incarnation >= item.incarnation)
         else {
             return Ok(Some("the member"));
         };
@@ -346,7 +358,9 @@ impl Driver {
         self.introduce(address);
         self.show_state_as_named(address);
 
-        let Some(head) = item.head.filter(|_| scope == Scope::All) else { return Ok(None) };
+        let Some(head) = item.head.filter(|_| scope == Scope::All) else {
+            return Ok(None);
+        };
         let is_readable = self.obtain_state(head, item.source)? && !self.state_awaits_name(address);
         Ok((!is_readable).then_some("the state of"))
     }
@@ -366,15 +380,22 @@ impl Driver {
             let agent = self.network.agent.clone();
             self.sync.task.spawn(async move {
                 if let Err(error) = agent.sync(ATTEMPT_TIMEOUT, Scope::All).await {
-                    let cause = if let Error::NotSynced(cause) = error { cause } else { error.to_string() };
+                    let cause = if let Error::NotSynced(cause) = error {
+                        cause
+                    } else {
+                        error.to_string()
+                    };
                     let _ = agent.with(|driver| driver.sync.cause = cause).await;
                     sleep(INVENTORY_INTERVAL).await;
                 }
             });
         }
 
-        let cause =
-            if self.sync.cause.is_empty() { "members, tags or state are on their way" } else { &self.sync.cause };
+        let cause = if self.sync.cause.is_empty() {
+            "members, tags or state are on their way"
+        } else {
+            &self.sync.cause
+        };
         Err(Error::NotSynced(cause.to_owned()))
     }
 
@@ -414,7 +435,11 @@ impl Driver {
     /// Returns true if this agent, as the first member, counts as the whole cluster although its seeds have not
     /// responded.
     pub(crate) fn has_founded_cluster(&self, now: gossip_core::Instant) -> bool {
-        self.may_found_cluster() && self.sync.started.is_some_and(|started| now.since(started) >= self.recall_time())
+        self.may_found_cluster()
+            && self
+                .sync
+                .started
+                .is_some_and(|started| now.since(started) >= self.recall_time())
     }
 
     /// Responds to a request for this agent's inventory with one page.
@@ -472,8 +497,21 @@ fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Opt
         let incarnation = reader.varint32()?;
         let metadata_version = reader.varint32()?;
         let flags = reader.u8()?;
-        let head = if flags & HAS_HEAD == 0 { None } else { Some(read_head(&mut reader)?) };
-        items.insert(address, Item { source, incarnation, metadata_version, is_departed: flags & DEPARTED != 0, head });
+        let head = if flags & HAS_HEAD == 0 {
+            None
+        } else {
+            Some(read_head(&mut reader)?)
+        };
+        items.insert(
+            address,
+            Item {
+                source,
+                incarnation,
+                metadata_version,
+                is_departed: flags & DEPARTED != 0,
+                head,
+            },
+        );
     }
 
     Some((flags, items))
@@ -522,14 +560,19 @@ mod tests {
         let member = SocketAddr::from(([10, 0, 0, 1], 7));
         let (flags, items) = read_page(member, None, PAGE).unwrap();
         let Item { incarnation, metadata_version, head, .. } = items[&member];
-        assert_eq!((flags, incarnation, metadata_version, head.is_some()), (SETTLED | MORE, 2, 3, true));
+        assert_eq!(
+            (flags, incarnation, metadata_version, head.is_some()),
+            (SETTLED | MORE, 2, 3, true)
+        );
 
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
         for _ in 0..20_000 {
             let mut bytes = PAGE[..rng.random_range(1..=PAGE.len())].to_vec();
             let place = rng.random_range(0..bytes.len());
             bytes[place] = rng.random();
-            let items = read_page(member, Some(member), &bytes).into_iter().flat_map(|(_, items)| items.into_keys());
+            let items = read_page(member, Some(member), &bytes)
+                .into_iter()
+                .flat_map(|(_, items)| items.into_keys());
             assert!(items.into_iter().all(|address| address > member));
         }
     }

@@ -59,7 +59,10 @@ impl LongTags {
     /// Returns a member's long tags, which complete the tags in its metadata. While a new set is being fetched, it
     /// returns the former set.
     pub(crate) fn of(&self, address: SocketAddr) -> Tags {
-        self.known.get(&address).map(|(_, tags)| tags.clone()).unwrap_or_default()
+        self.known
+            .get(&address)
+            .map(|(_, tags)| tags.clone())
+            .unwrap_or_default()
     }
 
     pub(crate) fn forget(&mut self, address: SocketAddr) {
@@ -99,7 +102,11 @@ impl Agent {
     ///
     /// `change` is applied twice, once for the check and once for real, so that concurrent changes are not lost.
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
-        let _turn = self.with(|driver| Arc::clone(&driver.long_tags.changing)).await?.lock_owned().await;
+        let _turn = self
+            .with(|driver| Arc::clone(&driver.long_tags.changing))
+            .await?
+            .lock_owned()
+            .await;
 
         let Metadata { name, mut tags } = self.with(|driver| driver.own_metadata()).await?;
         #[cfg(feature = "serf")]
@@ -113,7 +120,11 @@ impl Agent {
         let apply = move |driver: &mut Driver| {
             let mut new = driver.own_metadata();
             change(&mut new.tags);
-            if even_if_equal || new != driver.own_metadata() { driver.set_metadata(new) } else { Ok(()) }
+            if even_if_equal || new != driver.own_metadata() {
+                driver.set_metadata(new)
+            } else {
+                Ok(())
+            }
         };
         self.with(apply).await?
     }
@@ -121,13 +132,19 @@ impl Agent {
     /// Checks that this name and these tags are within the limits, and that all live members can read them. A member
     /// that does not respond is judged by what was last known about it.
     pub(crate) async fn check_tags(&self, name: Option<String>, tags: &Tags) -> Result<(), Error> {
-        let (own, max) = self.with(|driver| (driver.own_metadata(), driver.node.config().metadata_max)).await?;
+        let (own, max) = self
+            .with(|driver| (driver.own_metadata(), driver.node.config().metadata_max))
+            .await?;
         let new = Metadata { name, tags: tags.clone() };
         if new == own || frame::marker(&new.write(max)?).is_none() {
             return Ok(());
         }
 
-        let mut members = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
+        let mut members = self
+            .members()
+            .await?
+            .into_iter()
+            .filter(|member| member.state == State::Alive);
         let mut calls = JoinSet::new();
         loop {
             for member in members.by_ref().take(CALLS_MAX - calls.len()) {
@@ -158,7 +175,10 @@ impl Driver {
     /// keeps the present value.
     pub(crate) fn metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Metadata, Error> {
         let own = self.own_metadata();
-        let new = Metadata { name: name.unwrap_or(own.name), tags: tags.unwrap_or(own.tags) };
+        let new = Metadata {
+            name: name.unwrap_or(own.name),
+            tags: tags.unwrap_or(own.tags),
+        };
         new.write(self.node.config().metadata_max).map(|_| new)
     }
 
@@ -174,14 +194,27 @@ impl Driver {
 
     /// Returns the marker of a live member's long tags, if they still have to be fetched.
     pub(crate) fn missing_tags(&self, address: SocketAddr) -> Option<String> {
-        let marker = frame::marker(self.node.member(&address).filter(|member| member.state.is_live())?.metadata)?;
-        self.long_tags.known.get(&address).is_none_or(|(known, _)| *known != marker).then_some(marker)
+        let marker = frame::marker(
+            self.node
+                .member(&address)
+                .filter(|member| member.state.is_live())?
+                .metadata,
+        )?;
+        self.long_tags
+            .known
+            .get(&address)
+            .is_none_or(|(known, _)| *known != marker)
+            .then_some(marker)
     }
 
     /// Updates the long tags after a member's metadata have changed. Returns true if the tags have to be fetched first,
     /// and schedules that fetch.
     pub(crate) fn refresh_tags(&mut self, address: SocketAddr) -> bool {
-        if self.node.member(&address).is_none_or(|member| frame::marker(member.metadata).is_none()) {
+        if self
+            .node
+            .member(&address)
+            .is_none_or(|member| frame::marker(member.metadata).is_none())
+        {
             self.long_tags.known.remove(&address);
             return false;
         }
@@ -214,7 +247,9 @@ impl Driver {
         match (request.split_first(), self.long_tags.known.get(&self.node.local())) {
             (Some((&part, asked)), Some((marker, tags))) if asked == marker.as_bytes() => {
                 let all = frame::write_tags(tags);
-                [&[1], all.chunks(PART_LEN).nth(part.into()).unwrap_or_default()].concat().into()
+                [&[1], all.chunks(PART_LEN).nth(part.into()).unwrap_or_default()]
+                    .concat()
+                    .into()
             }
             _ => Bytes::new(),
         }
@@ -222,7 +257,9 @@ impl Driver {
 
     /// Removes and returns up to `count` members whose tags have to be fetched.
     fn take_wanted(&mut self, count: usize) -> Vec<SocketAddr> {
-        std::iter::from_fn(|| self.long_tags.wanted.pop_first()).take(count).collect()
+        std::iter::from_fn(|| self.long_tags.wanted.pop_first())
+            .take(count)
+            .collect()
     }
 }
 
@@ -262,7 +299,10 @@ async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
 
     let mut bytes = Vec::new();
     for part in 0..PARTS_MAX {
-        let response = agent.call(member, Service::Tags, [&[part], marker.as_bytes()].concat().into()).await.ok()?;
+        let response = agent
+            .call(member, Service::Tags, [&[part], marker.as_bytes()].concat().into())
+            .await
+            .ok()?;
         let part = response.get(1..).filter(|part| part.len() <= PART_LEN)?;
         bytes.extend_from_slice(part);
         if part.len() < PART_LEN {

@@ -16,7 +16,9 @@ const BYTES_MAX: u64 = 1 << 20;
 /// Saves the new tags before they are announced, if the agent has a file for them. `former` has the tags before the
 /// change, which show whether the user has edited the file.
 pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), Error> {
-    let Some(path) = agent.with(|driver| driver.config.serf.tags_file.clone()).await? else { return Ok(()) };
+    let Some(path) = agent.with(|driver| driver.config.serf.tags_file.clone()).await? else {
+        return Ok(());
+    };
 
     let write = move || {
         let failure =
@@ -25,7 +27,10 @@ pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), 
 
         file::check_writable(&path).map_err(unwritable)?;
         keep_edits(&path, [&former, &tags]).map_err(|error| {
-            failure(error, "The file was edited, and no copy of it can be kept: reload the agent first")
+            failure(
+                error,
+                "The file was edited, and no copy of it can be kept: reload the agent first",
+            )
         })?;
         file::replace(&path, format!("{:#}\n", serde_json::json!(tags)).as_bytes()).map_err(unwritable)
     };
@@ -40,7 +45,11 @@ fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
     }
 
     let copy = file::copy_replaced(path)?;
-    warn!("{} was edited without a reload, and is replaced: the edited file is now {}", path.display(), copy.display());
+    warn!(
+        "{} was edited without a reload, and is replaced: the edited file is now {}",
+        path.display(),
+        copy.display()
+    );
     Ok(())
 }
 
@@ -56,5 +65,11 @@ fn read(path: &Path) -> Option<Tags> {
         Value::Null => (key, String::new()),
         other => (key, other.to_string()),
     };
-    Some(serde_json::from_str::<Map<String, Value>>(&text).ok()?.into_iter().map(tag).collect())
+    Some(
+        serde_json::from_str::<Map<String, Value>>(&text)
+            .ok()?
+            .into_iter()
+            .map(tag)
+            .collect(),
+    )
 }

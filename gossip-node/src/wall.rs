@@ -18,7 +18,9 @@ impl Wall {
     /// Returns the time in milliseconds since 1970.
     pub(crate) fn now_ms(self) -> u64 {
         match self {
-            Self::System => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64),
+            Self::System => SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .map_or(0, |since| since.as_millis() as u64),
             Self::Virtual(start) => VIRTUAL_START_MS + start.elapsed().as_millis() as u64,
         }
     }

@@ -22,7 +22,11 @@ pub(crate) use trouble::Trouble;
 const TROUBLES_MAX: usize = 64;
 
 /// The successive pauses between two log lines about the same trouble. The last pause repeats.
-const PAUSES: [Duration; 3] = [Duration::from_secs(60), Duration::from_secs(600), Duration::from_secs(3600)];
+const PAUSES: [Duration; 3] = [
+    Duration::from_secs(60),
+    Duration::from_secs(600),
+    Duration::from_secs(3600),
+];
 
 /// The time after which a trouble counts as over if it has not been noticed again.
 const OVER_AFTER: Duration = Duration::from_secs(600);
@@ -73,9 +77,13 @@ pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
     let mut losses = Losses::default();
     loop {
         sleep(LOOK_INTERVAL).await;
-        let counts = agent.with(|driver| (driver.network.socket.bound(), driver.node.counters().syncs_shortened)).await;
+        let counts = agent
+            .with(|driver| (driver.network.socket.bound(), driver.node.counters().syncs_shortened))
+            .await;
         let Ok((bound, shortened)) = counts else { return };
-        losses.look(bound.map_or(0, receive_buffer_overflows), shortened).for_each(|trouble| warnings.note(trouble));
+        losses
+            .look(bound.map_or(0, receive_buffer_overflows), shortened)
+            .for_each(|trouble| warnings.note(trouble));
     }
 }
 
@@ -102,7 +110,10 @@ impl Losses {
             self.shortened = shortened;
         }
 
-        let troubles = [is_full.then_some(Trouble::FullBuffer), is_long_lost.then_some(Trouble::LongLost)];
+        let troubles = [
+            is_full.then_some(Trouble::FullBuffer),
+            is_long_lost.then_some(Trouble::LongLost),
+        ];
         troubles.into_iter().flatten()
     }
 }
@@ -151,7 +162,8 @@ impl Schedule {
 
         let has_room = self.0.len() < TROUBLES_MAX;
         if has_room {
-            self.0.insert(cause.to_owned(), Written { times: 1, last: now, noticed: now });
+            self.0
+                .insert(cause.to_owned(), Written { times: 1, last: now, noticed: now });
         }
         has_room
     }
@@ -183,14 +195,22 @@ mod tests {
         assert_eq!(told(7, 2), "[FullBuffer]");
         assert_eq!(told(7, 3), "[LongLost]");
         assert_eq!(told(8, 6), "[FullBuffer, LongLost]");
-        assert!((7..40).step_by(2).flat_map(|count| [count; 10]).all(|count| told(8, count) == "[]"), "rare losses");
+        assert!(
+            (7..40)
+                .step_by(2)
+                .flat_map(|count| [count; 10])
+                .all(|count| told(8, count) == "[]"),
+            "rare losses"
+        );
     }
 
     #[test]
     fn a_flood_of_troubles_is_bounded() {
         let now = Instant::now();
         let mut schedule = Schedule::default();
-        let written = (0..1_000).filter(|number| schedule.is_due(&number.to_string(), now)).count();
+        let written = (0..1_000)
+            .filter(|number| schedule.is_due(&number.to_string(), now))
+            .count();
         assert_eq!((written, schedule.0.len()), (TROUBLES_MAX, TROUBLES_MAX));
     }
 
@@ -199,7 +219,14 @@ mod tests {
         let (sender, mut troubles) = mpsc::channel(8);
         let warnings = Warnings(sender);
 
-        for address in ["127.0.0.1:1", "10.1.2.3:1", "100.64.0.1:1", "100.127.0.1:1", "[::1]:1", "[fd00::1]:1"] {
+        for address in [
+            "127.0.0.1:1",
+            "10.1.2.3:1",
+            "100.64.0.1:1",
+            "100.127.0.1:1",
+            "[::1]:1",
+            "[fd00::1]:1",
+        ] {
             warnings.on_unprotected(address.parse().unwrap());
             assert!(troubles.try_recv().is_err(), "{address}");
         }

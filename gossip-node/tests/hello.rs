@@ -8,7 +8,9 @@ fn run(example: &str) -> String {
     // Cargo builds the examples before it runs all tests of a package.
     let folder = std::env::current_exe().unwrap();
     let program = folder.ancestors().nth(2).unwrap().join("examples").join(example);
-    let out = Command::new(&program).output().unwrap_or_else(|error| panic!("{}: {error}", program.display()));
+    let out = Command::new(&program)
+        .output()
+        .unwrap_or_else(|error| panic!("{}: {error}", program.display()));
     assert!(out.status.success(), "{out:?}");
     String::from_utf8(out.stdout).unwrap()
 }
@@ -20,7 +22,13 @@ fn only_the_shards_of_a_failed_worker_move() {
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').skip(2).collect()).collect();
     assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [12, 12], "{text}");
     assert!(lines[0].contains(&"c") && !lines[1].contains(&"c"), "{text}");
-    assert!(lines[0].iter().zip(&lines[1]).all(|(before, after)| before == after || *before == "c"), "{text}");
+    assert!(
+        lines[0]
+            .iter()
+            .zip(&lines[1])
+            .all(|(before, after)| before == after || *before == "c"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -28,7 +36,13 @@ fn the_example_prints_the_member_and_its_event() {
     let text = run("hello");
     // Cut off the time of day.
     let lines: Vec<&str> = text.lines().map(|line| line.get(8..).unwrap_or(line)).collect();
-    assert_eq!(lines, ["  127.0.0.9:7400  member.alive  127.0.0.9:7400", "  127.0.0.9:7400  event  hello from Rust"]);
+    assert_eq!(
+        lines,
+        [
+            "  127.0.0.9:7400  member.alive  127.0.0.9:7400",
+            "  127.0.0.9:7400  event  hello from Rust"
+        ]
+    );
 }
 
 #[test]

@@ -32,7 +32,10 @@ impl Log {
     fn start() -> (Self, DefaultGuard) {
         let log = Self::default();
         let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
+        let subscriber = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .with_writer(move || writer.clone())
+            .finish();
         (log, tracing::subscriber::set_default(subscriber))
     }
 
@@ -42,13 +45,21 @@ impl Log {
 
     /// Waits until the log contains `part`, and panics if that takes too long.
     async fn wait_for(&self, part: &str) {
-        within_async(Duration::from_secs(40), part, async || self.text(), |text| text.contains(part)).await;
+        within_async(
+            Duration::from_secs(40),
+            part,
+            async || self.text(),
+            |text| text.contains(part),
+        )
+        .await;
     }
 }
 
 /// Returns the configuration of an agent called `name` that joins `seeds`, with the protocol preset `local`.
 fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
-    let mut config = seeds.iter().fold(Config::new(bind), |config, seed| config.join(seed.address().to_string()));
+    let mut config = seeds.iter().fold(Config::new(bind), |config, seed| {
+        config.join(seed.address().to_string())
+    });
     config.name = Some(name.to_owned());
     config.set("protocol", "local").unwrap();
     config
@@ -56,7 +67,10 @@ fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
 
 /// Waits until `agent` lists a member called `name`.
 async fn wait_for_member(agent: &Agent, name: &str) {
-    until_async(name, async || agent.members().await.unwrap().iter().any(|member| member.name == name)).await;
+    until_async(name, async || {
+        agent.members().await.unwrap().iter().any(|member| member.name == name)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -100,8 +114,12 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
 
     // n3 cannot talk to n1 directly, and n2 does not relay between them.
     let (n1, _) = Agent::start(named("n1", &unused(), &[])).await.unwrap();
-    let (n2, _) = Agent::start_with(named("n2", &unused(), &[&n1]), NoRelay).await.unwrap();
-    let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address())).await.unwrap();
+    let (n2, _) = Agent::start_with(named("n2", &unused(), &[&n1]), NoRelay)
+        .await
+        .unwrap();
+    let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address()))
+        .await
+        .unwrap();
     wait_for_member(&n1, "n3").await;
 
     for _ in 0..500 {
@@ -124,7 +142,10 @@ async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
     a2.leave().await.unwrap();
     let _b1 = Agent::start(named("b1", &address, &[])).await.unwrap();
 
-    log.wait_for(&format!("b1 has joined at {address}, the address of a2: if it is of another cluster")).await;
+    log.wait_for(&format!(
+        "b1 has joined at {address}, the address of a2: if it is of another cluster"
+    ))
+    .await;
 }
 
 #[tokio::test]
@@ -137,7 +158,9 @@ async fn an_agent_that_is_alone_says_why() {
 
     // Starts an agent with one setting changed.
     let start = async |key, text: &str, seeds: &[&str]| {
-        let mut config = seeds.iter().fold(Config::new(unused()), |config, seed| config.join(*seed));
+        let mut config = seeds
+            .iter()
+            .fold(Config::new(unused()), |config, seed| config.join(*seed));
         config.set(key, text).unwrap();
         Agent::start(config).await.unwrap().0
     };
@@ -155,7 +178,10 @@ async fn an_agent_that_is_alone_says_why() {
         "cannot resolve no.such.host.invalid: trying again in 1 s".to_owned(),
         "no answer from 127.0.0.99:7400: is an agent there, with the same network and keyring".to_owned(),
         format!("{seed} does not reach this agent at its advertised address 127.0.0.77:9"),
-        format!("{} is in another network: give both the same --network", other_network.address()),
+        format!(
+            "{} is in another network: give both the same --network",
+            other_network.address()
+        ),
         format!("{} has other keys: both need the same --keyring", other_keys.address()),
     ];
     for line in expected {

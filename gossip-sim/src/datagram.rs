@@ -31,13 +31,24 @@ pub(crate) fn describe(
 
     let message = shortened(&datagram.message);
     let sender = datagram.sender;
-    let mut text = format!("{message} [incarnation {}, digest {:08x}]", sender.incarnation, sender.digest);
+    let mut text = format!(
+        "{message} [incarnation {}, digest {:08x}]",
+        sender.incarnation, sender.digest
+    );
     for item in datagram.items {
         let _ = match item {
             Item::Update(update) => {
-                write!(text, " | {} {:?} {}", update.addr, update.claim.state, update.claim.incarnation)
+                write!(
+                    text,
+                    " | {} {:?} {}",
+                    update.addr, update.claim.state, update.claim.incarnation
+                )
             }
-            Item::Rumor(rumor) => write!(text, " | event {}/{} age {} ms", rumor.origin, rumor.sequence, rumor.age_ms),
+            Item::Rumor(rumor) => write!(
+                text,
+                " | event {}/{} age {} ms",
+                rumor.origin, rumor.sequence, rumor.age_ms
+            ),
             Item::Removal { addr, incarnation } => write!(text, " | removed {addr} at {incarnation}"),
             Item::Coordinate(_) => write!(text, " | coordinate"),
         };
@@ -47,7 +58,11 @@ pub(crate) fn describe(
 
 fn shortened(value: &impl Debug) -> String {
     let text = format!("{value:?}");
-    if text.len() > MESSAGE_MAX { text.chars().take(MESSAGE_MAX).chain("…".chars()).collect() } else { text }
+    if text.len() > MESSAGE_MAX {
+        text.chars().take(MESSAGE_MAX).chain("…".chars()).collect()
+    } else {
+        text
+    }
 }
 
 /// Decrypts a sealed datagram into `opened`. Returns the version of its format.
@@ -59,7 +74,10 @@ fn open(
     opened: &mut Vec<u8>,
 ) -> Result<u8, DecodeError> {
     let seal = Seal::read(bytes, cluster)?;
-    let key = keys.iter().find(|key| key.id() == seal.key_id).ok_or(DecodeError::UnknownKey(seal.key_id))?;
+    let key = keys
+        .iter()
+        .find(|key| key.id() == seal.key_id)
+        .ok_or(DecodeError::UnknownKey(seal.key_id))?;
 
     opened.resize(bytes.len(), 0);
     let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &to, opened)?;

@@ -49,7 +49,14 @@ pub struct Cell {
 
 impl Cell {
     fn new(nodes: u32, setting: String, [half_know_ms, all_know_ms, bytes, incomplete]: [f64; REQUIRED]) -> Self {
-        Self { nodes, setting, half_know_ms, all_know_ms, bytes, incomplete: incomplete as u64 }
+        Self {
+            nodes,
+            setting,
+            half_know_ms,
+            all_know_ms,
+            bytes,
+            incomplete: incomplete as u64,
+        }
     }
 
     /// Returns the values of the metrics that every table has.
@@ -152,7 +159,13 @@ impl Measurement {
             let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
             sweep.threads = threads;
 
-            let mut log = Reading(sweep.runs().iter().map(|run| Run::new(&plan, &run.key.setting)).collect());
+            let mut log = Reading(
+                sweep
+                    .runs()
+                    .iter()
+                    .map(|run| Run::new(&plan, &run.key.setting))
+                    .collect(),
+            );
             visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
             for (index, run) in log.0.iter().enumerate() {
                 // Each repetition has the same sizes and settings in the same order, and adds to the same samples.
@@ -178,7 +191,10 @@ impl Measurement {
     /// Fails if only one of the two tables has a time for the detection of crashes.
     pub fn judge(&self, stored: &Table) -> Result<Verdict, String> {
         if stored.columns.len() == REQUIRED {
-            return Ok(Verdict { worse: compare(&stored.cells, &self.table.cells), chance: Vec::new() });
+            return Ok(Verdict {
+                worse: compare(&stored.cells, &self.table.cells),
+                chance: Vec::new(),
+            });
         }
 
         let mut worse = Vec::new();
@@ -195,8 +211,11 @@ impl Measurement {
                     (Some(was), Some(now)) => (was, now),
                     (None, None) => continue,
                     (was, _) => {
-                        let (cell, crashes) =
-                            if was.is_some() { ("has a value", "no node") } else { ("is empty", "a node") };
+                        let (cell, crashes) = if was.is_some() {
+                            ("has a value", "no node")
+                        } else {
+                            ("is empty", "a node")
+                        };
                         let column = METRICS[DETECTION].column;
                         return Err(format!(
                             "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one \
@@ -205,7 +224,11 @@ impl Measurement {
                     }
                 };
 
-                let list = if METRICS[at].may_be_chance(was, &samples[at]) { &mut chance } else { &mut worse };
+                let list = if METRICS[at].may_be_chance(was, &samples[at]) {
+                    &mut chance
+                } else {
+                    &mut worse
+                };
                 list.extend(METRICS[at].excess(was, now).map(|text| format!("{name}: {text}")));
             }
         }
@@ -217,7 +240,11 @@ impl Measurement {
 /// Returns the sizes and settings of a plan, each once.
 #[must_use]
 pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
-    plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect()
+    plan.runs()
+        .into_iter()
+        .filter(|run| run.repetition == 0)
+        .map(|run| run.key)
+        .collect()
 }
 
 /// Describes every metric that is worse than the stored one by more than its tolerance, and every measured row that the
@@ -233,7 +260,10 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
         };
 
         let values = stored[was].values().into_iter().zip(now.values());
-        let excesses = METRICS.iter().zip(values).filter_map(|(metric, (was, now))| metric.excess(was, now));
+        let excesses = METRICS
+            .iter()
+            .zip(values)
+            .filter_map(|(metric, (was, now))| metric.excess(was, now));
         worse.extend(excesses.map(|text| format!("{name}: {text}")));
     }
 
@@ -253,7 +283,10 @@ mod tests {
     #[test]
     fn a_table_of_another_form_is_refused_with_its_line() {
         assert!(matches!(from_csv("nodes\n"), Err(GateError::Table { line: 1 })));
-        assert!(matches!(from_csv(&format!("{HEADER}\n50,p0,1,2,x,0\n")), Err(GateError::Table { line: 2 })));
+        assert!(matches!(
+            from_csv(&format!("{HEADER}\n50,p0,1,2,x,0\n")),
+            Err(GateError::Table { line: 2 })
+        ));
 
         let now = Cell {
             nodes: 5,

@@ -40,7 +40,15 @@ pub struct StartOptions<'a, A: Address> {
 
 impl<A: Address> Default for StartOptions<'_, A> {
     fn default() -> Self {
-        Self { metadata: &[], keyring: None, drift_ppm: 0, members: None, snapshot: None, seed: None, twin_of: None }
+        Self {
+            metadata: &[],
+            keyring: None,
+            drift_ppm: 0,
+            members: None,
+            snapshot: None,
+            seed: None,
+            twin_of: None,
+        }
     }
 }
 
@@ -156,8 +164,15 @@ const MILLION: i128 = 1_000_000;
 impl Clock {
     /// Creates a clock that is exact at `now`.
     pub(crate) fn new(now: u64, drift_ppm: i32) -> Self {
-        assert!(drift_ppm.abs() < 1_000_000, "a clock that stands still or runs backwards");
-        Self { since: now, shown: now + ORIGIN.as_nanos(), drift_ppm }
+        assert!(
+            drift_ppm.abs() < 1_000_000,
+            "a clock that stands still or runs backwards"
+        );
+        Self {
+            since: now,
+            shown: now + ORIGIN.as_nanos(),
+            drift_ppm,
+        }
     }
 
     /// Changes the drift of the clock from `now` on, and sets the clock forward.
@@ -192,7 +207,9 @@ impl Clock {
         }
 
         let estimate = i128::from(left) * MILLION / (MILLION + i128::from(self.drift_ppm));
-        let Ok(estimate) = u64::try_from(estimate) else { return u64::MAX };
+        let Ok(estimate) = u64::try_from(estimate) else {
+            return u64::MAX;
+        };
         let mut when = self.since.saturating_add(estimate);
 
         // Both divisions round, so the estimate is off by one or two.
@@ -220,7 +237,10 @@ mod tests {
         assert_eq!(fast.at(hour), ORIGIN + Duration::from_nanos(hour + 360_000_000));
 
         fast.adjust(hour, 0, Duration::from_secs(1));
-        assert_eq!(fast.at(2 * hour), ORIGIN + Duration::from_nanos(2 * hour + 1_000_000_000 + 360_000_000));
+        assert_eq!(
+            fast.at(2 * hour),
+            ORIGIN + Duration::from_nanos(2 * hour + 1_000_000_000 + 360_000_000)
+        );
     }
 
     proptest! {

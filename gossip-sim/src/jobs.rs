@@ -42,7 +42,9 @@ impl Batch<'_> {
                 scope.spawn(move || {
                     while !failed.load(Ordering::Relaxed) {
                         let index = next.fetch_add(1, Ordering::Relaxed);
-                        let Some(result) = jobs.get(index).map(work) else { return };
+                        let Some(result) = jobs.get(index).map(work) else {
+                            return;
+                        };
                         failed.fetch_or(result.is_err(), Ordering::Relaxed);
                         let _ = send.send((index, result));
                     }
@@ -83,6 +85,9 @@ mod tests {
         let jobs: Vec<u32> = (0..100).collect();
         let squares = batch.map(&jobs, |_| 1.0, |job| Ok::<_, ()>(job * job));
         assert_eq!(squares, Ok(jobs.iter().map(|job| job * job).collect()));
-        assert_eq!(batch.map(&jobs, |_| 1.0, |&job| if job < 7 { Ok(job) } else { Err(job) }), Err(7));
+        assert_eq!(
+            batch.map(&jobs, |_| 1.0, |&job| if job < 7 { Ok(job) } else { Err(job) }),
+            Err(7)
+        );
     }
 }

@@ -35,7 +35,12 @@ impl Meter {
             let style = ProgressStyle::with_template("{bar:24} {wide_msg}").expect("the template is valid");
             ProgressBar::new(1_000).with_style(style.progress_chars("█▉ "))
         });
-        Self { show, bar, started: Instant::now(), next_line: FIRST_LINE }
+        Self {
+            show,
+            bar,
+            started: Instant::now(),
+            next_line: FIRST_LINE,
+        }
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
@@ -103,6 +108,9 @@ mod tests {
         let after = Duration::from_secs(2);
         assert_eq!(message(0.25, after, "chains"), "25 %, about 6 s left: chains");
         assert_eq!(message(0.0, after, "chains"), "0 %, time left unknown: chains");
-        assert_eq!((span(60.2), span(7_260.0)), ("1 min 01 s".to_owned(), "2 h 01 min".to_owned()));
+        assert_eq!(
+            (span(60.2), span(7_260.0)),
+            ("1 min 01 s".to_owned(), "2 h 01 min".to_owned())
+        );
     }
 }

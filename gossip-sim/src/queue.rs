@@ -33,7 +33,13 @@ struct Scheduled<E> {
 
 impl<E> Queue<E> {
     pub(crate) fn new() -> Self {
-        Self { near: BinaryHeap::new(), far: BTreeMap::new(), unit: 0, pushed: 0, spare: Vec::new() }
+        Self {
+            near: BinaryHeap::new(),
+            far: BTreeMap::new(),
+            unit: 0,
+            pushed: 0,
+            spare: Vec::new(),
+        }
     }
 
     pub(crate) fn push(&mut self, at: u64, event: E) {
@@ -44,7 +50,10 @@ impl<E> Queue<E> {
         if unit <= self.unit {
             self.near.push(scheduled);
         } else {
-            self.far.entry(unit).or_insert_with(|| std::mem::take(&mut self.spare)).push(scheduled);
+            self.far
+                .entry(unit)
+                .or_insert_with(|| std::mem::take(&mut self.spare))
+                .push(scheduled);
         }
     }
 
@@ -52,7 +61,10 @@ impl<E> Queue<E> {
     /// `until`.
     pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, E)> {
         if self.near.is_empty() {
-            let unit = self.far.first_entry().filter(|unit| *unit.key() <= until >> UNIT_BITS)?;
+            let unit = self
+                .far
+                .first_entry()
+                .filter(|unit| *unit.key() <= until >> UNIT_BITS)?;
             self.unit = *unit.key();
             self.spare = std::mem::replace(&mut self.near, unit.remove().into()).into_vec();
         }

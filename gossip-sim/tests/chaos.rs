@@ -27,7 +27,11 @@ fn a_plan_and_its_text_give_the_same_run() {
 fn some_seeds_break_no_promise() {
     for seed in size(107..110, 106..112) {
         let Outcome { violation, tally } = run(&plan_of(seed), None);
-        assert_eq!(violation.map(|violation| violation.to_string()), None, "gossip-sim replay {seed}");
+        assert_eq!(
+            violation.map(|violation| violation.to_string()),
+            None,
+            "gossip-sim replay {seed}"
+        );
         assert!(tally.acts.values().sum::<u64>() > 3, "faults happened");
     }
 }
@@ -35,7 +39,11 @@ fn some_seeds_break_no_promise() {
 #[test]
 fn without_faults_there_is_no_false_suspicion() {
     for seed in size(107..109, 107..111) {
-        let plan = Plan { acts: Vec::new(), loss_per_mille: 0, ..plan_of(seed) };
+        let plan = Plan {
+            acts: Vec::new(),
+            loss_per_mille: 0,
+            ..plan_of(seed)
+        };
         let Outcome { violation, tally } = run(&plan, None);
         assert_eq!(violation, None);
         // The only suspicions come from the crash that every run has in the calm, and a crashed node refutes none.

@@ -29,9 +29,17 @@ impl Recorded {
     fn new(last: u8, keyring: Option<&Keyring>) -> Self {
         let now = Instant::from_millis(1);
         let config = Config::local();
-        let setup = Setup { seed: last.into(), life: 1, keyring, ..Setup::new(addr(last)) };
+        let setup = Setup {
+            seed: last.into(),
+            life: 1,
+            keyring,
+            ..Setup::new(addr(last))
+        };
         let recording = Recording::new(1 << 20, &Birth::new(now, &config, &setup)).unwrap();
-        Self { node: Node::new(now, config, &setup).unwrap(), recording }
+        Self {
+            node: Node::new(now, config, &setup).unwrap(),
+            recording,
+        }
     }
 
     /// Passes an input to the node, and records the input and all outputs. Returns the datagrams that the node sends.
@@ -75,8 +83,10 @@ fn recorded(keyring: Option<&Keyring>) -> Vec<u8> {
             sent.extend(two.handle(now, Input::Timeout));
         }
 
-        let mut answers: Vec<_> =
-            sent.iter().flat_map(|bytes| one.handle(now, Input::Datagram { from: addr(2), bytes })).collect();
+        let mut answers: Vec<_> = sent
+            .iter()
+            .flat_map(|bytes| one.handle(now, Input::Datagram { from: addr(2), bytes }))
+            .collect();
         if one.node.poll_timeout().is_some_and(|due| due <= now) {
             answers.extend(one.handle(now, Input::Timeout));
         }
@@ -101,7 +111,10 @@ fn replay(bytes: &[u8], keys: &[Key]) -> Result<Played, ReplayError> {
 fn a_recording_replays_to_equal_outputs() {
     let played = replay(&recorded(None), &[]).unwrap();
     assert_eq!(played.end, End::Regular);
-    assert!(played.inputs > 30 && played.datagrams > 10 && played.sent > 10 && played.events > 2, "{played:?}");
+    assert!(
+        played.inputs > 30 && played.datagrams > 10 && played.sent > 10 && played.events > 2,
+        "{played:?}"
+    );
     assert_eq!(played.to.since(Instant::from_millis(1)).as_secs(), 1);
 }
 
@@ -113,11 +126,17 @@ fn a_different_output_is_found_at_its_input() {
 
     let played = play(&other, recording, &[], &mut ()).unwrap();
     assert_eq!(played.end, End::Different);
-    assert!((1..100).contains(&played.inputs), "another seed draws other numbers: {played:?}");
+    assert!(
+        (1..100).contains(&played.inputs),
+        "another seed draws other numbers: {played:?}"
+    );
 
     let (_, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let (whole, first) = gossip_sim::inputs::replay::play_whole(&other, recording, &[], &mut ()).unwrap();
-    assert_eq!((whole.inputs, whole.end), (replay(&bytes, &[]).unwrap().inputs, End::Different));
+    assert_eq!(
+        (whole.inputs, whole.end),
+        (replay(&bytes, &[]).unwrap().inputs, End::Different)
+    );
     assert_eq!(first.map(|first| first.input), Some(played.inputs));
 }
 
@@ -125,7 +144,10 @@ fn a_different_output_is_found_at_its_input() {
 fn a_recording_that_is_cut_off_or_damaged_is_no_whole_one() {
     let bytes = recorded(None);
     for len in (bytes.len() / 2..bytes.len()).step_by(3) {
-        assert!(matches!(replay(&bytes[..len], &[]), Ok(Played { end: End::CutOff { .. }, .. })), "{len} bytes");
+        assert!(
+            matches!(replay(&bytes[..len], &[]), Ok(Played { end: End::CutOff { .. }, .. })),
+            "{len} bytes"
+        );
     }
 
     for at in (0..bytes.len()).step_by(97) {
@@ -149,13 +171,22 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
 
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let between = (Duration::from_millis(499), Duration::from_millis(700));
-    let mut trace = Trace { out: Vec::new(), born: birth.at, between, keys: &keys };
+    let mut trace = Trace {
+        out: Vec::new(),
+        born: birth.at,
+        between,
+        keys: &keys,
+    };
     play(&birth, recording, &keys, &mut trace).unwrap();
     let text = String::from_utf8(trace.out).unwrap();
 
-    for part in
-        ["0.499000  > #", "StartEvent", "= Ok(Started(", "Gossip { answer: true } [incarnation 0", "/4294967296 age"]
-    {
+    for part in [
+        "0.499000  > #",
+        "StartEvent",
+        "= Ok(Started(",
+        "Gossip { answer: true } [incarnation 0",
+        "/4294967296 age",
+    ] {
         assert!(text.contains(part), "{part} is missing in {text}");
     }
     assert!(!text.contains(" 0.498"), "only the time that was asked for");
@@ -176,11 +207,19 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
 
     for bytes in [std::fs::read("tests/data/version-3.rec").unwrap(), fresh] {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
-        let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
+        let mut trace = Trace {
+            out: Vec::new(),
+            born: birth.at,
+            between: (Duration::ZERO, Duration::MAX),
+            keys: &[],
+        };
         let played = play(&birth, reader, &[], &mut trace).unwrap();
         assert_eq!((played.inputs, played.end), (4, End::Regular));
         let text = String::from_utf8(trace.out).unwrap();
-        assert!(text.contains("#1 Stamp { stamp: 7 }") && text.contains("#3 Flush"), "{text}");
+        assert!(
+            text.contains("#1 Stamp { stamp: 7 }") && text.contains("#3 Flush"),
+            "{text}"
+        );
     }
 }
 
@@ -192,7 +231,11 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
     let now = Instant::from_millis(2);
     let member = SocketAddr::from(([10, 0, 0, 9], 7));
     let repeat = Request::RepeatService { to: member, payload: "call".into() };
-    for request in [repeat, Request::Address { members: vec![member] }, Request::Forget { member }] {
+    for request in [
+        repeat,
+        Request::Address { members: vec![member] },
+        Request::Forget { member },
+    ] {
         recorded.recording.request(now, &request).unwrap();
         // Only the recording of the request matters here, not whether the node accepts it.
         let _ = recorded.node.request(now, request);
@@ -203,11 +246,21 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
 
     for bytes in [std::fs::read("tests/data/version-4.rec").unwrap(), fresh] {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
-        let mut trace = Trace { out: Vec::new(), born: birth.at, between: (Duration::ZERO, Duration::MAX), keys: &[] };
+        let mut trace = Trace {
+            out: Vec::new(),
+            born: birth.at,
+            between: (Duration::ZERO, Duration::MAX),
+            keys: &[],
+        };
         let played = play(&birth, reader, &[], &mut trace).unwrap();
         assert_eq!((played.inputs, played.end), (6, End::Regular));
         let text = String::from_utf8(trace.out).unwrap();
-        assert!(["#1 RepeatService", "#3 Address", "#5 Forget"].iter().all(|line| text.contains(line)), "{text}");
+        assert!(
+            ["#1 RepeatService", "#3 Address", "#5 Forget"]
+                .iter()
+                .all(|line| text.contains(line)),
+            "{text}"
+        );
     }
 }
 

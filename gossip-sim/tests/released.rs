@@ -14,8 +14,11 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 
 #[test]
 fn commands_and_flags_are_still_offered() {
-    let absent: &[&str] =
-        if cfg!(feature = "control") { &["scale"] } else { &["scale", "batches", "control", "updates"] };
+    let absent: &[&str] = if cfg!(feature = "control") {
+        &["scale"]
+    } else {
+        &["scale", "batches", "control", "updates"]
+    };
     released::assert_surface(PROGRAM, absent);
     assert_contains(&run(PROGRAM, ".", "scale --nodes 1000", 1), "docs/compatibility.md");
 }
@@ -35,7 +38,12 @@ fn verify_finds_each_edit() {
     for (file, old, new, finding) in [
         ("records.jsonl", "\"hops\":1", "\"hops\":2", "WRONG the records' hash"),
         ("records.jsonl", "\"count\":3", "\"count\":4", "WRONG the plan's hash"),
-        ("records.jsonl", "\"complete\":true", "\"complete\":false", "WRONG 0 of 1 runs"),
+        (
+            "records.jsonl",
+            "\"complete\":true",
+            "\"complete\":false",
+            "WRONG 0 of 1 runs",
+        ),
         ("plan.toml", "count = 3", "count = 4", "WRONG plan.toml"),
         ("plan.toml", "sqrt-tree", "median-counter", "WRONG plan.toml"),
         ("plan.toml", "count = 3", "garbage", "WRONG plan.toml is unreadable"),
@@ -55,12 +63,18 @@ fn verify_does_not_need_the_latency_file_of_a_plan() {
     fs::write(folder.path().join("p.toml"), plan).unwrap();
     fs::write(folder.path().join("times"), "1000\n2000\n").unwrap();
     run(PROGRAM, &folder, "run p.toml --seed 9 --out .", 0);
-    assert_contains(&run(PROGRAM, &folder, "verify latest", 0), "is the plan of the manifest");
+    assert_contains(
+        &run(PROGRAM, &folder, "verify latest", 0),
+        "is the plan of the manifest",
+    );
 }
 
 #[test]
 fn a_result_of_a_removed_strategy_is_not_rerun_with_another_one() {
-    assert_contains(&run(PROGRAM, unpack("ac33f68"), "rerun results/sqrt-tree", 1), "\"sqrt-tree\" was removed");
+    assert_contains(
+        &run(PROGRAM, unpack("ac33f68"), "rerun results/sqrt-tree", 1),
+        "\"sqrt-tree\" was removed",
+    );
 }
 
 #[test]
@@ -71,7 +85,10 @@ fn recordings_are_listed_and_counted() {
         (in_network(128), "not replayed"),
         (in_network(128), "equal outputs"),
         (in_network(124), "equal outputs"),
-        (vec!["127.67.42.1:26731".into(), "127.67.42.3:26731".into()], "equal outputs"),
+        (
+            vec!["127.67.42.1:26731".into(), "127.67.42.3:26731".into()],
+            "equal outputs",
+        ),
     ];
 
     for (lab, (addresses, verdict)) in LABS.into_iter().zip(expected) {
@@ -79,7 +96,12 @@ fn recordings_are_listed_and_counted() {
         let facts: serde_json::Value =
             serde_json::from_slice(&fs::read(copy.path().join("lab.json")).unwrap()).unwrap();
         for (name, count) in facts["inputs"].as_object().unwrap() {
-            let text = run(PROGRAM, &copy, &format!("inputs node/{name} --keyring node/keys --trace"), 0);
+            let text = run(
+                PROGRAM,
+                &copy,
+                &format!("inputs node/{name} --keyring node/keys --trace"),
+                0,
+            );
             assert_contains(&text, &format!(" {count} inputs"));
             assert_contains(&text, verdict);
             assert_eq!(text.matches("  > #").count(), *count);
@@ -97,14 +119,27 @@ fn recordings_are_listed_and_counted() {
 fn recordings_of_version_1_give_the_latencies_that_their_release_measured() {
     let copy = unpack("ac33f68");
     run(PROGRAM, &copy, "latency latency --quantiles 11 --out new.toml", 0);
-    let read = |name| fs::read_to_string(copy.path().join(name)).unwrap().parse::<toml::Table>().unwrap();
+    let read = |name| {
+        fs::read_to_string(copy.path().join(name))
+            .unwrap()
+            .parse::<toml::Table>()
+            .unwrap()
+    };
     assert_eq!(read("new.toml"), read("latency/table.toml"));
 }
 
 #[test]
 fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
     let stored = fs::read(released::root().join("ac33f68/node/sealed.rec")).unwrap();
-    let read = |bytes: &[u8]| list("", bytes, Some((Duration::ZERO, Duration::MAX)), Some(Duration::MAX), &mut vec![]);
+    let read = |bytes: &[u8]| {
+        list(
+            "",
+            bytes,
+            Some((Duration::ZERO, Duration::MAX)),
+            Some(Duration::MAX),
+            &mut vec![],
+        )
+    };
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
     let mut start = 10;
     let mut refused = 0;
@@ -114,7 +149,11 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
         for _ in 0..len {
             let mut bytes = stored.clone();
             let place = chunk.start + rng.next_u32() as usize % len;
-            assert_eq!(read(&bytes[..place]).is_ok(), start > 10, "a cut loses only the last chunk");
+            assert_eq!(
+                read(&bytes[..place]).is_ok(),
+                start > 10,
+                "a cut loses only the last chunk"
+            );
             bytes[place] ^= (rng.next_u32() as u8).max(1);
             assert!(read(&bytes).is_err(), "the checksum covers byte {place}");
             let checksum = crc32fast::hash(&bytes[chunk.clone()]);
@@ -137,7 +176,10 @@ fn chaos_plans_are_printed_whole() {
 #[test]
 fn a_chaos_plan_runs_after_the_upgrade_steps() {
     let copy = unpack("ac33f68");
-    assert_contains(&run(PROGRAM, &copy, "replay chaos.toml", 1), "line 30: ordered = true was removed");
+    assert_contains(
+        &run(PROGRAM, &copy, "replay chaos.toml", 1),
+        "line 30: ordered = true was removed",
+    );
     let path = copy.path().join("chaos.toml");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace("ordered = true", "").replace("sqrt-tree", "eager")).unwrap();
@@ -154,8 +196,14 @@ fn a_gate_table_is_read_and_an_unreadable_one_is_never_overwritten() {
     run(PROGRAM, &folder, "gate gate.toml", 0);
     assert!(!run(PROGRAM, &folder, "gate gate.toml --store", 0).contains("set aside"));
     fs::write(folder.join("gate.csv"), "my baseline").unwrap();
-    assert_contains(&run(PROGRAM, &folder, "gate gate.toml --store", 0), "gate.csv.unreadable-1");
-    assert_eq!(fs::read_to_string(folder.join("gate.csv.unreadable-1")).unwrap(), "my baseline");
+    assert_contains(
+        &run(PROGRAM, &folder, "gate gate.toml --store", 0),
+        "gate.csv.unreadable-1",
+    );
+    assert_eq!(
+        fs::read_to_string(folder.join("gate.csv.unreadable-1")).unwrap(),
+        "my baseline"
+    );
 }
 
 #[test]
@@ -168,7 +216,10 @@ fn a_gate_table_of_0_1_3_is_judged_in_all_its_columns() {
     let table = copy.path().join("gate/gate.csv");
     let stored = fs::read_to_string(&table).unwrap();
     fs::write(&table, stored.replace("4838.961", "100")).unwrap();
-    assert_contains(&run(PROGRAM, &copy, "gate gate/gate.toml", 1), "worse than the table says");
+    assert_contains(
+        &run(PROGRAM, &copy, "gate gate/gate.toml", 1),
+        "worse than the table says",
+    );
 }
 
 #[test]
@@ -183,7 +234,11 @@ fn no_output_displaces_an_input() {
         "network.latency = { file = './link', unit = 'us' }",
         "[[setting]]\nname = 's'\nnetwork.latency = { file = 'node/../wan.csv' }",
     ] {
-        fs::write(path("wan.toml"), format!("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n{network}\n")).unwrap();
+        fs::write(
+            path("wan.toml"),
+            format!("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n{network}\n"),
+        )
+        .unwrap();
         for (command, code) in [
             ("gate wan.toml --store", 2),
             ("gate wan.toml", 2),
@@ -194,7 +249,10 @@ fn no_output_displaces_an_input() {
         ] {
             assert_contains(&run(PROGRAM, &copy, command, code), "is an input of this command");
         }
-        assert_contains(&run(PROGRAM, &copy, "gate wan.toml --store --table node", 2), "not a regular file");
+        assert_contains(
+            &run(PROGRAM, &copy, "gate wan.toml --store --table node", 2),
+            "not a regular file",
+        );
         run(PROGRAM, &copy, "gate wan.toml --store --table table.csv", 0);
         run(PROGRAM, &copy, "gate wan.toml --table table.csv", 0);
         assert_eq!(fs::read_to_string(path("wan.csv")).unwrap(), times);
@@ -231,7 +289,11 @@ fn an_old_result_is_rerun_without_the_idle_time_that_it_never_had() {
     let copy = unpack(LABS[1]);
     // The exit code depends on whether the protocol has changed since.
     let arguments = ["rerun", "results/sim", "--out", "again"];
-    std::process::Command::new(PROGRAM).args(arguments).current_dir(&copy).output().unwrap();
+    std::process::Command::new(PROGRAM)
+        .args(arguments)
+        .current_dir(&copy)
+        .output()
+        .unwrap();
     let log = fs::read_to_string(copy.path().join("again/latest/records.jsonl")).unwrap();
     assert!(log.find("\"run_started\"").unwrap() < log.find("\"traffic\"").unwrap());
 }

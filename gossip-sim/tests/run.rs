@@ -24,7 +24,14 @@ fn plan(text: &str) -> Plan {
 
 fn try_simulate(text: &str, out: &Path, threads: usize) -> Result<Finished, SimError> {
     let plan = plan(text);
-    run(&Request { plan: &plan, plan_text: text, out, build: build(), threads, show: Show::No })
+    run(&Request {
+        plan: &plan,
+        plan_text: text,
+        out,
+        build: build(),
+        threads,
+        show: Show::No,
+    })
 }
 
 fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
@@ -84,14 +91,26 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
     assert_eq!(one.manifest.trace_hash, two.manifest.trace_hash);
 
     let again = rerun(&one.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
-    assert!(again.is_same() && again.warnings.is_empty() && again.difference.is_none(), "{again:?}");
+    assert!(
+        again.is_same() && again.warnings.is_empty() && again.difference.is_none(),
+        "{again:?}"
+    );
 
     let seed = FAULTS.replace("seed = 5", "seed = 6");
-    assert_ne!(simulate(&seed, out.path(), 2).0.manifest.trace_hash, one.manifest.trace_hash);
+    assert_ne!(
+        simulate(&seed, out.path(), 2).0.manifest.trace_hash,
+        one.manifest.trace_hash
+    );
 
-    let left: BTreeSet<_> =
-        std::fs::read_dir(&one.folder).expect("a folder").map(|entry| entry.expect("a file").file_name()).collect();
-    assert_eq!(left, BTreeSet::from(["plan.toml".into(), RECORDS.into()]), "nothing else is left behind");
+    let left: BTreeSet<_> = std::fs::read_dir(&one.folder)
+        .expect("a folder")
+        .map(|entry| entry.expect("a file").file_name())
+        .collect();
+    assert_eq!(
+        left,
+        BTreeSet::from(["plan.toml".into(), RECORDS.into()]),
+        "nothing else is left behind"
+    );
 }
 
 #[test]
@@ -103,16 +122,22 @@ fn a_rerun_with_another_result_shows_the_first_different_line() {
     let text = std::fs::read_to_string(&path).expect("a file");
     let hash = finished.manifest.trace_hash.expect("a hash");
     // Change one record, and the commit and the hash in the manifest.
-    let changed = text.replacen("\"hops\":1", "\"hops\":9", 1).replacen("of-a-test", "another-o", 1).replacen(
-        &hash,
-        &"f".repeat(64),
-        1,
-    );
+    let changed = text
+        .replacen("\"hops\":1", "\"hops\":9", 1)
+        .replacen("of-a-test", "another-o", 1)
+        .replacen(&hash, &"f".repeat(64), 1);
     std::fs::write(&path, changed).expect("written");
 
     let again = rerun(&finished.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
     assert!(!again.is_same());
-    assert!(again.warnings.iter().any(|warning| warning.contains("commit another-o")), "{:?}", again.warnings);
+    assert!(
+        again
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("commit another-o")),
+        "{:?}",
+        again.warnings
+    );
     let (_, was, is) = again.difference.expect("a line differs");
     assert!(was.contains("\"hops\":9") && is.contains("\"hops\":1"), "{was}\n{is}");
 }
@@ -122,7 +147,10 @@ fn kinds(log: &Log) -> BTreeMap<u32, BTreeSet<String>> {
     let mut kinds: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
     for line in &log.lines {
         let json = serde_json::to_value(line).expect("plain data");
-        kinds.entry(line.run).or_default().insert(json["what"].as_str().expect("a name").to_owned());
+        kinds
+            .entry(line.run)
+            .or_default()
+            .insert(json["what"].as_str().expect("a name").to_owned());
     }
     kinds
 }
@@ -185,7 +213,10 @@ fn the_records_are_those_of_agents_and_a_master() {
 
     let manifest = finished.manifest;
     assert_eq!((manifest.started_ns, manifest.clock_error_ns), (0, 0));
-    assert_eq!(manifest.simulation.map(|simulation| simulation.records), Some(log.lines.len() as u64));
+    assert_eq!(
+        manifest.simulation.map(|simulation| simulation.records),
+        Some(log.lines.len() as u64)
+    );
 }
 
 /// The waiting times of this plan are multiples of the gossip interval. Without a random pause, all events would
@@ -196,8 +227,16 @@ fn events_fall_at_any_phase_of_a_round() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(text, out.path(), 1);
 
-    let interval = plan(text).protocol.config().expect("a configuration").gossip_interval.as_nanos() as u64;
-    let starts = log.lines.iter().filter(|line| matches!(line.record.what, RecordBody::EventStarted { .. }));
+    let interval = plan(text)
+        .protocol
+        .config()
+        .expect("a configuration")
+        .gossip_interval
+        .as_nanos() as u64;
+    let starts = log
+        .lines
+        .iter()
+        .filter(|line| matches!(line.record.what, RecordBody::EventStarted { .. }));
     let phases: Vec<u64> = starts.map(|line| line.record.at_ns % interval).collect();
     assert_eq!(phases.len(), 200);
 
@@ -219,14 +258,24 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
         let names: Vec<String> = (0..key.size).map(node_name).collect();
         let setting = plan.setting(&key.setting).expect("its own");
         let strikes = schedule::draw(plan.seed, &key, setting, &names).expect("drawn");
-        let drawn = strikes.iter().flat_map(|strike| strike.victims.iter().map(|name| (strike.fault, name.clone())));
+        let drawn = strikes
+            .iter()
+            .flat_map(|strike| strike.victims.iter().map(|name| (strike.fault, name.clone())));
 
-        let ordered = log.lines.iter().filter(|line| line.run == run).filter_map(|line| match &line.record.what {
-            RecordBody::FaultOrdered { fault, target, .. } => Some((*fault, target.clone())),
-            _ => None,
-        });
+        let ordered = log
+            .lines
+            .iter()
+            .filter(|line| line.run == run)
+            .filter_map(|line| match &line.record.what {
+                RecordBody::FaultOrdered { fault, target, .. } => Some((*fault, target.clone())),
+                _ => None,
+            });
 
-        assert_eq!(ordered.collect::<BTreeSet<_>>(), drawn.collect::<BTreeSet<_>>(), "run {run}");
+        assert_eq!(
+            ordered.collect::<BTreeSet<_>>(),
+            drawn.collect::<BTreeSet<_>>(),
+            "run {run}"
+        );
     }
 }
 
@@ -261,7 +310,11 @@ at = "1s"
     let (_, log) = simulate(text, out.path(), 1);
 
     let count = |is: &dyn Fn(&RecordBody) -> bool| log.lines.iter().filter(|line| is(&line.record.what)).count();
-    assert_eq!(count(&|what| matches!(what, RecordBody::Converged { .. })), 0, "nobody joined before the run");
+    assert_eq!(
+        count(&|what| matches!(what, RecordBody::Converged { .. })),
+        0,
+        "nobody joined before the run"
+    );
 
     let plan = plan(text);
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
@@ -270,11 +323,20 @@ at = "1s"
     let joins = of(schedule::Turn::Join);
     let leaves = of(schedule::Turn::Leave);
     let crashes = of(schedule::Turn::Crash);
-    assert!(joins > 1 && leaves > 0 && crashes > 0, "the seed is of no use: {joins} {leaves} {crashes}");
+    assert!(
+        joins > 1 && leaves > 0 && crashes > 0,
+        "the seed is of no use: {joins} {leaves} {crashes}"
+    );
 
     // Besides the nodes that joined, twelve nodes were added at the beginning, and two when they restarted.
-    assert_eq!(count(&|what| matches!(what, RecordBody::NodeAdded { .. })), 12 + 2 + joins);
-    assert_eq!(count(&|what| matches!(what, RecordBody::NodeKilled { .. })), 2 + crashes);
+    assert_eq!(
+        count(&|what| matches!(what, RecordBody::NodeAdded { .. })),
+        12 + 2 + joins
+    );
+    assert_eq!(
+        count(&|what| matches!(what, RecordBody::NodeKilled { .. })),
+        2 + crashes
+    );
 
     let heard = log.lines.iter().filter_map(|line| match line.record.what {
         RecordBody::MemberChanged { state: MemberState::Left, member, .. } => Some(member),
@@ -294,8 +356,13 @@ at = "1s"
 fn a_cluster_that_cannot_form_is_an_error_with_the_counts_of_its_nodes() {
     let text = "name = \"alone\"\n[cluster]\nsizes = [4]\nconvergence_limit = \"2s\"\n[network]\nloss = 1.0\n";
     let out = tempfile::tempdir().expect("a temporary folder");
-    let error = try_simulate(text, out.path(), 1).expect_err("nothing arrives").to_string();
-    assert!(error.contains("did not converge within 2s") && error.contains("n001 sees 1"), "{error}");
+    let error = try_simulate(text, out.path(), 1)
+        .expect_err("nothing arrives")
+        .to_string();
+    assert!(
+        error.contains("did not converge within 2s") && error.contains("n001 sees 1"),
+        "{error}"
+    );
 
     // The records up to the error are kept.
     let folder = out.path().join("latest");

@@ -65,20 +65,31 @@ pub(crate) struct Payload {
 impl Payload {
     fn new(bytes: &[u8]) -> Self {
         match str::from_utf8(bytes) {
-            Ok(text) => Self { payload: Some(text.to_owned()), payload_base64: None },
-            Err(_) => Self { payload: None, payload_base64: Some(STANDARD.encode(bytes)) },
+            Ok(text) => Self {
+                payload: Some(text.to_owned()),
+                payload_base64: None,
+            },
+            Err(_) => Self {
+                payload: None,
+                payload_base64: Some(STANDARD.encode(bytes)),
+            },
         }
     }
 
     pub(crate) fn bytes(&self) -> Vec<u8> {
-        let coded = self.payload_base64.as_ref().and_then(|coded| STANDARD.decode(coded).ok());
+        let coded = self
+            .payload_base64
+            .as_ref()
+            .and_then(|coded| STANDARD.decode(coded).ok());
         coded.unwrap_or_else(|| self.payload.clone().unwrap_or_default().into_bytes())
     }
 }
 
 /// Returns the current time in milliseconds since 1970, the scale of [`Event::at`].
 pub(crate) fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
 }
 
 /// Returns the JSON body of a request with a payload and other fields. Fields that are null are left out, because an
@@ -102,7 +113,12 @@ impl fmt::Display for Payload {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at / 1000;
-        let time = format!("{:02}:{:02}:{:02}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
+        let time = format!(
+            "{:02}:{:02}:{:02}",
+            seconds / 3600 % 24,
+            seconds / 60 % 60,
+            seconds % 60
+        );
 
         let contents = match (&self.address, &self.name, self.missed) {
             _ if self.what == "gap" => match self.missed {
@@ -115,6 +131,10 @@ impl fmt::Display for Event {
             _ => self.payload.to_string(),
         };
 
-        write!(f, "{}", format!("{time}  {}  {}  {contents}", escape(&self.who), self.what).trim_end())
+        write!(
+            f,
+            "{}",
+            format!("{time}  {}  {}  {contents}", escape(&self.who), self.what).trim_end()
+        )
     }
 }

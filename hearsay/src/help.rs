@@ -14,13 +14,30 @@ pub(crate) const WIDTH_MAX: usize = 100;
 /// The topics of the help screen, each with the names of its commands. The descriptions come from the commands
 /// themselves. A command that is not part of the build is left out.
 const TOPICS: [(&str, &[&str]); 8] = [
-    ("Run jobs on hosts", &["exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask"]),
+    (
+        "Run jobs on hosts",
+        &[
+            "exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask",
+        ],
+    ),
     ("Update software on hosts", &["update", "patch", "health", "artifact"]),
     ("Run services on hosts", &["service", "stack"]),
-    ("Set up a server and its hosts", &["demo", "server", "login", "host", "account", "token", "webhook"]),
-    ("Run an agent", &["agent", "keygen", "join", "leave", "reload", "tags", "state"]),
-    ("Inspect the cluster", &["members", "info", "counters", "watch", "page", "remove"]),
-    ("Send and handle messages", &["event", "query", "request", "send", "receive", "on"]),
+    (
+        "Set up a server and its hosts",
+        &["demo", "server", "login", "host", "account", "token", "webhook"],
+    ),
+    (
+        "Run an agent",
+        &["agent", "keygen", "join", "leave", "reload", "tags", "state"],
+    ),
+    (
+        "Inspect the cluster",
+        &["members", "info", "counters", "watch", "page", "remove"],
+    ),
+    (
+        "Send and handle messages",
+        &["event", "query", "request", "send", "receive", "on"],
+    ),
     ("Other commands", &["completions", "help"]),
 ];
 
@@ -42,13 +59,21 @@ pub(crate) fn parse() -> Arguments {
     if std::env::args_os().any(|word| word == "agent")
         && let Ok(CommandLine { api, json, command: OnlyAgent::Agent(sources) }) = CommandLine::try_parse()
     {
-        return Arguments { api, json, command: commands::Command::Agent(sources) };
+        return Arguments {
+            api,
+            json,
+            command: commands::Command::Agent(sources),
+        };
     }
 
     if std::env::args_os().any(|word| word == "exec")
         && let Ok(CommandLine { api, json, command: OnlyExec::Exec(arguments) }) = CommandLine::try_parse()
     {
-        return Arguments { api, json, command: commands::Command::Admin(admin::Command::Exec(arguments)) };
+        return Arguments {
+            api,
+            json,
+            command: commands::Command::Admin(admin::Command::Exec(arguments)),
+        };
     }
 
     // The layout by topic is built only if the first attempt fails, which means that help or an error will be printed.
@@ -62,17 +87,26 @@ pub(crate) fn parse() -> Arguments {
 fn with_topics(program: Command) -> Command {
     let commands = visible(&program);
     let heading = *program.get_styles().get_header();
-    let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let width = commands
+        .iter()
+        .map(|command| command.get_name().len())
+        .max()
+        .unwrap_or(0);
     let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
 
     for (topic, names) in TOPICS {
         // Each topic is rendered as a command of its own, so that clap wraps the descriptions for the terminal.
-        let rows = names.iter().filter_map(|name| commands.iter().find(|command| command.get_name() == *name));
+        let rows = names
+            .iter()
+            .filter_map(|name| commands.iter().find(|command| command.get_name() == *name));
         let rows = rows.map(|command| {
             Command::new(format!("{:width$}", command.get_name()))
                 .about(command.get_about().cloned().unwrap_or_default())
         });
-        let list = Command::new("").subcommands(rows).disable_help_subcommand(true).max_term_width(WIDTH_MAX);
+        let list = Command::new("")
+            .subcommands(rows)
+            .disable_help_subcommand(true)
+            .max_term_width(WIDTH_MAX);
         let list = list.help_template("{subcommands}").render_help();
         let _ = writeln!(template, "{heading}{topic}:{heading:#}\n{}", list.ansi());
     }
@@ -85,7 +119,11 @@ fn with_topics(program: Command) -> Command {
 fn visible(program: &Command) -> Vec<Command> {
     let mut program = program.clone();
     program.build();
-    program.get_subcommands().filter(|command| !command.is_hide_set()).cloned().collect()
+    program
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set())
+        .cloned()
+        .collect()
 }
 
 #[cfg(test)]
@@ -97,7 +135,10 @@ mod tests {
         let screen = with_topics(Arguments::command()).render_help().to_string();
         for command in visible(&Arguments::command()) {
             let name = command.get_name();
-            let rows = screen.lines().filter(|line| line.starts_with(&format!("  {name} "))).count();
+            let rows = screen
+                .lines()
+                .filter(|line| line.starts_with(&format!("  {name} ")))
+                .count();
             assert_eq!(rows, 1, "`{name}` needs exactly one place in TOPICS:\n{screen}");
         }
     }
@@ -107,7 +148,10 @@ mod tests {
     fn every_topic_lists_only_commands() {
         let commands = visible(&Arguments::command());
         for name in TOPICS.iter().flat_map(|(_, names)| *names) {
-            assert!(commands.iter().any(|command| command.get_name() == *name), "there is no command `{name}`");
+            assert!(
+                commands.iter().any(|command| command.get_name() == *name),
+                "there is no command `{name}`"
+            );
         }
     }
 }

@@ -30,7 +30,13 @@ use crate::error::Error;
 struct CommandLine<C: Subcommand> {
     /// Unix socket of the agent. Default: the first of /run/hearsay/agent.sock, $XDG_RUNTIME_DIR/hearsay/agent.sock and
     /// /tmp/hearsay-UID/agent.sock.
-    #[arg(long, global = true, env = "HEARSAY_API", value_name = "PATH", hide_env_values = true)]
+    #[arg(
+        long,
+        global = true,
+        env = "HEARSAY_API",
+        value_name = "PATH",
+        hide_env_values = true
+    )]
     api: Option<String>,
     /// Print what the API said, a line of JSON for each element.
     #[arg(long, global = true)]
@@ -67,7 +73,10 @@ fn run() -> Result<ExitCode, Error> {
     }
 
     let Arguments { api, json, command } = help::parse();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Error::failed)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(Error::failed)?;
     let result = runtime.block_on(command.run(api.map(PathBuf::from), json));
 
     // Do not wait for blocking tasks, because a pending read of standard input or a DNS lookup would delay the exit.

@@ -67,7 +67,11 @@ mod tests {
 
     #[test]
     fn columns_have_two_spaces_between_them_and_none_at_the_end() {
-        let rows = [["NAME", "STATE", "TAGS"], ["n1", "alive", ""], ["länger", "dead", "rack=1"]];
+        let rows = [
+            ["NAME", "STATE", "TAGS"],
+            ["n1", "alive", ""],
+            ["länger", "dead", "rack=1"],
+        ];
         let text = table(&rows.map(|row| row.map(str::to_owned)));
         assert_eq!(text, "NAME    STATE  TAGS\nn1      alive\nlänger  dead   rack=1");
     }

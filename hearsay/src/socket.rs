@@ -27,9 +27,19 @@ pub(crate) fn place() -> Result<PathBuf, Error> {
 
     let folder = own_folder();
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    let made =
-        made.and_then(|()| if is_safe(&folder) { Ok(()) } else { Err(io::Error::other("others can change it")) });
-    made.map_err(|error| Error::Failed(format!("cannot use {}: {error}. Name a socket with --api", folder.display())))?;
+    let made = made.and_then(|()| {
+        if is_safe(&folder) {
+            Ok(())
+        } else {
+            Err(io::Error::other("others can change it"))
+        }
+    });
+    made.map_err(|error| {
+        Error::Failed(format!(
+            "cannot use {}: {error}. Name a socket with --api",
+            folder.display()
+        ))
+    })?;
 
     Ok(folder.join(FILE))
 }
@@ -37,11 +47,18 @@ pub(crate) fn place() -> Result<PathBuf, Error> {
 /// Returns the socket for a command that names none: the first default socket that accepts a connection, if one does.
 pub(crate) fn find() -> PathBuf {
     let own = Some(own_folder()).filter(|folder| is_safe(folder));
-    let places: Vec<_> = [Some(SERVICE.into()), own].into_iter().flatten().map(|folder| folder.join(FILE)).collect();
+    let places: Vec<_> = [Some(SERVICE.into()), own]
+        .into_iter()
+        .flatten()
+        .map(|folder| folder.join(FILE))
+        .collect();
 
     let answers = |place: &&PathBuf| UnixStream::connect(place).is_ok();
     // If no socket answers, prefer one that exists, so that the caller's error message names that file.
-    let found = places.iter().find(answers).or_else(|| places.iter().find(|place| place.exists()));
+    let found = places
+        .iter()
+        .find(answers)
+        .or_else(|| places.iter().find(|place| place.exists()));
     found.unwrap_or(&places[0]).clone()
 }
 

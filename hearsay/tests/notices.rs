@@ -9,7 +9,12 @@ fn notices(program: &str, cargo: &str) -> (Vec<String>, String) {
     std::fs::write(file.path(), program).unwrap();
 
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/notices.sh");
-    let output = Command::new(script).arg("hearsay-cli").arg(file.path()).env("CARGO", cargo).output().unwrap();
+    let output = Command::new(script)
+        .arg("hearsay-cli")
+        .arg(file.path())
+        .env("CARGO", cargo)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -27,7 +32,10 @@ fn notices(program: &str, cargo: &str) -> (Vec<String>, String) {
 fn the_notices_cover_what_is_linked_and_name_a_foreign_crate() {
     // The script recognises the crates in a binary by the source paths that it contains.
     let (gaps, text) = notices("/registry/src/index/foreign-1.2.3/src/lib.rs", env!("CARGO"));
-    assert!(gaps.len() == 1 && gaps[0].ends_with("among them foreign-1.2.3"), "{gaps:?}");
+    assert!(
+        gaps.len() == 1 && gaps[0].ends_with("among them foreign-1.2.3"),
+        "{gaps:?}"
+    );
 
     for notice in [
         "======== tokio ",
@@ -42,7 +50,10 @@ fn the_notices_cover_what_is_linked_and_name_a_foreign_crate() {
     }
 
     for unlinked in ["seccompiler", "serde_derive", "windows-sys"] {
-        assert!(!text.contains(&format!("======== {unlinked} ")), "{unlinked} is not in the program");
+        assert!(
+            !text.contains(&format!("======== {unlinked} ")),
+            "{unlinked} is not in the program"
+        );
     }
 }
 

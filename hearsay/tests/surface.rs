@@ -17,7 +17,10 @@ fn commands_and_flags_are_still_offered() {
 /// Returns the contents of all files at or below `path` whose path `accept` approves.
 fn texts(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
     if path.is_dir() {
-        return fs::read_dir(path).unwrap().flat_map(|entry| texts(&entry.unwrap().path(), accept)).collect();
+        return fs::read_dir(path)
+            .unwrap()
+            .flat_map(|entry| texts(&entry.unwrap().path(), accept))
+            .collect();
     }
 
     Vec::from_iter(accept(path.to_str().unwrap()).then(|| fs::read_to_string(path).unwrap()))
@@ -37,7 +40,10 @@ fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, list_offer
             texts.iter().flat_map(|text| list_offers(text)).collect()
         });
 
-        assert!(offers.iter().any(|offer| offer == rest), "{line} is gone: see docs/compatibility.md");
+        assert!(
+            offers.iter().any(|offer| offer == rest),
+            "{line} is gone: see docs/compatibility.md"
+        );
     }
 }
 
@@ -109,7 +115,10 @@ fn grpc_methods_are_still_offered() {
         |path| path.ends_with(".proto"),
         |text| {
             let declarations = text.lines().filter_map(|line| line.trim().strip_prefix("rpc "));
-            declarations.filter_map(|rest| rest.split([' ', '(']).next()).map(str::to_owned).collect()
+            declarations
+                .filter_map(|rest| rest.split([' ', '(']).next())
+                .map(str::to_owned)
+                .collect()
         },
     );
 }

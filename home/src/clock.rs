@@ -15,7 +15,12 @@ const TICKS: ClockId = ClockId::Monotonic;
 
 /// Returns the present moment on both clocks, in milliseconds.
 pub(crate) fn now() -> Now {
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as i64);
+    let wall = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as i64);
     let ticks = clock_gettime(TICKS);
-    Now { wall, ticks: ticks.tv_sec * 1000 + ticks.tv_nsec / 1_000_000 }
+    Now {
+        wall,
+        ticks: ticks.tv_sec * 1000 + ticks.tv_nsec / 1_000_000,
+    }
 }

@@ -38,7 +38,11 @@ pub(crate) struct Secrets {
 impl Secrets {
     /// Reads the secrets, and creates those that are missing.
     pub(crate) fn open(data: &Path) -> Result<Self, Error> {
-        let identity = Identity::open(&data.join(IDENTITY), Some("localhost"), "give clients the new certificate.pem")?;
+        let identity = Identity::open(
+            &data.join(IDENTITY),
+            Some("localhost"),
+            "give clients the new certificate.pem",
+        )?;
         let path = data.join(CERTIFICATE);
         let public = identity.public_pem();
         if fs::read_to_string(&path).ok().as_ref() != Some(&public) {
@@ -46,7 +50,11 @@ impl Secrets {
         }
 
         let owner_key = read_or_create(&data.join(OWNER_KEY), MIN_KEY_LENGTH)?;
-        Ok(Self { owner_key, mqtt_password: read_or_create(&data.join(MQTT_PASSWORD), 1)?, identity })
+        Ok(Self {
+            owner_key,
+            mqtt_password: read_or_create(&data.join(MQTT_PASSWORD), 1)?,
+            identity,
+        })
     }
 }
 
@@ -62,7 +70,10 @@ pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<()
     if is_missing(&data.join(database)) {
         return Ok(());
     }
-    Err(Error(format!("{} is the folder of a {kind}: name another with --data", data.display())))
+    Err(Error(format!(
+        "{} is the folder of a {kind}: name another with --data",
+        data.display()
+    )))
 }
 
 /// Saves a text that is about to be replaced in a new file `NAME.replaced-N`, unless one of those files already holds
@@ -102,7 +113,9 @@ pub(crate) fn read_or_create(path: &Path, min_length: usize) -> Result<String, E
     let text = read_text(path).map_err(|error| invalid(error.to_string()))?;
     let secret = text.trim();
     if secret.len() < min_length || !secret.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
-        return Err(invalid(format!("it must be one line of {min_length} or more printable ASCII characters")));
+        return Err(invalid(format!(
+            "it must be one line of {min_length} or more printable ASCII characters"
+        )));
     }
     Ok(secret.to_owned())
 }

@@ -51,15 +51,21 @@ impl Http {
     /// Works like `new`, with `limit` as the timeout for the DNS lookup and the TCP and TLS handshakes together.
     pub(crate) fn with_timeout(tls: Option<Connector>, limit: Duration) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
-        Self(builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT).build(Dialer(tls, limit)))
+        Self(
+            builder
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .build(Dialer(tls, limit)),
+        )
     }
 
     /// Sends a request, and returns the response as soon as its headers have arrived, which must be within `limit`.
     pub(crate) async fn open(&self, request: Request<Body>, limit: Duration) -> Result<Response<Body>, Failure> {
         let response = timeout(limit, self.0.request(request)).await.map_err(|_| late(limit))?;
-        response
-            .map(|it| it.map(Body::new))
-            .map_err(|error| Failure { was_sent: !error.is_connect(), reason: cause(&error) })
+        response.map(|it| it.map(Body::new)).map_err(|error| Failure {
+            was_sent: !error.is_connect(),
+            reason: cause(&error),
+        })
     }
 
     /// Sends a request, and returns the response with its whole body, which must arrive within `limit`.
@@ -67,7 +73,10 @@ impl Http {
         let fetch = async {
             let (parts, body) = self.open(request, limit).await?.into_parts();
             let body = to_bytes(body, RESPONSE_MAX).await;
-            Ok(Response::from_parts(parts, body.map_err(|error| Failure { was_sent: true, reason: cause(&error) })?))
+            Ok(Response::from_parts(
+                parts,
+                body.map_err(|error| Failure { was_sent: true, reason: cause(&error) })?,
+            ))
         };
         timeout(limit, fetch).await.map_err(|_| late(limit))?
     }
@@ -75,12 +84,18 @@ impl Http {
 
 /// Returns the failure for a request that has timed out.
 fn late(limit: Duration) -> Failure {
-    Failure { was_sent: true, reason: format!("no response within {} s", limit.as_secs()) }
+    Failure {
+        was_sent: true,
+        reason: format!("no response within {} s", limit.as_secs()),
+    }
 }
 
 /// Returns the innermost error, which is the one that people can act on.
 fn cause(error: &(dyn std::error::Error + 'static)) -> String {
-    std::iter::successors(Some(error), |&error| error.source()).last().unwrap_or(error).to_string()
+    std::iter::successors(Some(error), |&error| error.source())
+        .last()
+        .unwrap_or(error)
+        .to_string()
 }
 
 /// Opens the connections of the pool. It holds the TLS connector, if any, and the timeout for connecting.

@@ -31,7 +31,10 @@ impl Keep {
     /// months.
     pub(crate) fn check(self) {
         if (60_000..3_600_000).contains(&self.readings()) {
-            warn!("--keep deletes readings after {} minutes. For months, write 6months", self.readings() / 60_000);
+            warn!(
+                "--keep deletes readings after {} minutes. For months, write 6months",
+                self.readings() / 60_000
+            );
         }
         if self.summaries() < self.readings() {
             usage_error("--keep-summaries is shorter than --keep, which is 90d by default: raise it, or lower --keep");

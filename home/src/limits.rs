@@ -23,7 +23,9 @@ pub(crate) struct Limits(Arc<Mutex<BTreeMap<&'static str, Counter>>>);
 impl Limits {
     /// Creates the counters. Those in `names` exist from the start, and others are created on first use.
     pub(crate) fn new(names: &[&'static str]) -> Self {
-        Self(Arc::new(Mutex::new(names.iter().map(|&name| (name, Counter::default())).collect())))
+        Self(Arc::new(Mutex::new(
+            names.iter().map(|&name| (name, Counter::default())).collect(),
+        )))
     }
 
     /// Counts that a limit was exceeded once more. `detail` is the message for the log.
@@ -54,9 +56,13 @@ impl Limits {
     /// and a count.
     pub(crate) fn write_metrics(&self, text: &mut String, totals: &[(&str, &str, u64)]) {
         let counters = self.lock();
-        let limits = counters.iter().map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
+        let limits = counters
+            .iter()
+            .map(|(limit, counter)| (format!("{{limit=\"{limit}\"}}"), counter.count));
         let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
-        let totals = totals.iter().map(|&(name, about, count)| (name, about, vec![(String::new(), count)]));
+        let totals = totals
+            .iter()
+            .map(|&(name, about, count)| (name, about, vec![(String::new(), count)]));
 
         for (name, about, values) in totals.chain([limits]) {
             let name = format!("hearsay_home_{name}_total");

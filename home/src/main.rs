@@ -129,21 +129,35 @@ struct Backup {
 fn main() -> ExitCode {
     let command = Command::parse();
 
-    let log = tracing_subscriber::fmt().with_writer(io::stderr).with_target(false).log_internal_errors(false);
+    let log = tracing_subscriber::fmt()
+        .with_writer(io::stderr)
+        .with_target(false)
+        .log_internal_errors(false);
     // The NATS client would log each failed attempt. The provider's message bus reports those failures itself.
     log.finish()
-        .with(Targets::new().with_default(LevelFilter::INFO).with_target("async_nats", LevelFilter::OFF))
+        .with(
+            Targets::new()
+                .with_default(LevelFilter::INFO)
+                .with_target("async_nats", LevelFilter::OFF),
+        )
         .init();
 
     let is_large = matches!(command, Command::Provider(_));
-    let runtime =
-        if is_large { Builder::new_multi_thread() } else { Builder::new_current_thread() }.enable_all().build();
-    let result = runtime.map_err(|error| Error(format!("cannot start: {error}"))).and_then(|runtime| {
-        let result = runtime.block_on(run(command));
-        // Waiting for background tasks could block, because a query or a DNS lookup may still be running.
-        runtime.shutdown_background();
-        result
-    });
+    let runtime = if is_large {
+        Builder::new_multi_thread()
+    } else {
+        Builder::new_current_thread()
+    }
+    .enable_all()
+    .build();
+    let result = runtime
+        .map_err(|error| Error(format!("cannot start: {error}")))
+        .and_then(|runtime| {
+            let result = runtime.block_on(run(command));
+            // Waiting for background tasks could block, because a query or a DNS lookup may still be running.
+            runtime.shutdown_background();
+            result
+        });
 
     result.map_or_else(
         |error| {
@@ -166,7 +180,11 @@ async fn run(command: Command) -> Result<(), Error> {
         Command::Backup(Backup { file, data }) => store::backup::backup(&data, &file),
         Command::Restore { backup, database: None } => store::backup::restore(&backup.file, &backup.data),
         Command::Restore { backup, database: Some(url) } => {
-            let url = if url == FROM_VARIABLE { std::env::var(DATABASE_VARIABLE).unwrap_or_default() } else { url };
+            let url = if url == FROM_VARIABLE {
+                std::env::var(DATABASE_VARIABLE).unwrap_or_default()
+            } else {
+                url
+            };
             provider::restore(&backup.file, &url).await
         }
     }
@@ -176,7 +194,9 @@ async fn run(command: Command) -> Result<(), Error> {
 fn period(text: &str) -> Result<i64, String> {
     let period =
         humantime::parse_duration(text.trim()).map_err(|error| format!("{error}: write 10s, 15m, 12h or 90d"))?;
-    let milliseconds = i64::try_from(period.as_millis()).ok().filter(|&milliseconds| milliseconds > 0);
+    let milliseconds = i64::try_from(period.as_millis())
+        .ok()
+        .filter(|&milliseconds| milliseconds > 0);
     milliseconds.ok_or_else(|| "it must be between 1ms and a million years".to_owned())
 }
 
@@ -188,7 +208,9 @@ fn switch() -> BoolishValueParser {
 /// Parses the value of a flag that may contain a secret, and exits if it is invalid. The value is not left to clap,
 /// because clap's error message would show it.
 fn secret_flag<T: FromStr<Err: Display>>(flag: &str, value: &str) -> T {
-    value.parse().unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
+    value
+        .parse()
+        .unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
 }
 
 /// Locks a mutex, even if it is poisoned.

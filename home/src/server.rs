@@ -25,16 +25,36 @@ use crate::mqtt::url::BrokerUrl;
 #[derive(clap::Args)]
 pub(crate) struct Apis {
     /// Address of the web UI and the REST API; uses TLS outside loopback
-    #[arg(long, env = "HEARSAY_HOME_HTTP", value_name = "IP:PORT", default_value = "0.0.0.0:7490")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_HTTP",
+        value_name = "IP:PORT",
+        default_value = "0.0.0.0:7490"
+    )]
     http: SocketAddr,
     /// Address of the gRPC API; uses TLS outside loopback
-    #[arg(long, env = "HEARSAY_HOME_GRPC", value_name = "IP:PORT", default_value = "0.0.0.0:7491")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_GRPC",
+        value_name = "IP:PORT",
+        default_value = "0.0.0.0:7491"
+    )]
     grpc: SocketAddr,
     /// Certificate chain (PEM) for both APIs, in place of the self-signed one
-    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE", value_name = "FILE", requires = "certificate_key")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_CERTIFICATE",
+        value_name = "FILE",
+        requires = "certificate_key"
+    )]
     certificate: Option<PathBuf>,
     /// Private key (PEM) of that certificate
-    #[arg(long, env = "HEARSAY_HOME_CERTIFICATE_KEY", value_name = "FILE", requires = "certificate")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_CERTIFICATE_KEY",
+        value_name = "FILE",
+        requires = "certificate"
+    )]
     certificate_key: Option<PathBuf>,
     /// Serve both APIs without TLS, for a reverse proxy on another machine
     #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::switch())]
@@ -56,7 +76,14 @@ impl Apis {
         let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
-        tasks.spawn(listener::serve_until(socket, certificate, router, Some(web::plain_router()), capacity, stop));
+        tasks.spawn(listener::serve_until(
+            socket,
+            certificate,
+            router,
+            Some(web::plain_router()),
+            capacity,
+            stop,
+        ));
         Ok(endpoint)
     }
 
@@ -91,7 +118,9 @@ impl Apis {
 /// Listens at an address that `flag` has set. Returns the listener and its actual address, whose port the system may
 /// have chosen.
 pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener, SocketAddr), Error> {
-    listener::bind(address).await.map_err(|error| Error(format!("{error} with {flag}")))
+    listener::bind(address)
+        .await
+        .map_err(|error| Error(format!("{error} with {flag}")))
 }
 
 /// Installs signal handlers, raises the limit on open files, and makes new files private. Returns a future that
@@ -121,7 +150,11 @@ pub(crate) fn announce(endpoints: &[(&str, &Endpoint)]) {
     let field =
         |(name, endpoint): &(&str, &Endpoint)| format!("\"{name}\":{}", serde_json::Value::from(&*endpoint.url));
     // A failed write is ignored, because the server is useful even if nobody reads its output.
-    let _ = writeln!(io::stdout(), "{{{}}}", endpoints.iter().map(field).collect::<Vec<_>>().join(","));
+    let _ = writeln!(
+        io::stdout(),
+        "{{{}}}",
+        endpoints.iter().map(field).collect::<Vec<_>>().join(",")
+    );
 }
 
 /// The URLs of one of this process's listeners, or of an external MQTT broker.
@@ -137,24 +170,41 @@ pub(crate) struct Endpoint {
 impl Endpoint {
     fn web(address: SocketAddr, certificate: Option<&Certificate>) -> Self {
         let fingerprint = certificate.map(Certificate::fingerprint);
-        Self { fingerprint, ..Self::new(if certificate.is_some() { "https" } else { "http" }, address) }
+        Self {
+            fingerprint,
+            ..Self::new(if certificate.is_some() { "https" } else { "http" }, address)
+        }
     }
 
     pub(crate) fn external(url: &BrokerUrl) -> Self {
-        Self { url: url.to_string(), outside: Vec::new(), fingerprint: None }
+        Self {
+            url: url.to_string(),
+            outside: Vec::new(),
+            fingerprint: None,
+        }
     }
 
     pub(crate) fn new(scheme: &str, address: SocketAddr) -> Self {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-        let ips = interfaces.filter(|it| it.is_oper_up() && !it.is_loopback()).map(|it| it.ip());
+        let ips = interfaces
+            .filter(|it| it.is_oper_up() && !it.is_loopback())
+            .map(|it| it.ip());
         let ips = ips.filter(|ip| address.ip().is_unspecified() && ip.is_ipv4());
         let outside = ips.map(|ip| format!("{scheme}://{ip}:{}", address.port())).collect();
-        Self { url: format!("{scheme}://{}", local(address)), outside, fingerprint: None }
+        Self {
+            url: format!("{scheme}://{}", local(address)),
+            outside,
+            fingerprint: None,
+        }
     }
 
     /// Returns the URLs that other machines can use or, if there are none, the URL for this machine.
     pub(crate) fn public(&self) -> &[String] {
-        if self.outside.is_empty() { std::slice::from_ref(&self.url) } else { &self.outside }
+        if self.outside.is_empty() {
+            std::slice::from_ref(&self.url)
+        } else {
+            &self.outside
+        }
     }
 }
 

@@ -39,20 +39,30 @@ impl Trust {
     /// provider are pinned, and the others become authorities.
     pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
         let (pinned, authorities): (Vec<_>, Vec<_>) = certificates.into_iter().partition(|certificate| {
-            let name = ServerName::try_from(SERVER_NAME).ok().zip(ParsedCertificate::try_from(certificate).ok());
+            let name = ServerName::try_from(SERVER_NAME)
+                .ok()
+                .zip(ParsedCertificate::try_from(certificate).ok());
             name.is_some_and(|(name, parsed)| verify_server_name(&parsed, &name).is_ok())
         });
 
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(base::pem::system_authorities());
         roots.add_parsable_certificates(authorities);
-        Self { pinned, roots, algorithms: provider().signature_verification_algorithms }
+        Self {
+            pinned,
+            roots,
+            algorithms: provider().signature_verification_algorithms,
+        }
     }
 
     /// Trusts one certificate only.
     pub(crate) fn pinned(certificate: &[u8]) -> Self {
         let algorithms = provider().signature_verification_algorithms;
-        Self { pinned: vec![certificate.to_vec().into()], roots: RootCertStore::empty(), algorithms }
+        Self {
+            pinned: vec![certificate.to_vec().into()],
+            roots: RootCertStore::empty(),
+            algorithms,
+        }
     }
 
     /// Trusts the certificates in the files of `--trust`, in addition to the system's authorities.
@@ -63,7 +73,10 @@ impl Trust {
 
     pub(crate) fn connector(self) -> io::Result<Connector> {
         let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let config = config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(Arc::new(self));
+        let config = config
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self));
         Ok(Connector(Arc::new(config.with_no_client_auth())))
     }
 }
@@ -112,12 +125,17 @@ impl Connector {
     /// Performs the TLS handshake with `host` on an open connection.
     pub(crate) async fn encrypt(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Ok(Box::new(TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await?))
+        Ok(Box::new(
+            TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await?,
+        ))
     }
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     base::pem::read_certificates(file).map_err(|error| {
-        Error(format!("cannot use --trust {}: {error}. Name a PEM file with a certificate", file.display()))
+        Error(format!(
+            "cannot use --trust {}: {error}. Name a PEM file with a certificate",
+            file.display()
+        ))
     })
 }

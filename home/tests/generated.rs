@@ -15,6 +15,9 @@ fn generated_code_is_up_to_date() {
     let committed = root.join("src/api/generated.rs");
     if fs::read_to_string(&committed).unwrap_or_default() != new {
         fs::write(&committed, new).unwrap();
-        panic!("proto/home.proto had changed. {} is new now: commit it", committed.display());
+        panic!(
+            "proto/home.proto had changed. {} is new now: commit it",
+            committed.display()
+        );
     }
 }

@@ -22,7 +22,11 @@ impl Leftovers {
 
 impl std::fmt::Display for Leftovers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if self.0.is_empty() { f.write_str("nothing") } else { f.write_str(&self.0.join(", ")) }
+        if self.0.is_empty() {
+            f.write_str("nothing")
+        } else {
+            f.write_str(&self.0.join(", "))
+        }
     }
 }
 
@@ -40,9 +44,15 @@ pub async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers
     netns::sweep(instance, &mut found).await?;
     docker::sweep(instance, &mut found).await?;
 
-    found.add(usize::from(ip::remove_link(&instance.interface(docker::PARENT)).await?), "pair of network interfaces");
+    found.add(
+        usize::from(ip::remove_link(&instance.interface(docker::PARENT)).await?),
+        "pair of network interfaces",
+    );
     let reflected = instance.interface(crate::reflector::standalone::PARENT);
-    found.add(usize::from(ip::remove_link(&reflected).await?), "pair of network interfaces");
+    found.add(
+        usize::from(ip::remove_link(&reflected).await?),
+        "pair of network interfaces",
+    );
 
     Ok(found)
 }

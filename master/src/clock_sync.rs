@@ -42,7 +42,10 @@ pub fn same_clock(boot_id: &str) -> bool {
 /// request is invalid. Returns `None` if no exchange is valid, or if the offset is too large for an `i64`.
 #[must_use]
 pub fn estimate(exchanges: &[Exchange]) -> Option<Offset> {
-    let best = exchanges.iter().filter(|e| e.received_ns >= e.sent_ns).min_by_key(|e| e.received_ns - e.sent_ns)?;
+    let best = exchanges
+        .iter()
+        .filter(|e| e.received_ns >= e.sent_ns)
+        .min_by_key(|e| e.received_ns - e.sent_ns)?;
     let round_trip = best.received_ns - best.sent_ns;
     let middle = i128::from(best.sent_ns) + i128::from(round_trip / 2);
     let offset = middle - i128::from(best.remote_ns);
@@ -59,10 +62,22 @@ mod tests {
     #[test]
     fn the_shortest_round_trip_decides() {
         let exchanges = [
-            Exchange { sent_ns: 1_000, remote_ns: 51_900, received_ns: 2_000 },
+            Exchange {
+                sent_ns: 1_000,
+                remote_ns: 51_900,
+                received_ns: 2_000,
+            },
             // The remote clock is 50,000 ns ahead. The request takes 40 ns, and the response 60 ns.
-            Exchange { sent_ns: 3_000, remote_ns: 53_040, received_ns: 3_100 },
-            Exchange { sent_ns: 5_000, remote_ns: 55_001, received_ns: 6_000 },
+            Exchange {
+                sent_ns: 3_000,
+                remote_ns: 53_040,
+                received_ns: 3_100,
+            },
+            Exchange {
+                sent_ns: 5_000,
+                remote_ns: 55_001,
+                received_ns: 6_000,
+            },
         ];
         assert_eq!(estimate(&exchanges), Some(Offset { offset_ns: -49_990, error_ns: 50 }));
     }
@@ -72,16 +87,26 @@ mod tests {
         for there in [0, 1, 50, 99, 100] {
             for skew in [-7_000_i64, 0, 7_001] {
                 let remote = (1_000_000 + there) as i64 + skew;
-                let exchange = Exchange { sent_ns: 1_000_000, remote_ns: remote as u64, received_ns: 1_000_100 };
+                let exchange = Exchange {
+                    sent_ns: 1_000_000,
+                    remote_ns: remote as u64,
+                    received_ns: 1_000_100,
+                };
                 let got = estimate(&[exchange]).expect("the exchange is valid");
-                assert!((got.offset_ns + skew).unsigned_abs() <= got.error_ns, "{there} {skew} {got:?}");
+                assert!(
+                    (got.offset_ns + skew).unsigned_abs() <= got.error_ns,
+                    "{there} {skew} {got:?}"
+                );
             }
         }
     }
 
     #[test]
     fn an_answer_before_its_question_counts_for_nothing() {
-        assert_eq!(estimate(&[Exchange { sent_ns: 10, remote_ns: 10, received_ns: 9 }]), None);
+        assert_eq!(
+            estimate(&[Exchange { sent_ns: 10, remote_ns: 10, received_ns: 9 }]),
+            None
+        );
         assert_eq!(estimate(&[]), None);
     }
 

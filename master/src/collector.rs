@@ -169,7 +169,10 @@ pub struct Roster(Arc<Mutex<BTreeMap<String, SocketAddr>>>);
 impl Roster {
     /// Accepts a node of this name and address from now on.
     pub fn expect(&self, name: &str, addr: SocketAddr) {
-        self.0.lock().expect("no holder of this lock panics").insert(name.to_owned(), addr);
+        self.0
+            .lock()
+            .expect("no holder of this lock panics")
+            .insert(name.to_owned(), addr);
     }
 
     /// Returns the reason to refuse a node with this name and address, or `None` if the node is expected.
@@ -206,8 +209,18 @@ impl Collector {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
         let (send, notices) = mpsc::channel(NOTICES_MAX);
-        let server = Server { roster, token: token.clone(), notices: send, ids: Arc::default() };
-        Ok(Self { addr, token, accept: tokio::spawn(accept(listener, server)), notices })
+        let server = Server {
+            roster,
+            token: token.clone(),
+            notices: send,
+            ids: Arc::default(),
+        };
+        Ok(Self {
+            addr,
+            token,
+            accept: tokio::spawn(accept(listener, server)),
+            notices,
+        })
     }
 
     /// Returns the token that a node has to know.
@@ -236,7 +249,10 @@ impl Collector {
 
     /// Waits for the next notice or extended report.
     pub(crate) async fn next_any(&mut self) -> AnyNotice {
-        self.notices.recv().await.expect("the accepting task holds a sender and ends only when self is dropped")
+        self.notices
+            .recv()
+            .await
+            .expect("the accepting task holds a sender and ends only when self is dropped")
     }
 
     /// Returns the next notice if one is already queued, and discards extended reports on the way.
@@ -327,17 +343,30 @@ impl Server {
                 return self.refuse(peer, None, reason).await;
             }
             Err(_) => {
-                return self.refuse(peer, None, format!("it sent no Hello with a proof within {HELLO_LIMIT:?}")).await;
+                return self
+                    .refuse(
+                        peer,
+                        None,
+                        format!("it sent no Hello with a proof within {HELLO_LIMIT:?}"),
+                    )
+                    .await;
             }
         };
 
         lines.set_length_max(event_log::control::LINE_MAX);
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
-        orders.try_send(Any::Basic(Order::Welcome)).expect("the queue is empty and holds more than one");
+        orders
+            .try_send(Any::Basic(Order::Welcome))
+            .expect("the queue is empty and holds more than one");
         let Hello { name, addr, boot_id, life, is_extended, minor } = hello;
         let link = Link { id, orders, is_extended, minor };
-        if self.notices.send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link })).await.is_err() {
+        if self
+            .notices
+            .send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link }))
+            .await
+            .is_err()
+        {
             return;
         }
 
@@ -352,7 +381,10 @@ impl Server {
         if let Some(reason) = offence {
             self.refuse(peer, Some(name.clone()), reason).await;
         }
-        let _ = self.notices.send(Any::Basic(Notice::Closed { name, link: id, at_ns })).await;
+        let _ = self
+            .notices
+            .send(Any::Basic(Notice::Closed { name, link: id, at_ns }))
+            .await;
     }
 
     /// Reads the Hello and demands a proof. Returns `None` if the peer left without sending anything, and an error if
@@ -362,7 +394,9 @@ impl Server {
         lines: &mut LineReader<OwnedReadHalf>,
         write: &mut OwnedWriteHalf,
     ) -> Result<Option<Hello>, String> {
-        let Some(line) = lines.next().await.map_err(|error| error.to_string())? else { return Ok(None) };
+        let Some(line) = lines.next().await.map_err(|error| error.to_string())? else {
+            return Ok(None);
+        };
         let report = parse(line)?;
         let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
 
@@ -378,8 +412,17 @@ impl Server {
             return Err(objection);
         }
 
-        self.demand_proof(lines, write).await.map_err(|reason| format!("{name} is not proven: {reason}"))?;
-        Ok(Some(Hello { name, addr, boot_id, life, is_extended, minor: schema.minor }))
+        self.demand_proof(lines, write)
+            .await
+            .map_err(|reason| format!("{name} is not proven: {reason}"))?;
+        Ok(Some(Hello {
+            name,
+            addr,
+            boot_id,
+            life,
+            is_extended,
+            minor: schema.minor,
+        }))
     }
 
     /// Challenges the peer to prove that it knows the token, and returns an error if it cannot. Otherwise proves to the
@@ -390,9 +433,15 @@ impl Server {
         write: &mut OwnedWriteHalf,
     ) -> Result<(), String> {
         let ours = token::challenge();
-        send_line(write, &Order::Challenge { challenge: ours }).await.map_err(|error| error.to_string())?;
+        send_line(write, &Order::Challenge { challenge: ours })
+            .await
+            .map_err(|error| error.to_string())?;
 
-        let line = lines.next().await.map_err(|error| error.to_string())?.ok_or("it left")?;
+        let line = lines
+            .next()
+            .await
+            .map_err(|error| error.to_string())?
+            .ok_or("it left")?;
         let Report::Proof { challenge, proof } = parse(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
         };
@@ -401,7 +450,9 @@ impl Server {
         }
 
         let proof = self.token.prove(Side::Master, &challenge, &ours);
-        send_line(write, &Order::Proof { proof }).await.map_err(|error| error.to_string())
+        send_line(write, &Order::Proof { proof })
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Forwards reports until the connection ends. Returns a description of the protocol violation that ended it, or
@@ -446,7 +497,10 @@ impl Server {
 
     /// Notifies the conductor that a peer was refused.
     async fn refuse(&self, peer: SocketAddr, name: Option<String>, reason: String) {
-        let _ = self.notices.send(Any::Basic(Notice::Refused { peer, name, reason })).await;
+        let _ = self
+            .notices
+            .send(Any::Basic(Notice::Refused { peer, name, reason }))
+            .await;
     }
 }
 
@@ -497,7 +551,15 @@ mod tests {
         roster.expect("n001", addr);
 
         assert_eq!(roster.objection("n001", addr), None);
-        assert!(roster.objection("n001", other).is_some_and(|reason| reason.contains("not at 127.77.0.2:7400")));
-        assert!(roster.objection("n002", addr).is_some_and(|reason| reason.contains("\"n002\"")));
+        assert!(
+            roster
+                .objection("n001", other)
+                .is_some_and(|reason| reason.contains("not at 127.77.0.2:7400"))
+        );
+        assert!(
+            roster
+                .objection("n002", addr)
+                .is_some_and(|reason| reason.contains("\"n002\""))
+        );
     }
 }

@@ -204,7 +204,11 @@ fn ranges(nodes: &[usize]) -> String {
     let mut rest = nodes;
 
     while let Some(&first) = rest.first() {
-        let length = rest.iter().zip(first..).take_while(|(node, expected)| **node == *expected).count();
+        let length = rest
+            .iter()
+            .zip(first..)
+            .take_while(|(node, expected)| **node == *expected)
+            .count();
         let last = rest[length - 1];
         let range = match length {
             1 => name(first),

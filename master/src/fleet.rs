@@ -169,7 +169,11 @@ impl Fleet {
     /// Returns the names of the nodes for which `wanted` is true, in order of their index.
     #[must_use]
     pub fn names(&self, wanted: impl Fn(&Node) -> bool) -> Vec<&str> {
-        self.nodes.iter().filter(|node| wanted(node)).map(|node| node.name.as_str()).collect()
+        self.nodes
+            .iter()
+            .filter(|node| wanted(node))
+            .map(|node| node.name.as_str())
+            .collect()
     }
 
     /// Marks the nodes whose sleep or partition is over at `now` as alive. Returns true if there was such a node.
@@ -225,8 +229,14 @@ mod tests {
     #[test]
     fn sleepers_and_the_cut_off_are_waited_for_but_start_no_events() {
         let later = Instant::now() + Duration::from_secs(9);
-        let states =
-            [State::Alive, State::Asleep(later), State::CutOff(later), State::Left, State::Crashed, State::Joining];
+        let states = [
+            State::Alive,
+            State::Asleep(later),
+            State::CutOff(later),
+            State::Left,
+            State::Crashed,
+            State::Joining,
+        ];
         let fleet = fleet(&states);
 
         assert_eq!(fleet.living(), ["n001", "n002", "n003", "n006"]);
@@ -256,7 +266,10 @@ mod tests {
     fn nodes_stay_in_order_of_their_index_beyond_a_thousand() {
         let mut fleet = Fleet::default();
         for index in 0..1_002 {
-            fleet.add(event_log::plan::node_name(index), SocketAddr::from(([127, 77, 0, 1], 7400)));
+            fleet.add(
+                event_log::plan::node_name(index),
+                SocketAddr::from(([127, 77, 0, 1], 7400)),
+            );
         }
         assert_eq!(fleet.living()[999..], ["n1000", "n1001", "n1002"]);
     }

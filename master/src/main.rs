@@ -122,7 +122,9 @@ impl From<BackendName> for Choice {
 
 /// Parses the numeric `user:group` of `--owner`.
 fn parse_owner(text: &str) -> Result<(u32, u32), String> {
-    let parsed = text.split_once(':').and_then(|(user, group)| Some((user.parse().ok()?, group.parse().ok()?)));
+    let parsed = text
+        .split_once(':')
+        .and_then(|(user, group)| Some((user.parse().ok()?, group.parse().ok()?)));
     parsed.ok_or_else(|| format!("{text:?} is not user:group in numbers"))
 }
 
@@ -134,12 +136,12 @@ async fn main() -> ExitCode {
         Task::Run(run) => run_plan(*run).await,
         Task::Clean(common) => clean_up(&common.instance).await,
         Task::Check { plan } => check(&plan),
-        Task::Reflect { options, instance } => {
-            reflector::standalone::run(&instance, &options).await.map_err(Into::into)
-        }
-        Task::Standby { options, node_binary } => {
-            standby::run(&options, &node_binary.unwrap_or_else(agent_beside)).await.map_err(Into::into)
-        }
+        Task::Reflect { options, instance } => reflector::standalone::run(&instance, &options)
+            .await
+            .map_err(Into::into),
+        Task::Standby { options, node_binary } => standby::run(&options, &node_binary.unwrap_or_else(agent_beside))
+            .await
+            .map_err(Into::into),
     };
 
     match result {
@@ -177,7 +179,9 @@ async fn run_plan(run: Run) -> Result<(), LaunchError> {
 
 /// Returns the default path of the nodes' executable: `hearsay-node` in the folder of this executable.
 fn agent_beside() -> PathBuf {
-    std::env::current_exe().unwrap_or_default().with_file_name("hearsay-node")
+    std::env::current_exe()
+        .unwrap_or_default()
+        .with_file_name("hearsay-node")
 }
 
 /// Removes what a killed master of this instance left behind, and prints what was removed.
@@ -192,18 +196,29 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
-    for line in event_log::plan::network::describe_files(path).into_iter().chain(plan.describe_edge_files()) {
+    for line in event_log::plan::network::describe_files(path)
+        .into_iter()
+        .chain(plan.describe_edge_files())
+    {
         let _ = writeln!(std::io::stderr(), "{line}");
     }
     plan.check_any_backend(path)?;
 
     let runs = plan.runs();
     let repeat = plan.extensions.repeat;
-    let mut text =
-        format!("{} is a valid plan: {} runs of {} events\n", path.display(), runs.len(), plan.plan.events.count);
+    let mut text = format!(
+        "{} is a valid plan: {} runs of {} events\n",
+        path.display(),
+        runs.len(),
+        plan.plan.events.count
+    );
     for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {
         let faults = plan.describe_faults(&key.setting);
-        let faults = if faults.is_empty() { String::new() } else { format!(": {}", faults.join("; ")) };
+        let faults = if faults.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", faults.join("; "))
+        };
         text += &format!("  {} nodes, {}{faults}\n", key.size, key.setting);
     }
     if repeat > 1 {
@@ -219,5 +234,8 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
 fn raise_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
+    let _ = setrlimit(
+        Resource::Nofile,
+        Rlimit { current: limit.maximum, maximum: limit.maximum },
+    );
 }

@@ -144,11 +144,15 @@ impl Store {
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
     pub fn flush(&mut self) -> Result<(), StoreError> {
-        self.writer.flush().map_err(|source| StoreError { path: self.path.clone(), source })
+        self.writer
+            .flush()
+            .map_err(|source| StoreError { path: self.path.clone(), source })
     }
 
     fn put(&mut self, line: &Line) -> Result<bool, StoreError> {
-        self.writer.write(line).map_err(|source| StoreError { path: self.path.clone(), source })
+        self.writer
+            .write(line)
+            .map_err(|source| StoreError { path: self.path.clone(), source })
     }
 }
 
@@ -193,7 +197,10 @@ impl Kept {
 fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
     let mut log = File::options().read(true).write(true).open(path)?;
     if log.metadata()?.len() > offset {
-        let mut discarded = File::options().create(true).append(true).open(path.with_file_name(DISCARDED))?;
+        let mut discarded = File::options()
+            .create(true)
+            .append(true)
+            .open(path.with_file_name(DISCARDED))?;
         log.seek(SeekFrom::Start(offset))?;
         // Every line is written with a line break, even a last line that a killed master left incomplete.
         for line in BufReader::new(&log).split(b'\n') {
@@ -218,7 +225,13 @@ mod tests {
     fn manifest() -> Manifest {
         let plan = Plan::parse("p", "name = \"p\"\n[cluster]\nsizes = [2]\n").expect("the plan is valid");
         let build = Build { commit: "unknown".to_owned(), dirty: false };
-        describe("p-local-x".to_owned(), &plan, Backend::Local, build, std::time::SystemTime::UNIX_EPOCH)
+        describe(
+            "p-local-x".to_owned(),
+            &plan,
+            Backend::Local,
+            build,
+            std::time::SystemTime::UNIX_EPOCH,
+        )
     }
 
     #[test]
@@ -227,12 +240,21 @@ mod tests {
         for name in ["p-local-1", "p-local-2"] {
             let folder = create_folder(out.path(), name, "name = \"p\"").expect("the folder is new");
             assert!(folder.join("nodes").is_dir());
-            assert_eq!(fs::read_to_string(out.path().join("latest/plan.toml")).expect("a file"), "name = \"p\"");
-            assert_eq!(fs::read_link(out.path().join("latest")).expect("a link"), Path::new(name));
+            assert_eq!(
+                fs::read_to_string(out.path().join("latest/plan.toml")).expect("a file"),
+                "name = \"p\""
+            );
+            assert_eq!(
+                fs::read_link(out.path().join("latest")).expect("a link"),
+                Path::new(name)
+            );
         }
 
         let again = create_folder(out.path(), "p-local-1", "");
-        assert!(again.is_err_and(|error| error.to_string().contains("p-local-1")), "a result is never overwritten");
+        assert!(
+            again.is_err_and(|error| error.to_string().contains("p-local-1")),
+            "a result is never overwritten"
+        );
     }
 
     #[test]
@@ -242,27 +264,44 @@ mod tests {
         let mut store = Store::create(&folder, &manifest()).expect("the file is new");
         let record = |number| Record { number, at_ns: 1, what: RecordBody::NodeStopped };
 
-        store.tell(RecordBody::Warning { text: "w".to_owned() }).expect("written");
+        store
+            .tell(RecordBody::Warning { text: "w".to_owned() })
+            .expect("written");
         assert!(store.node_record("n001", record(0)).expect("written"));
-        assert!(!store.node_record("n001", record(0)).expect("written"), "a repeat is dropped");
+        assert!(
+            !store.node_record("n001", record(0)).expect("written"),
+            "a repeat is dropped"
+        );
         assert_eq!(store.next("n001"), 1);
 
         store.restart("n001");
         store.begin_run(1);
-        assert!(store.node_record("n001", record(0)).expect("written"), "a new life counts from 0");
-        store.tell_at(77, RecordBody::RunEnded { complete: true }).expect("written");
+        assert!(
+            store.node_record("n001", record(0)).expect("written"),
+            "a new life counts from 0"
+        );
+        store
+            .tell_at(77, RecordBody::RunEnded { complete: true })
+            .expect("written");
         store.flush().expect("flushed");
 
         let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
         assert_eq!(log.manifest, manifest_with(&log.manifest));
-        let told: Vec<(u32, &str, u64)> =
-            log.lines.iter().map(|line| (line.run, line.node.as_str(), line.record.number)).collect();
+        let told: Vec<(u32, &str, u64)> = log
+            .lines
+            .iter()
+            .map(|line| (line.run, line.node.as_str(), line.record.number))
+            .collect();
         assert_eq!(told, [(0, MASTER, 0), (0, "n001", 0), (1, "n001", 0), (1, MASTER, 1)]);
         assert_eq!(log.lines[3].record.at_ns, 77);
     }
 
     /// Returns the test's manifest with the times and the load of `stored`.
     fn manifest_with(stored: &Manifest) -> Manifest {
-        Manifest { started_ns: stored.started_ns, machine: stored.machine.clone(), ..manifest() }
+        Manifest {
+            started_ns: stored.started_ns,
+            machine: stored.machine.clone(),
+            ..manifest()
+        }
     }
 }

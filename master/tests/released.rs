@@ -21,10 +21,16 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
         let mut valid = 0;
         let mut refused = 0;
         let with_subfolders = |path: std::path::PathBuf| if path.is_dir() { entries(&path) } else { vec![path] };
-        for plan in entries(&copy.path().join("plans")).into_iter().flat_map(with_subfolders) {
+        for plan in entries(&copy.path().join("plans"))
+            .into_iter()
+            .flat_map(with_subfolders)
+        {
             let command = format!("check {}", plan.strip_prefix(&copy).unwrap().display());
             if command.contains("sqrt-tree") || command.contains("median-counter") {
-                assert_contains(&run(PROGRAM, &copy, &command, 1), "upgrade steps in docs/compatibility.md");
+                assert_contains(
+                    &run(PROGRAM, &copy, &command, 1),
+                    "upgrade steps in docs/compatibility.md",
+                );
                 refused += 1;
             } else if command.ends_with(".toml") {
                 assert_contains(&run(PROGRAM, &copy, &command, 0), "is a valid plan");
@@ -40,17 +46,27 @@ fn shipped_plans_are_valid_unless_their_strategy_was_removed() {
 fn retired_keys_warn_where_they_change_nothing_and_are_refused_otherwise() {
     let folder = tempfile::tempdir().unwrap();
     let check = |line: &str, code| {
-        std::fs::write(folder.path().join("p.toml"), format!("\u{feff}{PLAN}{line}\n").replace('\n', "\r\n")).unwrap();
+        std::fs::write(
+            folder.path().join("p.toml"),
+            format!("\u{feff}{PLAN}{line}\n").replace('\n', "\r\n"),
+        )
+        .unwrap();
         run(PROGRAM, &folder, "check p.toml", code)
     };
     let switches = |value| ["buddy_system", "self_doubt", "helpers_confirm"].map(|key| format!("{key} = {value}"));
     let limits = ["ordered_max = 9", "ordered_wait = \"5s\"", "split_max = 4"].map(String::from);
     for line in [switches(true), limits].concat() {
         assert_contains(&check(&line, 0), &format!("warning: p.toml:5: {line} is retired"));
-        assert_eq!(Plan::load(&folder.path().join("p.toml")).unwrap(), Plan::parse("p", PLAN).unwrap());
+        assert_eq!(
+            Plan::load(&folder.path().join("p.toml")).unwrap(),
+            Plan::parse("p", PLAN).unwrap()
+        );
     }
     for line in switches(false).into_iter().chain(["fanout = \"aging\"".to_owned()]) {
         assert_contains(&check(&line, 1), &format!("p.toml:5: {line} was removed"));
     }
-    assert_contains(&check("self_doubt = true\nfanuot = 1", 1), "p.toml:6: fanuot = 1: unknown key");
+    assert_contains(
+        &check("self_doubt = true\nfanuot = 1", 1),
+        "p.toml:6: fanuot = 1: unknown key",
+    );
 }

@@ -66,10 +66,21 @@ impl core::str::FromStr for Rate {
         let unit = unit.trim().replace("bps", "bit/s").replace("Bps", "B/s");
         let unit = if unit.ends_with("bit") { unit + "/s" } else { unit };
         let is_named = |name: &str| name.eq_ignore_ascii_case(&unit) && name.contains('B') == unit.contains('B');
-        let factor = UNITS.iter().find(|(name, _)| is_named(name)).map(|(_, factor)| *factor as f64);
+        let factor = UNITS
+            .iter()
+            .find(|(name, _)| is_named(name))
+            .map(|(_, factor)| *factor as f64);
 
-        let Some(bits) = number.trim().parse::<f64>().ok().zip(factor).map(|(number, factor)| number * factor) else {
-            return Err(format!("{text:?} is not a rate such as \"500kbit/s\", \"10Mbit/s\" or \"125kB/s\""));
+        let Some(bits) = number
+            .trim()
+            .parse::<f64>()
+            .ok()
+            .zip(factor)
+            .map(|(number, factor)| number * factor)
+        else {
+            return Err(format!(
+                "{text:?} is not a rate such as \"500kbit/s\", \"10Mbit/s\" or \"125kB/s\""
+            ));
         };
 
         if !(1e3..=1e12).contains(&bits) {
@@ -95,7 +106,10 @@ impl From<Rate> for String {
 
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, factor) = UNITS[..3].iter().find(|(_, factor)| self.0 >= *factor).unwrap_or(&UNITS[3]);
+        let (name, factor) = UNITS[..3]
+            .iter()
+            .find(|(_, factor)| self.0 >= *factor)
+            .unwrap_or(&UNITS[3]);
         write!(f, "{}{name}", self.0 as f64 / *factor as f64)
     }
 }
@@ -115,9 +129,13 @@ pub struct BandwidthCounts {
 impl BandwidthCounts {
     /// Returns the counts that are not zero, each with the name that it has in an experiment's records.
     pub fn named(self) -> impl Iterator<Item = (&'static str, u64)> {
-        [("bandwidth_passed", self.passed), ("bandwidth_dropped", self.dropped), ("bandwidth_wait_ns", self.wait_ns)]
-            .into_iter()
-            .filter(|(_, count)| *count > 0)
+        [
+            ("bandwidth_passed", self.passed),
+            ("bandwidth_dropped", self.dropped),
+            ("bandwidth_wait_ns", self.wait_ns),
+        ]
+        .into_iter()
+        .filter(|(_, count)| *count > 0)
     }
 }
 
@@ -156,10 +174,33 @@ mod tests {
 
     #[test]
     fn rates_are_read_as_people_write_them() {
-        for text in ["1Mbit/s", "1 Mbit/s", "1mbit", "1Mbps", "1000kbit/s", "1000 Kbps", "125kB/s", "0.125 MBps"] {
-            assert_eq!(text.parse::<Rate>().map(String::from).as_deref(), Ok("1Mbit/s"), "{text}");
+        for text in [
+            "1Mbit/s",
+            "1 Mbit/s",
+            "1mbit",
+            "1Mbps",
+            "1000kbit/s",
+            "1000 Kbps",
+            "125kB/s",
+            "0.125 MBps",
+        ] {
+            assert_eq!(
+                text.parse::<Rate>().map(String::from).as_deref(),
+                Ok("1Mbit/s"),
+                "{text}"
+            );
         }
-        for text in ["", "10", "Mbit/s", "1Mb/s", "1MiB/s", "-1Mbit/s", "999bit/s", "NaNbit/s", "1001Gbit/s"] {
+        for text in [
+            "",
+            "10",
+            "Mbit/s",
+            "1Mb/s",
+            "1MiB/s",
+            "-1Mbit/s",
+            "999bit/s",
+            "NaNbit/s",
+            "1001Gbit/s",
+        ] {
             assert!(text.parse::<Rate>().is_err(), "{text}");
         }
         for bits in [1_000, 1_001, 1_234_567, 999_999_999, 1_000_000_001] {

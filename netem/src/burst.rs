@@ -46,7 +46,11 @@ impl Burst {
     /// # Errors
     /// [`BurstError::Length`] if the length is not between 1 and one million.
     pub fn new(length: f64) -> Result<Self, BurstError> {
-        if (1.0..=LENGTH_MAX).contains(&length) { Ok(Self(length)) } else { Err(BurstError::Length(length)) }
+        if (1.0..=LENGTH_MAX).contains(&length) {
+            Ok(Self(length))
+        } else {
+            Err(BurstError::Length(length))
+        }
     }
 
     /// Returns the mean length.
@@ -68,7 +72,11 @@ impl Burst {
         // The small margin keeps a rounding error from refusing the exact limit, such as 0.8 with bursts of 4.
         let least = probability / (1.0 - probability) - 1e-9;
         if self.0 < least {
-            return Err(BurstError::TooShort { length: self.0, probability, least: (least * 100.0).ceil() / 100.0 });
+            return Err(BurstError::TooShort {
+                length: self.0,
+                probability,
+                least: (least * 100.0).ceil() / 100.0,
+            });
         }
         Ok(())
     }
@@ -106,7 +114,12 @@ impl Chain {
         let p = probability.value();
         let end = 1.0 / burst.0;
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-        Self { begin: p * end / (1.0 - p), end, losing: unit(&mut rng) < p, rng }
+        Self {
+            begin: p * end / (1.0 - p),
+            end,
+            losing: unit(&mut rng) < p,
+            rng,
+        }
     }
 
     /// Advances the chain by one datagram, and returns true if that datagram is lost.

@@ -97,29 +97,39 @@ mod tests {
     fn delay(mean_ms: u32, jitter_ms: u32, distribution: Distribution) -> Delay {
         let mean = Span::from_millis(mean_ms);
         let jitter = Span::from_millis(jitter_ms);
-        Delay { mean, jitter, distribution, direction: Direction::Out }
+        Delay {
+            mean,
+            jitter,
+            distribution,
+            direction: Direction::Out,
+        }
     }
 
     /// Draws delays with a fixed seed, in milliseconds.
     fn draws(delay: &Delay) -> Vec<f64> {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(11);
-        (0..DRAWS).map(|_| sample(delay, &mut rng).as_secs_f64() * 1e3).collect()
+        (0..DRAWS)
+            .map(|_| sample(delay, &mut rng).as_secs_f64() * 1e3)
+            .collect()
     }
 
     fn mean_and_deviation(values: &[f64]) -> (f64, f64) {
         let n = values.len() as f64;
         let mean = values.iter().sum::<f64>() / n;
-        (mean, (values.iter().map(|x| (x - mean) * (x - mean)).sum::<f64>() / (n - 1.0)).sqrt())
+        (
+            mean,
+            (values.iter().map(|x| (x - mean) * (x - mean)).sum::<f64>() / (n - 1.0)).sqrt(),
+        )
     }
 
     /// Returns the largest distance between the empirical distribution of `values` and `cdf` (Kolmogorov-Smirnov).
     fn distance(mut values: Vec<f64>, cdf: impl Fn(f64) -> f64) -> f64 {
         values.sort_by(f64::total_cmp);
         let n = values.len() as f64;
-        values
-            .iter()
-            .enumerate()
-            .fold(0.0, |d: f64, (i, &x)| d.max((cdf(x) - i as f64 / n).abs()).max(((i + 1) as f64 / n - cdf(x)).abs()))
+        values.iter().enumerate().fold(0.0, |d: f64, (i, &x)| {
+            d.max((cdf(x) - i as f64 / n).abs())
+                .max(((i + 1) as f64 / n - cdf(x)).abs())
+        })
     }
 
     /// Returns the critical value of the Kolmogorov-Smirnov distance for `DRAWS` values, at a level of 0.1 %.
@@ -169,7 +179,10 @@ mod tests {
         let (mean, _) = mean_and_deviation(&values);
         let expected = expected_mean(&wide).as_secs_f64() * 1e3;
         assert!((expected - 20.0 * 1.083_315).abs() < 1e-3, "expected mean {expected}");
-        assert!((mean - expected).abs() < 4.0 * 18.0 / f64::from(DRAWS).sqrt(), "mean {mean}");
+        assert!(
+            (mean - expected).abs() < 4.0 * 18.0 / f64::from(DRAWS).sqrt(),
+            "mean {mean}"
+        );
     }
 
     #[test]
@@ -177,13 +190,19 @@ mod tests {
         for (jitter, percent) in [(5_000, 0.000_7), (6_667, 0.012_7), (10_000, 0.425), (20_000, 8.332)] {
             let delay = delay(20_000, jitter, Distribution::Normal);
             let raised = (expected_mean(&delay).as_secs_f64() / 20.0 - 1.0) * 100.0;
-            assert!((raised - percent).abs() < 0.001 + percent * 0.01, "jitter {jitter}: raised by {raised} %");
+            assert!(
+                (raised - percent).abs() < 0.001 + percent * 0.01,
+                "jitter {jitter}: raised by {raised} %"
+            );
         }
 
         for distribution in [Distribution::Fixed, Distribution::Uniform] {
             assert_eq!(expected_mean(&delay(20, 0, distribution)), Duration::from_millis(20));
         }
-        assert_eq!(expected_mean(&delay(50, 20, Distribution::Uniform)), Duration::from_millis(50));
+        assert_eq!(
+            expected_mean(&delay(50, 20, Distribution::Uniform)),
+            Duration::from_millis(50)
+        );
     }
 
     #[test]
@@ -193,11 +212,17 @@ mod tests {
 
         // A quarter of −20..60 lies below zero. The rest has its mean at 30 ms, and 30 · 3/4 = 22.5.
         let zeros = values.iter().filter(|&&ms| ms == 0.0).count() as f64 / f64::from(DRAWS);
-        assert!((zeros - 0.25).abs() < 4.0 * (0.25 * 0.75 / f64::from(DRAWS)).sqrt(), "{zeros} were cut");
+        assert!(
+            (zeros - 0.25).abs() < 4.0 * (0.25 * 0.75 / f64::from(DRAWS)).sqrt(),
+            "{zeros} were cut"
+        );
 
         assert_eq!(expected_mean(&wide), Duration::from_micros(22_500));
         let (mean, deviation) = mean_and_deviation(&values);
-        assert!((mean - 22.5).abs() < 4.0 * deviation / f64::from(DRAWS).sqrt(), "mean {mean}");
+        assert!(
+            (mean - 22.5).abs() < 4.0 * deviation / f64::from(DRAWS).sqrt(),
+            "mean {mean}"
+        );
     }
 
     #[test]
@@ -207,10 +232,18 @@ mod tests {
         let uniform = delay(50, 20, Distribution::Uniform);
 
         let drawn: Vec<u128> = (0..3)
-            .flat_map(|_| [sample(&normal, &mut rng).as_nanos(), sample(&uniform, &mut rng).as_nanos()])
+            .flat_map(|_| {
+                [
+                    sample(&normal, &mut rng).as_nanos(),
+                    sample(&uniform, &mut rng).as_nanos(),
+                ]
+            })
             .collect();
 
         // These values come from a second implementation of the generator and of the samplers.
-        assert_eq!(drawn, [13_840_653, 58_878_390, 19_717_653, 53_458_557, 18_625_372, 57_056_339]);
+        assert_eq!(
+            drawn,
+            [13_840_653, 58_878_390, 19_717_653, 53_458_557, 18_625_372, 57_056_339]
+        );
     }
 }

@@ -53,6 +53,10 @@ impl<P> Fault<P> {
     #[must_use]
     pub fn map<Q>(&self, convert: impl FnMut(&P) -> Q) -> Fault<Q> {
         let peers = self.peers.as_ref().map(|peers| peers.iter().map(convert).collect());
-        Fault { effect: self.effect, peers, duration: self.duration }
+        Fault {
+            effect: self.effect,
+            peers,
+            duration: self.duration,
+        }
     }
 }

@@ -128,7 +128,8 @@ impl Netem {
         };
 
         let peers = fault.peers.as_ref().map(|peers| peers.iter().copied().collect());
-        self.schedule.start_model(now, id, model, peers, fault.duration.map(spec::Span::get));
+        self.schedule
+            .start_model(now, id, model, peers, fault.duration.map(spec::Span::get));
     }
 
     /// Creates the Markov chain that decides about a loss in bursts.
@@ -200,14 +201,21 @@ impl Netem {
             return Some(Cause::DropNext);
         }
 
-        let probability = loss::combined(self.schedule.losses(direction, peer).map(|(probability, _)| probability));
+        let probability = loss::combined(
+            self.schedule
+                .losses(direction, peer)
+                .map(|(probability, _)| probability),
+        );
         if probability <= 0.0 {
             return None;
         }
 
         self.counts.on_loss_trial(probability);
         let in_burst = self.schedule.step_chains(direction, peer);
-        let independent = self.schedule.losses(direction, peer).filter(|(_, has_bursts)| !has_bursts);
+        let independent = self
+            .schedule
+            .losses(direction, peer)
+            .filter(|(_, has_bursts)| !has_bursts);
         let independent = loss::combined(independent.map(|(probability, _)| probability));
         let struck = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
         (in_burst || struck).then_some(Cause::Loss)
@@ -223,7 +231,11 @@ impl Netem {
         // affect the next datagram, and adding a second delay fault does not change the delays of the first.
         let word = self.delay.of(peer, direction).next_u64();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(word);
-        let sum = self.schedule.delays(direction, peer).map(|delay| delay::sample(delay, &mut rng)).sum();
+        let sum = self
+            .schedule
+            .delays(direction, peer)
+            .map(|delay| delay::sample(delay, &mut rng))
+            .sum();
 
         self.counts.on_delayed(sum);
         sum

@@ -7,7 +7,9 @@ use crate::streams::unit;
 
 /// Returns the probability that at least one of several independent losses occurs: 1 − ∏(1 − pᵢ).
 pub(crate) fn combined(probabilities: impl IntoIterator<Item = Probability>) -> f64 {
-    probabilities.into_iter().fold(0.0, |p, another| p + (1.0 - p) * another.value())
+    probabilities
+        .into_iter()
+        .fold(0.0, |p, another| p + (1.0 - p) * another.value())
 }
 
 /// Draws a random number, and returns true if the datagram is lost.
@@ -27,7 +29,11 @@ mod tests {
 
     /// Returns the combined probability of independent losses with the given probabilities.
     fn p(values: &[f64]) -> f64 {
-        combined(values.iter().map(|&value| Probability::new(value).expect("a probability")))
+        combined(
+            values
+                .iter()
+                .map(|&value| Probability::new(value).expect("a probability")),
+        )
     }
 
     #[test]

@@ -38,7 +38,13 @@ mod tests {
         let side = set(&[1, 2]);
         let all = || (0..5).map(Endpoint);
 
-        for (local, expected) in [(0, &[1, 2][..]), (1, &[0, 3, 4]), (2, &[0, 3, 4]), (3, &[1, 2]), (4, &[1, 2])] {
+        for (local, expected) in [
+            (0, &[1, 2][..]),
+            (1, &[0, 3, 4]),
+            (2, &[0, 3, 4]),
+            (3, &[1, 2]),
+            (4, &[1, 2]),
+        ] {
             assert_eq!(blocked(Endpoint(local), &side, all()), set(expected), "node {local}");
         }
     }

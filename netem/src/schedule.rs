@@ -111,7 +111,11 @@ impl Schedule {
         self.active.retain(|active| active.id != id);
 
         let is_used_up = matches!(model, Model::DropNext(DropNext { count: 0, .. }));
-        let end = if is_used_up { Some(now) } else { duration.map(|duration| now.saturating_add(duration)) };
+        let end = if is_used_up {
+            Some(now)
+        } else {
+            duration.map(|duration| now.saturating_add(duration))
+        };
         self.active.push(Active { id, end, model, peers });
 
         // A fault that lasts no time, or has nothing to drop, ends at once.
@@ -140,7 +144,11 @@ impl Schedule {
 
     /// Returns the index of the active fault with the earliest end, if that end is not after `now`.
     fn due(&self, now: Duration) -> Option<usize> {
-        let ends = self.active.iter().enumerate().filter_map(|(index, active)| Some((active.end?, index)));
+        let ends = self
+            .active
+            .iter()
+            .enumerate()
+            .filter_map(|(index, active)| Some((active.end?, index)));
         ends.filter(|(end, _)| *end <= now).min().map(|(_, index)| index)
     }
 
@@ -156,11 +164,17 @@ impl Schedule {
 
     /// Returns the models that affect the link to `peer`.
     fn models(&self, peer: Endpoint) -> impl Iterator<Item = &Model> {
-        self.active.iter().filter(move |active| active.affects(peer)).map(|active| &active.model)
+        self.active
+            .iter()
+            .filter(move |active| active.affects(peer))
+            .map(|active| &active.model)
     }
 
     fn models_mut(&mut self, peer: Endpoint) -> impl Iterator<Item = &mut Model> {
-        self.active.iter_mut().filter(move |active| active.affects(peer)).map(|active| &mut active.model)
+        self.active
+            .iter_mut()
+            .filter(move |active| active.affects(peer))
+            .map(|active| &mut active.model)
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
@@ -169,13 +183,18 @@ impl Schedule {
 
     /// Returns true if a partition blocks the link to `peer` in this direction.
     pub(crate) fn blocks(&self, direction: Direction, peer: Endpoint) -> bool {
-        self.models(peer).any(|model| matches!(model, Model::Block(only) if only.is_none_or(|only| only == direction)))
+        self.models(peer)
+            .any(|model| matches!(model, Model::Block(only) if only.is_none_or(|only| only == direction)))
     }
 
     /// Counts one datagram against the oldest `DropNext` fault of this link and direction. Returns true if there is
     /// such a fault, in which case the datagram must be dropped.
     pub(crate) fn take_next(&mut self, direction: Direction, peer: Endpoint) -> bool {
-        let mut affecting = self.active.iter_mut().enumerate().filter(|(_, active)| active.affects(peer));
+        let mut affecting = self
+            .active
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, active)| active.affects(peer));
         let next = affecting.find_map(|(index, active)| match &mut active.model {
             Model::DropNext(next) if next.direction == direction => Some((index, next)),
             _ => None,
@@ -287,7 +306,10 @@ mod tests {
 
         let taken: Vec<bool> = (0..4).map(|_| schedule.take_next(Direction::In, Endpoint(1))).collect();
         assert_eq!(taken, [true, true, true, false]);
-        assert_eq!([schedule.poll_ended(), schedule.poll_ended(), schedule.poll_ended()], [Some(2), Some(3), None]);
+        assert_eq!(
+            [schedule.poll_ended(), schedule.poll_ended(), schedule.poll_ended()],
+            [Some(2), Some(3), None]
+        );
 
         assert!(schedule.take_next(Direction::Out, Endpoint(1)));
     }
@@ -319,7 +341,10 @@ mod tests {
     #[test]
     fn a_loss_lasts_to_the_end_that_is_set() {
         let mut schedule = Schedule::default();
-        let loss = Loss { probability: Probability::new(0.5).unwrap(), direction: Direction::Out };
+        let loss = Loss {
+            probability: Probability::new(0.5).unwrap(),
+            direction: Direction::Out,
+        };
         schedule.start(ms(0), 1, Impairment::Loss(loss));
 
         schedule.end_at(1, ms(20));
@@ -330,7 +355,13 @@ mod tests {
         assert_eq!(schedule.losses(Direction::Out, Endpoint(1)).count(), 1);
 
         schedule.expire(ms(20));
-        assert_eq!((schedule.losses(Direction::Out, Endpoint(1)).count(), schedule.poll_ended()), (0, Some(1)));
+        assert_eq!(
+            (
+                schedule.losses(Direction::Out, Endpoint(1)).count(),
+                schedule.poll_ended()
+            ),
+            (0, Some(1))
+        );
     }
 
     #[test]

@@ -14,7 +14,9 @@ pub fn child(master: u64, label: &str) -> u64 {
     const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 
-    let hash = label.bytes().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+    let hash = label.bytes().fold(FNV_OFFSET, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME)
+    });
     mix(mix(master).wrapping_add(hash))
 }
 
@@ -37,7 +39,12 @@ mod tests {
 
     #[test]
     fn labels_and_masters_give_unrelated_seeds() {
-        let seeds = [child(1, "link/a/b"), child(1, "link/b/a"), child(2, "link/a/b"), child(1, "")];
+        let seeds = [
+            child(1, "link/a/b"),
+            child(1, "link/b/a"),
+            child(2, "link/a/b"),
+            child(1, ""),
+        ];
         for (i, a) in seeds.iter().enumerate() {
             for b in &seeds[i + 1..] {
                 assert!((a ^ b).count_ones() > 10, "{a:x} and {b:x} are too alike");

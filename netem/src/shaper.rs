@@ -31,7 +31,14 @@ impl<T> Shaper<T> {
     /// Creates an empty queue for at most `capacity` items.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
-        Self { queue: BTreeMap::new(), arrivals: 0, capacity, dropped: 0, released: 0, late_sum: Duration::ZERO }
+        Self {
+            queue: BTreeMap::new(),
+            arrivals: 0,
+            capacity,
+            dropped: 0,
+            released: 0,
+            late_sum: Duration::ZERO,
+        }
     }
 
     /// Holds `item` back until `release`. A time before `now` counts as `now`.
@@ -130,7 +137,11 @@ mod tests {
         shaper.push(ms(30), ms(10), 'b').expect("there is room");
 
         assert_eq!(shaper.pop_due(ms(13)), Some((ms(10), 'a')));
-        assert_eq!(shaper.pop_due(ms(31)), Some((ms(30), 'b')), "a release in the past means now");
+        assert_eq!(
+            shaper.pop_due(ms(31)),
+            Some((ms(30), 'b')),
+            "a release in the past means now"
+        );
         assert_eq!((shaper.late_sum(), shaper.released()), (ms(3 + 1), 2));
     }
 

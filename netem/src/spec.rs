@@ -38,7 +38,11 @@ impl Probability {
     /// # Errors
     /// [`SpecError::Probability`] if `value` is outside 0..=1 or not a number.
     pub fn new(value: f64) -> Result<Self, SpecError> {
-        if (0.0..=1.0).contains(&value) { Ok(Self(value)) } else { Err(SpecError::Probability(value)) }
+        if (0.0..=1.0).contains(&value) {
+            Ok(Self(value))
+        } else {
+            Err(SpecError::Probability(value))
+        }
     }
 
     /// Returns the probability as a number from 0 to 1.
@@ -75,13 +79,21 @@ impl Span {
     /// # Errors
     /// [`SpecError::TooLong`] if `value` is longer than one day.
     pub fn new(value: Duration) -> Result<Self, SpecError> {
-        if value <= Self::MAX { Ok(Self(value)) } else { Err(SpecError::TooLong(value)) }
+        if value <= Self::MAX {
+            Ok(Self(value))
+        } else {
+            Err(SpecError::TooLong(value))
+        }
     }
 
     /// Creates a span of `millis` milliseconds. A longer time than one day is clamped to one day.
     #[must_use]
     pub const fn from_millis(millis: u32) -> Self {
-        Self(Duration::from_millis(if millis > 86_400_000 { 86_400_000 } else { millis as u64 }))
+        Self(Duration::from_millis(if millis > 86_400_000 {
+            86_400_000
+        } else {
+            millis as u64
+        }))
     }
 
     /// Returns the length of time.
@@ -218,7 +230,11 @@ mod tests {
             ("0s", 0),
             ("1d", 86_400_000_000),
         ] {
-            assert_eq!(text.parse::<Span>().map(Span::get), Ok(Duration::from_micros(micros)), "{text}");
+            assert_eq!(
+                text.parse::<Span>().map(Span::get),
+                Ok(Duration::from_micros(micros)),
+                "{text}"
+            );
         }
     }
 
@@ -237,7 +253,10 @@ mod tests {
             assert!(error.contains(reason), "{error}");
         }
 
-        assert_eq!("1d 1s".parse::<Span>(), Err(SpecError::TooLong(Duration::from_secs(86_401))));
+        assert_eq!(
+            "1d 1s".parse::<Span>(),
+            Err(SpecError::TooLong(Duration::from_secs(86_401)))
+        );
         // The parser reads "M" as a month. People may write it for a minute, and the limit of one day catches that
         // mistake.
         assert!(matches!("1M".parse::<Span>(), Err(SpecError::TooLong(_))));
@@ -262,7 +281,10 @@ mod tests {
         }
 
         assert!(Probability::new(f64::NAN).is_err());
-        assert_eq!(Probability::new(1.4).expect_err("above 1").to_string(), "1.4 is not a probability (0 to 1)");
+        assert_eq!(
+            Probability::new(1.4).expect_err("above 1").to_string(),
+            "1.4 is not a probability (0 to 1)"
+        );
     }
 
     #[test]
@@ -271,7 +293,10 @@ mod tests {
         assert_eq!(loss.direction, Direction::Out);
 
         let delay: Delay = toml::from_str("mean = \"20ms\"").expect("a delay");
-        assert_eq!((delay.jitter.get(), delay.distribution), (Duration::ZERO, Distribution::Fixed));
+        assert_eq!(
+            (delay.jitter.get(), delay.distribution),
+            (Duration::ZERO, Distribution::Fixed)
+        );
 
         let next: DropNext = toml::from_str("count = 1").expect("a drop_next");
         assert_eq!(next.direction, Direction::In);

@@ -47,7 +47,14 @@ impl Streams {
     fn bounded(seed: u64, local: Endpoint, model: &'static str, links_max: usize) -> Self {
         let Endpoint(node) = local;
         let shared = |side| stream(seed, &format!("shared/{node}/{side}/{model}"));
-        Self { seed, local, model, links_max, links: BTreeMap::new(), shared: [shared("out"), shared("in")] }
+        Self {
+            seed,
+            local,
+            model,
+            links_max,
+            links: BTreeMap::new(),
+            shared: [shared("out"), shared("in")],
+        }
     }
 
     /// Returns the stream of the link between this node and `peer` in this direction. Returns the shared stream if the
@@ -124,7 +131,10 @@ mod tests {
         let mut free = Streams::new(7, Endpoint(0), "loss");
 
         for peer in 1..=2 {
-            assert_eq!(first(&mut bounded, peer, Direction::Out), first(&mut free, peer, Direction::Out));
+            assert_eq!(
+                first(&mut bounded, peer, Direction::Out),
+                first(&mut free, peer, Direction::Out)
+            );
         }
 
         let third = first(&mut bounded, 3, Direction::Out);
@@ -132,7 +142,10 @@ mod tests {
         let mut shared = stream(7, "shared/0/out/loss");
         assert_eq!([third, fourth], [shared.next_u64(), shared.next_u64()]);
 
-        assert_eq!(first(&mut bounded, 1, Direction::Out), first(&mut free, 1, Direction::Out));
+        assert_eq!(
+            first(&mut bounded, 1, Direction::Out),
+            first(&mut free, 1, Direction::Out)
+        );
         assert_eq!(bounded.links.len(), 2);
     }
 

@@ -7,7 +7,10 @@ use netem::{Burst, Endpoint, Fate, Impairment, Netem};
 
 /// Returns a loss of outgoing datagrams with this probability.
 fn loss(probability: f64) -> Loss {
-    Loss { probability: Probability::new(probability).unwrap(), direction: Direction::Out }
+    Loss {
+        probability: Probability::new(probability).unwrap(),
+        direction: Direction::Out,
+    }
 }
 
 /// Judges `count` datagrams on the links with seven peers in turn. Returns true for each datagram that was lost.
@@ -31,15 +34,24 @@ fn the_share_and_the_mean_length_are_those_asked_for() {
 
         let count = lost.iter().filter(|lost| **lost).count() as f64;
         let bursts = lost.split(|lost| !lost).filter(|run| !run.is_empty()).count() as f64;
-        assert!((count / 400_000.0 / probability - 1.0).abs() < 0.06, "{probability}: {count}");
-        assert!((count / bursts / length - 1.0).abs() < 0.05, "{length}: {}", count / bursts);
+        assert!(
+            (count / 400_000.0 / probability - 1.0).abs() < 0.06,
+            "{probability}: {count}"
+        );
+        assert!(
+            (count / bursts / length - 1.0).abs() < 0.05,
+            "{length}: {}",
+            count / bursts
+        );
         assert!((netem.counts().loss_expected / 400_000.0 - probability).abs() < 1e-9);
     }
 }
 
 #[test]
 fn the_first_datagram_is_lost_as_often_as_any_other() {
-    let lost = (0..10_000).filter(|seed| send(&mut bursty(*seed, 0.1, 20.0), Direction::Out, 1)[0]).count();
+    let lost = (0..10_000)
+        .filter(|seed| send(&mut bursty(*seed, 0.1, 20.0), Direction::Out, 1)[0])
+        .count();
     // The expected number is 1,000 with a standard deviation of 30, so the bound is four standard deviations.
     assert!(lost.abs_diff(1_000) < 120, "{lost}");
 }

@@ -24,7 +24,10 @@ const fn ms(millis: u64) -> Duration {
 }
 
 fn loss(probability: f64, direction: Direction) -> Impairment {
-    Impairment::Loss(Loss { probability: Probability::new(probability).expect("a probability"), direction })
+    Impairment::Loss(Loss {
+        probability: Probability::new(probability).expect("a probability"),
+        direction,
+    })
 }
 
 fn delay(mean_ms: u32, jitter_ms: u32, distribution: Distribution) -> Impairment {
@@ -42,7 +45,10 @@ fn drop_next(count: u32, direction: Direction) -> Impairment {
 }
 
 fn block(peers: &[u64], duration: Duration) -> Impairment {
-    Impairment::Block { peers: peers.iter().copied().map(Endpoint).collect(), duration }
+    Impairment::Block {
+        peers: peers.iter().copied().map(Endpoint).collect(),
+        duration,
+    }
 }
 
 /// Returns the fault models of `ME` with these impairments, which start at time zero and have the ids 0, 1, 2 and so
@@ -57,7 +63,9 @@ fn with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
 
 /// Judges `count` datagrams of 100 bytes on the link with `peer`, all at time zero.
 fn fates(netem: &mut Netem, direction: Direction, peer: Endpoint, count: usize) -> Vec<Fate> {
-    (0..count).map(|_| netem.judge(Duration::ZERO, direction, peer, 100)).collect()
+    (0..count)
+        .map(|_| netem.judge(Duration::ZERO, direction, peer, 100))
+        .collect()
 }
 
 /// Returns true for each fate that is a random loss.
@@ -68,9 +76,24 @@ fn losses(fates: &[Fate]) -> Vec<bool> {
 #[test]
 fn nothing_impaired_delivers_at_once_and_tries_nothing() {
     let mut netem = Netem::new(SEED, ME);
-    assert!(fates(&mut netem, OUT, PEER, 100).iter().all(|fate| *fate == Fate::AT_ONCE));
-    assert!(fates(&mut netem, IN, PEER, 10).iter().all(|fate| *fate == Fate::AT_ONCE));
-    assert_eq!(*netem.counts(), Counts { judged_out: 100, judged_in: 10, ..Counts::default() });
+    assert!(
+        fates(&mut netem, OUT, PEER, 100)
+            .iter()
+            .all(|fate| *fate == Fate::AT_ONCE)
+    );
+    assert!(
+        fates(&mut netem, IN, PEER, 10)
+            .iter()
+            .all(|fate| *fate == Fate::AT_ONCE)
+    );
+    assert_eq!(
+        *netem.counts(),
+        Counts {
+            judged_out: 100,
+            judged_in: 10,
+            ..Counts::default()
+        }
+    );
     assert_eq!((netem.next_end(), netem.poll_ended(ms(9))), (None, None));
 }
 
@@ -89,7 +112,10 @@ fn the_share_lost_is_the_share_asked_for() {
         let lost = counts.loss_dropped as f64;
         let expected = TRIALS as f64 * p;
         let deviation = (TRIALS as f64 * p * (1.0 - p)).sqrt();
-        assert!((lost - expected).abs() < 3.5 * deviation, "p = {p}: {lost} lost, {expected} expected");
+        assert!(
+            (lost - expected).abs() < 3.5 * deviation,
+            "p = {p}: {lost} lost, {expected} expected"
+        );
         assert_eq!(counts.loss_trials, TRIALS as u64);
         assert!((counts.loss_expected - expected).abs() < 1e-6);
         assert_eq!(counts.dropped_bytes, counts.loss_dropped * 100);
@@ -103,14 +129,23 @@ fn a_loss_does_not_make_the_next_one_likelier() {
     let after_a_loss: Vec<bool> = lost.windows(2).filter(|pair| pair[0]).map(|pair| pair[1]).collect();
     let n = after_a_loss.len() as f64;
     let share = after_a_loss.iter().filter(|&&lost| lost).count() as f64 / n;
-    assert!((share - 0.3).abs() < 3.5 * (0.3 * 0.7 / n).sqrt(), "{share} of the losses are followed by one");
+    assert!(
+        (share - 0.3).abs() < 3.5 * (0.3 * 0.7 / n).sqrt(),
+        "{share} of the losses are followed by one"
+    );
 }
 
 #[test]
 fn two_losses_strike_independently_and_only_in_their_direction() {
     let mut netem = with([loss(0.5, OUT), loss(0.5, OUT), loss(1.0, IN)]);
-    let lost = losses(&fates(&mut netem, OUT, PEER, 20_000)).iter().filter(|&&lost| lost).count() as f64;
-    assert!((lost - 15_000.0).abs() < 3.5 * (20_000.0_f64 * 0.75 * 0.25).sqrt(), "{lost} of 20,000 lost");
+    let lost = losses(&fates(&mut netem, OUT, PEER, 20_000))
+        .iter()
+        .filter(|&&lost| lost)
+        .count() as f64;
+    assert!(
+        (lost - 15_000.0).abs() < 3.5 * (20_000.0_f64 * 0.75 * 0.25).sqrt(),
+        "{lost} of 20,000 lost"
+    );
     assert_eq!(netem.counts().loss_expected, 15_000.0);
     assert!(losses(&fates(&mut netem, IN, PEER, 100)).iter().all(|&lost| lost));
 }
@@ -128,7 +163,10 @@ fn delays_add_and_are_counted() {
     assert_eq!(netem.judge(ms(0), OUT, PEER, 1), Fate::Deliver { delay: ms(25) });
     assert_eq!(netem.judge(ms(0), IN, PEER, 1), Fate::AT_ONCE);
     let counts = netem.counts();
-    assert_eq!((counts.delayed, counts.delay_sum_ns, counts.delay_square_sum_ns2), (1, 25e6, 625e12));
+    assert_eq!(
+        (counts.delayed, counts.delay_sum_ns, counts.delay_square_sum_ns2),
+        (1, 25e6, 625e12)
+    );
 }
 
 #[test]
@@ -148,14 +186,24 @@ fn the_sums_give_back_mean_and_deviation_of_the_delays() {
 #[test]
 fn a_delay_does_not_change_what_is_lost() {
     let plain = losses(&fates(&mut with([loss(0.3, OUT)]), OUT, PEER, 1_000));
-    let delayed = losses(&fates(&mut with([delay(20, 5, Distribution::Normal), loss(0.3, OUT)]), OUT, PEER, 1_000));
+    let delayed = losses(&fates(
+        &mut with([delay(20, 5, Distribution::Normal), loss(0.3, OUT)]),
+        OUT,
+        PEER,
+        1_000,
+    ));
     assert_eq!(plain, delayed);
 }
 
 #[test]
 fn a_second_delay_does_not_change_the_first() {
     let one = fates(&mut with([delay(20, 5, Distribution::Normal)]), OUT, PEER, 200);
-    let two = fates(&mut with([delay(20, 5, Distribution::Normal), delay(7, 0, Distribution::Fixed)]), OUT, PEER, 200);
+    let two = fates(
+        &mut with([delay(20, 5, Distribution::Normal), delay(7, 0, Distribution::Fixed)]),
+        OUT,
+        PEER,
+        200,
+    );
 
     for (one, two) in one.iter().zip(&two) {
         let (Fate::Deliver { delay: one }, Fate::Deliver { delay: two }) = (one, two) else {
@@ -182,18 +230,32 @@ fn the_two_ends_of_a_link_lose_independently() {
 
 #[test]
 fn the_first_cause_in_the_documented_order_drops() {
-    let mut netem =
-        with([loss(1.0, IN), drop_next(1, IN), block(&[1], ms(20)), sleep(10), delay(5, 0, Distribution::Fixed)]);
+    let mut netem = with([
+        loss(1.0, IN),
+        drop_next(1, IN),
+        block(&[1], ms(20)),
+        sleep(10),
+        delay(5, 0, Distribution::Fixed),
+    ]);
 
     let mut at = |now| netem.judge(now, IN, PEER, 1);
     assert_eq!(at(ms(10) - NS), Fate::Drop(Cause::Asleep));
     assert_eq!(at(ms(10)), Fate::Drop(Cause::Partitioned));
     assert_eq!(at(ms(20) - NS), Fate::Drop(Cause::Partitioned));
-    assert_eq!(at(ms(20)), Fate::Drop(Cause::DropNext), "what was dropped before has not used it up");
+    assert_eq!(
+        at(ms(20)),
+        Fate::Drop(Cause::DropNext),
+        "what was dropped before has not used it up"
+    );
     assert_eq!(at(ms(20)), Fate::Drop(Cause::Loss));
 
     let counts = netem.counts();
-    let dropped = [counts.sleep_dropped, counts.partition_dropped, counts.next_dropped, counts.loss_dropped];
+    let dropped = [
+        counts.sleep_dropped,
+        counts.partition_dropped,
+        counts.next_dropped,
+        counts.loss_dropped,
+    ];
     assert_eq!((dropped, counts.loss_trials, counts.judged_in), ([1, 2, 1, 1], 1, 5));
 }
 
@@ -212,7 +274,10 @@ fn a_sleeper_neither_sends_nor_receives_until_the_very_end() {
 
     assert_eq!(netem.judge(ms(4_000), OUT, PEER, 1), Fate::AT_ONCE);
     assert!(!netem.is_asleep(ms(4_000)));
-    assert_eq!([netem.poll_ended(ms(4_000)), netem.poll_ended(ms(4_000))], [Some(9), None]);
+    assert_eq!(
+        [netem.poll_ended(ms(4_000)), netem.poll_ended(ms(4_000))],
+        [Some(9), None]
+    );
 }
 
 #[test]
@@ -221,7 +286,11 @@ fn a_block_stops_both_directions_of_its_peers_only() {
     let cut = Fate::Drop(Cause::Partitioned);
     for direction in [IN, OUT] {
         for (peer, fate) in [(1, cut), (2, cut), (3, Fate::AT_ONCE)] {
-            assert_eq!(netem.judge(ms(50) - NS, direction, Endpoint(peer), 1), fate, "peer {peer} {direction:?}");
+            assert_eq!(
+                netem.judge(ms(50) - NS, direction, Endpoint(peer), 1),
+                fate,
+                "peer {peer} {direction:?}"
+            );
         }
     }
 
@@ -235,7 +304,11 @@ fn the_next_packets_are_not_accepted_and_the_end_is_told_when_they_came() {
     assert_eq!(netem.judge(ms(0), OUT, PEER, 1), Fate::AT_ONCE);
     assert_eq!(netem.judge(ms(0), IN, PEER, 1), Fate::Drop(Cause::DropNext));
     assert_eq!(netem.poll_ended(ms(0)), None);
-    assert_eq!(netem.judge(ms(0), IN, Endpoint(2), 1), Fate::Drop(Cause::DropNext), "whoever sends them");
+    assert_eq!(
+        netem.judge(ms(0), IN, Endpoint(2), 1),
+        Fate::Drop(Cause::DropNext),
+        "whoever sends them"
+    );
     assert_eq!(netem.judge(ms(0), IN, PEER, 1), Fate::AT_ONCE);
     assert_eq!([netem.poll_ended(ms(0)), netem.poll_ended(ms(0))], [Some(0), None]);
     assert_eq!(netem.next_end(), None, "no timer is needed for it");
@@ -243,8 +316,13 @@ fn the_next_packets_are_not_accepted_and_the_end_is_told_when_they_came() {
 
 #[test]
 fn healed_everything_is_delivered_at_once() {
-    let mut netem =
-        with([loss(1.0, IN), drop_next(1, IN), block(&[1], ms(20)), sleep(10), delay(5, 0, Distribution::Fixed)]);
+    let mut netem = with([
+        loss(1.0, IN),
+        drop_next(1, IN),
+        block(&[1], ms(20)),
+        sleep(10),
+        delay(5, 0, Distribution::Fixed),
+    ]);
     netem.heal();
 
     for direction in [IN, OUT] {
@@ -272,7 +350,11 @@ fn any_direction() -> impl Strategy<Value = Direction> {
 }
 
 fn any_impairment() -> impl Strategy<Value = Impairment> {
-    let distribution = prop_oneof![Just(Distribution::Fixed), Just(Distribution::Uniform), Just(Distribution::Normal)];
+    let distribution = prop_oneof![
+        Just(Distribution::Fixed),
+        Just(Distribution::Uniform),
+        Just(Distribution::Normal)
+    ];
     prop_oneof![
         (0.0..=1.0, any_direction()).prop_map(|(p, direction)| loss(p, direction)),
         (0_u32..50, 0_u32..50, distribution, any_direction()).prop_map(|(mean, jitter, distribution, direction)| {
@@ -281,7 +363,10 @@ fn any_impairment() -> impl Strategy<Value = Impairment> {
         }),
         (0_u32..5, any_direction()).prop_map(|(count, direction)| drop_next(count, direction)),
         (0_u32..50).prop_map(sleep),
-        (proptest::collection::btree_set((1_u64..6).prop_map(Endpoint), 0..4), 0_u64..50)
+        (
+            proptest::collection::btree_set((1_u64..6).prop_map(Endpoint), 0..4),
+            0_u64..50
+        )
             .prop_map(|(peers, millis)| Impairment::Block { peers, duration: ms(millis) }),
     ]
 }

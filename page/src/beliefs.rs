@@ -41,7 +41,10 @@ const BELIEFS: [(Belief, char); 6] = [
 
 /// Returns the index of a belief in `BELIEFS`.
 fn place_of(belief: Belief) -> usize {
-    BELIEFS.iter().position(|(known, _)| *known == belief).expect("all beliefs are listed")
+    BELIEFS
+        .iter()
+        .position(|(known, _)| *known == belief)
+        .expect("all beliefs are listed")
 }
 
 impl Truth {
@@ -100,10 +103,19 @@ pub(crate) struct Cluster {
 #[serde(tag = "form", rename_all = "lowercase")]
 pub(crate) enum Table {
     /// A cell for each running observer and each member. `wrong` is the number of wrong beliefs.
-    Matrix { members: Vec<(String, Truth)>, rows: Vec<Row>, wrong: usize },
+    Matrix {
+        members: Vec<(String, Truth)>,
+        rows: Vec<Row>,
+        wrong: usize,
+    },
     /// The counts for each member, beginning with the members that most observers are wrong about. `hidden` is the
     /// number of members that are left out, and `oldest_s` is the greatest age of any observer's latest record.
-    Counts { members: Vec<Counted>, hidden: usize, oldest_s: f64, wrong: usize },
+    Counts {
+        members: Vec<Counted>,
+        hidden: usize,
+        oldest_s: f64,
+        wrong: usize,
+    },
 }
 
 /// The beliefs of one observer.
@@ -133,12 +145,20 @@ impl Cluster {
     pub(crate) fn add(&mut self, name: String, addr: SocketAddr, run: u32, at: i64) {
         if let Some(earlier) = self.nodes.remove(&name) {
             for observer in self.nodes.values_mut() {
-                observer.beliefs.extend(observer.believes(&earlier).map(|belief| (earlier.addr, belief)));
+                observer
+                    .beliefs
+                    .extend(observer.believes(&earlier).map(|belief| (earlier.addr, belief)));
             }
         }
 
-        let node =
-            Node { truth: Truth::Alive, since: run, heard: at, addr, converged: false, beliefs: BTreeMap::new() };
+        let node = Node {
+            truth: Truth::Alive,
+            since: run,
+            heard: at,
+            addr,
+            converged: false,
+            beliefs: BTreeMap::new(),
+        };
         self.nodes.insert(name, node);
     }
 
@@ -191,15 +211,30 @@ impl Cluster {
             let cell = |(_, member): &(&String, &Node)| {
                 let belief = observer.believes(member);
                 let letter = BELIEFS[place_of(belief)].1;
-                if member.truth.contradicts(belief) { letter.to_ascii_uppercase() } else { letter }
+                if member.truth.contradicts(belief) {
+                    letter.to_ascii_uppercase()
+                } else {
+                    letter
+                }
             };
-            Row { observer: (*name).clone(), age_s: age(observer), cells: members.iter().map(cell).collect() }
+            Row {
+                observer: (*name).clone(),
+                age_s: age(observer),
+                cells: members.iter().map(cell).collect(),
+            }
         };
 
         let rows: Vec<Row> = observers().map(row).collect();
-        let wrong = rows.iter().flat_map(|row| row.cells.chars()).filter(char::is_ascii_uppercase).count();
+        let wrong = rows
+            .iter()
+            .flat_map(|row| row.cells.chars())
+            .filter(char::is_ascii_uppercase)
+            .count();
         Table::Matrix {
-            members: members.iter().map(|(name, node)| ((*name).clone(), node.truth)).collect(),
+            members: members
+                .iter()
+                .map(|(name, node)| ((*name).clone(), node.truth))
+                .collect(),
             rows,
             wrong,
         }
@@ -224,8 +259,11 @@ fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
     };
     let mut counted: Vec<Counted> = members.iter().map(assumed).collect();
 
-    let places: BTreeMap<SocketAddr, usize> =
-        members.iter().enumerate().map(|(place, (_, node))| (node.addr, place)).collect();
+    let places: BTreeMap<SocketAddr, usize> = members
+        .iter()
+        .enumerate()
+        .map(|(place, (_, node))| (node.addr, place))
+        .collect();
     for observer in observers() {
         for (addr, state) in observer.beliefs.iter().filter(|(addr, _)| **addr != observer.addr) {
             let Some(&place) = places.get(addr) else { continue };
@@ -235,7 +273,10 @@ fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
     }
 
     for member in &mut counted {
-        let wrong = BELIEFS.iter().zip(member.counts).filter(|((belief, _), _)| member.truth.contradicts(*belief));
+        let wrong = BELIEFS
+            .iter()
+            .zip(member.counts)
+            .filter(|((belief, _), _)| member.truth.contradicts(*belief));
         member.wrong = wrong.map(|(_, count)| count).sum();
     }
 

@@ -53,7 +53,11 @@ impl Curves {
         let started = Started { key, index, origin: origin.to_owned(), at, nodes };
         // Starts may appear out of order too. Only the later event is kept.
         let is_older = self.last.as_ref().is_some_and(|last| last.at > at);
-        if let Some(older) = if is_older { Some(started) } else { self.last.replace(started) } {
+        if let Some(older) = if is_older {
+            Some(started)
+        } else {
+            self.last.replace(started)
+        } {
             self.receipts.remove(&older.key);
             self.earlier.insert(older.key);
         }
@@ -62,19 +66,34 @@ impl Curves {
     /// Notes that `node` received an event.
     pub(crate) fn received(&mut self, key: EventKey, node: &str, at: i64) {
         if !self.earlier.contains(&key) {
-            self.receipts.entry(key).or_default().entry(node.to_owned()).or_insert(at);
+            self.receipts
+                .entry(key)
+                .or_default()
+                .entry(node.to_owned())
+                .or_insert(at);
         }
     }
 
     /// Returns the curve of the event that started last.
     pub(crate) fn last(&self) -> Option<Curve> {
         let Started { key, index, origin, at, nodes } = self.last.as_ref()?;
-        let mut times: Vec<i64> =
-            self.receipts.get(key)?.values().map(|time| time.saturating_sub(*at).max(0)).collect();
+        let mut times: Vec<i64> = self
+            .receipts
+            .get(key)?
+            .values()
+            .map(|time| time.saturating_sub(*at).max(0))
+            .collect();
         times.sort_unstable();
 
-        let counts = (1..times.len()).step_by(times.len().div_ceil(POINTS_MAX)).chain([times.len()]);
+        let counts = (1..times.len())
+            .step_by(times.len().div_ceil(POINTS_MAX))
+            .chain([times.len()]);
         let points = counts.map(|count| (times[count - 1] as f64 / 1e6, count)).collect();
-        Some(Curve { index: *index, origin: origin.clone(), nodes: *nodes, points })
+        Some(Curve {
+            index: *index,
+            origin: origin.clone(),
+            nodes: *nodes,
+            points,
+        })
     }
 }

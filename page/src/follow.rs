@@ -72,7 +72,10 @@ impl Follower {
             return Some(self.folder.clone());
         }
         let name = fs::read_link(self.folder.join("latest")).ok()?;
-        self.after.as_ref().is_none_or(|after| name != Path::new(after)).then(|| self.folder.join(name))
+        self.after
+            .as_ref()
+            .is_none_or(|after| name != Path::new(after))
+            .then(|| self.folder.join(name))
     }
 
     /// Returns the path of the result's report, if it exists.
@@ -82,12 +85,19 @@ impl Follower {
 
     /// Reads what has been added to the log, and returns the present state.
     pub(crate) fn poll(&mut self) -> Answer {
-        let Some(path) = self.result().map(|result| result.join(RECORDS)).filter(|path| path.exists()) else {
+        let Some(path) = self
+            .result()
+            .map(|result| result.join(RECORDS))
+            .filter(|path| path.exists())
+        else {
             self.log = Log::default();
             return Answer::default();
         };
 
-        let mut answer = Answer { report: self.report().is_some(), ..Answer::default() };
+        let mut answer = Answer {
+            report: self.report().is_some(),
+            ..Answer::default()
+        };
         let failure = self.log.read(&path, &mut answer).err();
         answer.problem = failure.or_else(|| self.log.skipped.clone());
         answer.result = self.log.state.as_ref().map(State::view);
@@ -105,8 +115,12 @@ impl Log {
         let mut file = event_log::file::open(path).map_err(fail)?;
         let metadata = file.metadata().map_err(fail)?;
 
-        answer.unchanged_s =
-            metadata.modified().ok().and_then(|at| at.elapsed().ok()).unwrap_or_default().as_secs_f64();
+        answer.unchanged_s = metadata
+            .modified()
+            .ok()
+            .and_then(|at| at.elapsed().ok())
+            .unwrap_or_default()
+            .as_secs_f64();
 
         let identity = (metadata.dev(), metadata.ino());
         if identity != self.identity || !self.is_beginning_of(&file) {
@@ -119,7 +133,11 @@ impl Log {
         let limit = self.bytes + BYTES_PER_POLL;
         while self.bytes < limit {
             line.clear();
-            input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut line).map_err(fail)?;
+            input
+                .by_ref()
+                .take(LINE_LENGTH_MAX as u64)
+                .read_until(b'\n', &mut line)
+                .map_err(fail)?;
             if line.len() == LINE_LENGTH_MAX {
                 return Err(format!(
                     "{name}:{}: a line of {LINE_LENGTH_MAX} bytes or more: this is not a log",
@@ -143,14 +161,18 @@ impl Log {
     /// Returns true if the last line that was read is still at its position in `file`.
     fn is_beginning_of(&self, file: &File) -> bool {
         let mut there = vec![0; self.last.len()];
-        file.read_exact_at(&mut there, self.bytes - self.last.len() as u64).is_ok() && there == self.last
+        file.read_exact_at(&mut there, self.bytes - self.last.len() as u64)
+            .is_ok()
+            && there == self.last
     }
 
     /// Applies one line of the log called `name`. An invalid manifest is an error, whereas an invalid record is
     /// skipped.
     fn take(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
         let Some(state) = &mut self.state else {
-            self.state = Some(State::new(extended_manifest_from(name, line).map_err(|error| error.to_string())?));
+            self.state = Some(State::new(
+                extended_manifest_from(name, line).map_err(|error| error.to_string())?,
+            ));
             return Ok(());
         };
 
@@ -158,7 +180,8 @@ impl Log {
             Ok(line) => state.apply(line),
             Err(error) => {
                 let number = self.lines + 1;
-                self.skipped.get_or_insert_with(|| format!("{name}:{number}: {error}. Such lines are skipped."));
+                self.skipped
+                    .get_or_insert_with(|| format!("{name}:{number}: {error}. Such lines are skipped."));
             }
         }
         Ok(())

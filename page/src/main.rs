@@ -56,7 +56,10 @@ async fn main() -> ExitCode {
 /// Serves the page until SIGINT or SIGTERM arrives. An error is a message for the user.
 async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), String> {
     if let Err(error) = folder.read_dir() {
-        return Err(format!("{}: {error}. Give a result folder, or a folder of results.", folder.display()));
+        return Err(format!(
+            "{}: {error}. Give a result folder, or a folder of results.",
+            folder.display()
+        ));
     }
 
     // A failure is ignored, because the page also works at the normal priority.

@@ -27,9 +27,18 @@ type Shared = Arc<Mutex<Follower>>;
 pub(crate) fn router(follower: Follower) -> Router {
     let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
     Router::new()
-        .route("/", file("text/html; charset=utf-8", include_str!("../assets/index.html")))
-        .route("/page.css", file("text/css; charset=utf-8", include_str!("../assets/page.css")))
-        .route("/page.js", file("text/javascript; charset=utf-8", include_str!("../assets/page.js")))
+        .route(
+            "/",
+            file("text/html; charset=utf-8", include_str!("../assets/index.html")),
+        )
+        .route(
+            "/page.css",
+            file("text/css; charset=utf-8", include_str!("../assets/page.css")),
+        )
+        .route(
+            "/page.js",
+            file("text/javascript; charset=utf-8", include_str!("../assets/page.js")),
+        )
         .route("/state", get(state))
         .route("/report.html", get(report))
         .layer(middleware::from_fn(guard))
@@ -41,15 +50,28 @@ pub(crate) fn router(follower: Follower) -> Router {
 /// With another name, a foreign site could read the page (DNS rebinding). Any port is accepted, because a tunnel may
 /// change the port.
 async fn guard(request: Request, next: Next) -> Response {
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(name, _)| name);
+    let host = request
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default();
+    let name = host
+        .rsplit_once(':')
+        .filter(|(_, port)| port.parse::<u16>().is_ok())
+        .map_or(host, |(name, _)| name);
     if name != "127.0.0.1" && !name.eq_ignore_ascii_case("localhost") {
-        return (StatusCode::FORBIDDEN, "This page is served only as 127.0.0.1 or localhost.\n").into_response();
+        return (
+            StatusCode::FORBIDDEN,
+            "This page is served only as 127.0.0.1 or localhost.\n",
+        )
+            .into_response();
     }
 
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
-    headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(PAGE_POLICY));
+    headers
+        .entry(CONTENT_SECURITY_POLICY)
+        .or_insert(HeaderValue::from_static(PAGE_POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
 
@@ -66,8 +88,15 @@ async fn state(State(shared): State<Shared>) -> Response {
 }
 
 async fn report(State(shared): State<Shared>) -> Response {
-    match lock(&shared).report().and_then(|path| event_log::file::read(&path).ok()) {
+    match lock(&shared)
+        .report()
+        .and_then(|path| event_log::file::read(&path).ok())
+    {
         Some(page) => ([(CONTENT_SECURITY_POLICY, REPORT_POLICY)], Html(page)).into_response(),
-        None => (StatusCode::NOT_FOUND, "This result has no report yet; gossip-analysis writes it.\n").into_response(),
+        None => (
+            StatusCode::NOT_FOUND,
+            "This result has no report yet; gossip-analysis writes it.\n",
+        )
+            .into_response(),
     }
 }

@@ -126,7 +126,12 @@ impl State {
 
     /// Updates the state with the next line of the log.
     pub(crate) fn apply(&mut self, Line { run, node, record: Record { at_ns, what, .. } }: Line) {
-        let at = self.offsets.get(&node).copied().unwrap_or(0).saturating_add_unsigned(at_ns);
+        let at = self
+            .offsets
+            .get(&node)
+            .copied()
+            .unwrap_or(0)
+            .saturating_add_unsigned(at_ns);
 
         if let RecordBody::Warning { text } = what {
             self.warnings.push_front(text);
@@ -146,7 +151,11 @@ impl State {
         }
 
         self.now = self.now.max(at);
-        if node == MASTER { self.master_did(run, what, at) } else { self.node_did(&node, what, at) }
+        if node == MASTER {
+            self.master_did(run, what, at)
+        } else {
+            self.node_did(&node, what, at)
+        }
     }
 
     /// Applies a record of the master.
@@ -205,7 +214,11 @@ impl State {
             RecordBody::RunEnded { complete: false } => self.phase = Phase::BrokenOff,
             RecordBody::RunEnded { complete: true } => {
                 self.complete.insert(run);
-                self.phase = if self.complete.len() < self.planned.len() { Phase::Between } else { Phase::Finished };
+                self.phase = if self.complete.len() < self.planned.len() {
+                    Phase::Between
+                } else {
+                    Phase::Finished
+                };
                 self.faults.clear();
             }
             _ => {}
@@ -258,7 +271,10 @@ impl State {
     /// Returns what the page shows.
     pub(crate) fn view(&self) -> View {
         let manifest = &self.manifest.manifest;
-        let present = self.planned.iter().find(|planned| self.run.is_none_or(|run| run == planned.index));
+        let present = self
+            .planned
+            .iter()
+            .find(|planned| self.run.is_none_or(|run| run == planned.index));
         let fault = |(text, nodes): &(String, BTreeSet<String>)| Fault {
             text: text.clone(),
             nodes: nodes.len(),
@@ -268,13 +284,22 @@ impl State {
         View {
             name: manifest.name.clone(),
             question: manifest.plan.question.clone(),
-            backend: self.manifest.awaited.clone().unwrap_or_else(|| manifest.backend.to_string()),
+            backend: self
+                .manifest
+                .awaited
+                .clone()
+                .unwrap_or_else(|| manifest.backend.to_string()),
             phase: self.phase,
             run: present.map(|run| (run.key.size, run.key.setting.clone())),
             runs: (self.complete.len(), self.planned.len()),
             events: (self.events, manifest.plan.events.count),
             running: self.cluster.running(),
-            faults: self.faults.values().filter(|(_, nodes)| !nodes.is_empty()).map(fault).collect(),
+            faults: self
+                .faults
+                .values()
+                .filter(|(_, nodes)| !nodes.is_empty())
+                .map(fault)
+                .collect(),
             event: self.curves.last(),
             has_membership: self.reports_members
                 && present.is_none_or(|run| !self.with_program.contains(&run.key.setting)),

@@ -26,7 +26,11 @@ fn addr(node: u32) -> SocketAddr {
 impl Log {
     fn new() -> Self {
         let manifest = extended_manifest_from("manifest", &include_bytes!("../tests/manifest.json")[..]);
-        Self { state: State::new(manifest.expect("a manifest")), run: 0, ms: 0 }
+        Self {
+            state: State::new(manifest.expect("a manifest")),
+            run: 0,
+            ms: 0,
+        }
     }
 
     /// Returns a log in which `size` nodes have converged and the first run has begun.
@@ -44,7 +48,10 @@ impl Log {
     }
 
     fn add(&mut self, node: u32) {
-        self.tell(MASTER, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
+        self.tell(
+            MASTER,
+            RecordBody::NodeAdded { name: node_name(node), addr: addr(node) },
+        );
     }
 
     /// Records that the cluster has converged, and that a run starts.
@@ -58,13 +65,25 @@ impl Log {
     fn believe(&mut self, observer: u32, member: u32, state: MemberState) {
         self.tell(
             &node_name(observer),
-            RecordBody::MemberChanged { member: addr(member), state, incarnation: 0, from: None },
+            RecordBody::MemberChanged {
+                member: addr(member),
+                state,
+                incarnation: 0,
+                from: None,
+            },
         );
     }
 
     /// Records that the master has ordered the fault with the index `fault` for `node`.
     fn order(&mut self, fault: u32, text: &str, node: u32) {
-        self.tell(MASTER, RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(node) });
+        self.tell(
+            MASTER,
+            RecordBody::FaultOrdered {
+                fault,
+                text: text.to_owned(),
+                target: node_name(node),
+            },
+        );
     }
 
     fn kill(&mut self, node: u32) {
@@ -80,9 +99,14 @@ impl Log {
     /// A row has a letter for each member: `a` for alive, `s` for suspect, `d` for dead, `l` for left and `u` for
     /// unknown. A capital letter marks a wrong belief.
     fn matrix(&self) -> String {
-        let Table::Matrix { members, rows, .. } = self.state.view().beliefs else { panic!("counts") };
+        let Table::Matrix { members, rows, .. } = self.state.view().beliefs else {
+            panic!("counts")
+        };
         let truths = members.iter().map(|(_, truth)| format!("{truth:?}"));
-        truths.chain(rows.into_iter().map(|row| row.cells)).collect::<Vec<_>>().join(" ")
+        truths
+            .chain(rows.into_iter().map(|row| row.cells))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 }
 
@@ -95,7 +119,12 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
     };
 
     assert!(Log::begun(3).state.view().has_membership);
-    assert!(!with(r#""repeat":2"#, r#""program":["./node"]"#).state.view().has_membership);
+    assert!(
+        !with(r#""repeat":2"#, r#""program":["./node"]"#)
+            .state
+            .view()
+            .has_membership
+    );
 
     let mut log = with(r#""seed""#, r#""node_program":{"name":"mine","sha256":""},"seed""#);
     assert!(!log.state.view().has_membership);
@@ -118,7 +147,9 @@ fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
     log.believe(1, 0, MemberState::Suspect);
     assert_eq!(log.matrix(), "Alive Alive Dead aaS Sad");
 
-    let Table::Matrix { rows, wrong, .. } = log.state.view().beliefs else { panic!("counts") };
+    let Table::Matrix { rows, wrong, .. } = log.state.view().beliefs else {
+        panic!("counts")
+    };
     assert_eq!((rows[0].age_s, rows[1].age_s, wrong), (3.0, 0.0, 2));
 }
 
@@ -126,7 +157,13 @@ fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
 fn preloaded_nodes_know_each_other_when_their_run_begins() {
     let mut log = Log::new();
     (0..2).for_each(|node| log.add(node));
-    log.tell(MASTER, RecordBody::RunStarted { key: RunKey { size: 2, setting: String::new() }, faults: Vec::new() });
+    log.tell(
+        MASTER,
+        RecordBody::RunStarted {
+            key: RunKey { size: 2, setting: String::new() },
+            faults: Vec::new(),
+        },
+    );
     assert_eq!(log.matrix(), "Alive Alive aa aa");
 }
 
@@ -143,7 +180,15 @@ fn faults_are_listed_while_they_last_also_in_the_network() {
 
     log.tell("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
     assert_eq!(log.matrix(), "Alive Left Alive aAa ala");
-    assert_eq!(log.state.view().faults.iter().map(|fault| &fault.text).collect::<Vec<_>>(), ["leave of 1 node"]);
+    assert_eq!(
+        log.state
+            .view()
+            .faults
+            .iter()
+            .map(|fault| &fault.text)
+            .collect::<Vec<_>>(),
+        ["leave of 1 node"]
+    );
 
     log.end();
     assert!(log.state.view().faults.is_empty());
@@ -170,7 +215,10 @@ fn a_replaced_node_joins_the_old_cluster_and_a_fresh_cluster_begins_anew() {
 #[test]
 fn the_phases_follow_each_other_and_the_last_picture_stays() {
     let mut log = Log::new();
-    assert_eq!((log.state.view().phase, log.state.view().run), (Phase::Starting, Some((3, "no faults".to_owned()))));
+    assert_eq!(
+        (log.state.view().phase, log.state.view().run),
+        (Phase::Starting, Some((3, "no faults".to_owned())))
+    );
 
     for (run, after) in [(0, Phase::Between), (1, Phase::Finished)] {
         log.run = run;
@@ -178,15 +226,29 @@ fn the_phases_follow_each_other_and_the_last_picture_stays() {
         assert_eq!(log.state.view().phase, Phase::Starting);
 
         log.begin(1);
-        assert_eq!((log.state.view().phase, log.state.view().events), (Phase::Events, (0, 1)));
+        assert_eq!(
+            (log.state.view().phase, log.state.view().events),
+            (Phase::Events, (0, 1))
+        );
 
         let event = EventKey::new(addr(0), 0);
-        log.tell(MASTER, RecordBody::EventCompleted { event, expected: 1, informed: 1, missing: Vec::new() });
+        log.tell(
+            MASTER,
+            RecordBody::EventCompleted {
+                event,
+                expected: 1,
+                informed: 1,
+                missing: Vec::new(),
+            },
+        );
         assert_eq!(log.state.view().phase, Phase::Settling);
 
         log.end();
         log.tell("n001", RecordBody::NodeStopped);
-        assert_eq!((log.state.view().phase, log.state.view().runs), (after, (run as usize + 1, 2)));
+        assert_eq!(
+            (log.state.view().phase, log.state.view().runs),
+            (after, (run as usize + 1, 2))
+        );
     }
 
     assert_eq!(log.matrix(), "Alive a");
@@ -197,9 +259,21 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
     let mut log = Log::begun(3);
     let key = |index: u32| EventKey::new(addr(0), index.into());
     let started = |index| RecordBody::EventStarted { event: key(index), index, payload_bytes: 1 };
-    let received = |index| RecordBody::EventReceived { event: key(index), hops: 1, from: addr(0), via: Via::Push };
+    let received = |index| RecordBody::EventReceived {
+        event: key(index),
+        hops: 1,
+        from: addr(0),
+        via: Via::Push,
+    };
     // The clock of n003 is one second ahead of the master's.
-    log.tell(MASTER, RecordBody::ClockOffset { name: node_name(2), offset_ns: -1_000_000_000, error_ns: 0 });
+    log.tell(
+        MASTER,
+        RecordBody::ClockOffset {
+            name: node_name(2),
+            offset_ns: -1_000_000_000,
+            error_ns: 0,
+        },
+    );
 
     for (ms, node, what) in [
         (230, "n002", received(1)),
@@ -213,7 +287,10 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
     }
 
     let curve = log.state.view().event.expect("an event");
-    assert_eq!((curve.index, curve.nodes, curve.points), (1, 3, vec![(0.0, 1), (10.0, 2), (30.0, 3)]));
+    assert_eq!(
+        (curve.index, curve.nodes, curve.points),
+        (1, 3, vec![(0.0, 1), (10.0, 2), (30.0, 3)])
+    );
 }
 
 #[test]
@@ -226,8 +303,13 @@ fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
     log.believe(10, 299, MemberState::Suspect);
     log.believe(0, 7, MemberState::Suspect);
 
-    let Table::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else { panic!("a matrix") };
-    let first: Vec<_> = members[..3].iter().map(|it| (it.name.as_str(), it.truth, it.counts, it.wrong)).collect();
+    let Table::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else {
+        panic!("a matrix")
+    };
+    let first: Vec<_> = members[..3]
+        .iter()
+        .map(|it| (it.name.as_str(), it.truth, it.counts, it.wrong))
+        .collect();
     // The counts are those of the beliefs alive, suspect, dead, left, forgotten and unknown.
     let expected = [
         ("n300", Truth::Dead, [288, 1, 10, 0, 0, 0], 289),

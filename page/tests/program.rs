@@ -26,10 +26,17 @@ struct Page {
 impl Page {
     /// Starts the program for `folder`, and reads its address from the first line that it prints.
     fn start(folder: &Path, flags: &[&str]) -> Self {
-        let process = Command::new(PROGRAM).arg(folder).args(flags).stdout(Stdio::piped()).spawn().unwrap();
+        let process = Command::new(PROGRAM)
+            .arg(folder)
+            .args(flags)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
         let mut page = Self { process, address: String::new() };
         let mut url = String::new();
-        BufReader::new(page.process.stdout.take().unwrap()).read_line(&mut url).unwrap();
+        BufReader::new(page.process.stdout.take().unwrap())
+            .read_line(&mut url)
+            .unwrap();
         assert!(url.starts_with("http://127.0.0.1:"), "{url}");
         page.address = url["http://".len()..].trim_end_matches(['/', '\n']).to_owned();
         page
@@ -67,7 +74,11 @@ fn added(name: &str) -> String {
 #[test]
 fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     let results = TempDir::new().unwrap();
-    let create = |name| event_log::folder::create(results.path(), name, "").unwrap().join("records.jsonl");
+    let create = |name| {
+        event_log::folder::create(results.path(), name, "")
+            .unwrap()
+            .join("records.jsonl")
+    };
     fs::write(create("old"), MANIFEST).unwrap();
     let page = Page::start(results.path(), &["--after", "old"]);
     assert_eq!(page.state()["result"], Value::Null);
@@ -75,12 +86,21 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     assert_eq!(page.state()["result"], Value::Null);
 
     let append = |text: &str| {
-        fs::File::options().create(true).append(true).open(&log).unwrap().write_all(text.as_bytes()).unwrap();
+        fs::File::options()
+            .create(true)
+            .append(true)
+            .open(&log)
+            .unwrap()
+            .write_all(text.as_bytes())
+            .unwrap();
     };
     let line = added("a");
     // The page must wait for the rest of an incomplete line, without reporting a problem.
     append(&format!("{MANIFEST}{}", &line[..20]));
-    assert_eq!((page.members(), page.state()["problem"].take()), (json!([]), Value::Null));
+    assert_eq!(
+        (page.members(), page.state()["problem"].take()),
+        (json!([]), Value::Null)
+    );
     append(&line[20..]);
     assert_eq!(page.members(), json!([["a", "alive"]]));
 
@@ -94,7 +114,12 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     assert_eq!(page.members(), json!([["a", "alive"]]));
     assert!(page.state()["problem"].as_str().unwrap().contains("records.jsonl:2: "));
     fs::write(create("other"), "{}\n").unwrap();
-    assert!(page.state()["problem"].as_str().unwrap().contains("not a log's manifest"));
+    assert!(
+        page.state()["problem"]
+            .as_str()
+            .unwrap()
+            .contains("not a log's manifest")
+    );
 }
 
 #[test]
@@ -107,7 +132,10 @@ fn a_long_log_is_read_in_portions() {
 
     let page = Page::start(result.path(), &[]);
     assert!(page.state()["reading"].as_f64().is_some_and(|share| share < 1.0));
-    assert_eq!((page.members(), page.state()["reading"].take()), (json!([["a", "alive"]]), Value::Null));
+    assert_eq!(
+        (page.members(), page.state()["reading"].take()),
+        (json!([["a", "alive"]]), Value::Null)
+    );
 }
 
 #[test]
@@ -143,11 +171,15 @@ fn a_missing_folder_and_a_port_in_use_are_named() {
     let page = Page::start(folder.path(), &[]);
     let port = page.address.split_once(':').unwrap().1;
 
-    for (path, remedy) in
-        [(folder.path().join("none"), "Give a result folder"), (folder.path().into(), "another --port")]
-    {
+    for (path, remedy) in [
+        (folder.path().join("none"), "Give a result folder"),
+        (folder.path().into(), "another --port"),
+    ] {
         let output = Command::new(PROGRAM).arg(path).args(["--port", port]).output().unwrap();
-        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(remedy), "{output:?}");
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(remedy),
+            "{output:?}"
+        );
     }
 }
 
@@ -159,7 +191,11 @@ fn released_flags_are_still_offered_and_released_results_are_shown() {
         for result in released::entries(&copy.path().join("results")) {
             let page = Page::start(&result, &[]);
             let members = page.members();
-            assert!(members.as_array().is_some_and(|members| members.len() > 1), "{}: {members}", result.display());
+            assert!(
+                members.as_array().is_some_and(|members| members.len() > 1),
+                "{}: {members}",
+                result.display()
+            );
             assert_eq!(page.state()["problem"], Value::Null, "{}", result.display());
         }
     }

@@ -33,12 +33,18 @@ impl Advertised {
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
                 let port = port.parse().ok().filter(|&port| port > 0);
-                (host, Some(port.ok_or_else(|| wrong("its port is not a number from 1 to 65535"))?))
+                (
+                    host,
+                    Some(port.ok_or_else(|| wrong("its port is not a number from 1 to 65535"))?),
+                )
             }
             _ => (text, None),
         };
 
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let bare = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'))
+            .unwrap_or(host);
         match bare.parse::<IpAddr>() {
             Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(wrong("hosts cannot connect to it")),
             Err(_) if DnsName::try_from(host).is_err() => Err(wrong("it is neither a DNS name nor an IP address")),
@@ -53,7 +59,11 @@ impl Advertised {
 
 impl Display for Advertised {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') { write!(f, "[{}]", self.host) } else { f.write_str(&self.host) }?;
+        if self.host.contains(':') {
+            write!(f, "[{}]", self.host)
+        } else {
+            f.write_str(&self.host)
+        }?;
         self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
     }
 }
@@ -62,12 +72,20 @@ impl Display for Advertised {
 /// advertised and only this machine can reach the address.
 pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) -> String {
     if let Some(Advertised { host, port }) = advertised {
-        return Advertised { host: host.clone(), port: port.or(Some(listen.port())) }.to_string();
+        return Advertised {
+            host: host.clone(),
+            port: port.or(Some(listen.port())),
+        }
+        .to_string();
     }
 
     let own = reachable(listen);
     if own.ip().is_loopback() {
-        let remedy = if listen.ip().is_loopback() { "change --listen" } else { "add --advertise NAME" };
+        let remedy = if listen.ip().is_loopback() {
+            "change --listen"
+        } else {
+            "add --advertise NAME"
+        };
         warn!("join tokens name {own}, which only this machine can reach. For other hosts, {remedy}");
     }
     own.to_string()
@@ -78,8 +96,11 @@ pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) ->
 pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         // These addresses are reserved for documentation, and serve only to select the default route.
-        let (own, other): (IpAddr, &str) =
-            if address.is_ipv4() { (address.ip(), "192.0.2.1:9") } else { (address.ip(), "[2001:db8::1]:9") };
+        let (own, other): (IpAddr, &str) = if address.is_ipv4() {
+            (address.ip(), "192.0.2.1:9")
+        } else {
+            (address.ip(), "[2001:db8::1]:9")
+        };
         // Connecting a UDP socket sends nothing.
         let route = || {
             let socket = UdpSocket::bind((own, 0))?;
@@ -87,8 +108,11 @@ pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
             socket.local_addr()
         };
 
-        let loopback =
-            if address.is_ipv4() { IpAddr::from([127, 0, 0, 1]) } else { IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1]) };
+        let loopback = if address.is_ipv4() {
+            IpAddr::from([127, 0, 0, 1])
+        } else {
+            IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1])
+        };
         address.set_ip(route().map_or(loopback, |own| own.ip()));
     }
     address
@@ -115,9 +139,20 @@ mod tests {
 
     #[test]
     fn what_no_host_can_dial_is_refused() {
-        for text in
-            ["", ":7481", "7481", "h1:", "h1:0", "h1:70000", "https://h1", "a b", "a'b", "0.0.0.0", "::", "[h1]"]
-        {
+        for text in [
+            "",
+            ":7481",
+            "7481",
+            "h1:",
+            "h1:0",
+            "h1:70000",
+            "https://h1",
+            "a b",
+            "a'b",
+            "0.0.0.0",
+            "::",
+            "[h1]",
+        ] {
             assert!(Advertised::parse(text).is_err(), "{text}");
         }
     }

@@ -62,7 +62,11 @@ impl Feed {
     /// Returns a subscriber that collects the changes of a job until it is dropped. Read the job only after this call,
     /// so that no change is missed.
     pub(crate) fn subscribe(&self, job: JobId, host: Option<String>) -> Arc<Subscriber> {
-        let subscriber = Arc::new(Subscriber { host, changes: Mutex::default(), notify: Notify::new() });
+        let subscriber = Arc::new(Subscriber {
+            host,
+            changes: Mutex::default(),
+            notify: Notify::new(),
+        });
 
         let mut all = lock(&self.subscribers);
         all.retain(|_, subscribers| {
@@ -99,7 +103,8 @@ impl Feed {
 
         if access {
             let jobs: Vec<JobId> = lock(&self.subscribers).keys().copied().collect();
-            jobs.into_iter().for_each(|job| self.tell(job, None, |it| it.access = true));
+            jobs.into_iter()
+                .for_each(|job| self.tell(job, None, |it| it.access = true));
         }
         if has_events || access {
             self.events.send_replace(());
@@ -109,15 +114,25 @@ impl Feed {
     /// Passes the current length of a log to the subscribers of its job.
     pub(crate) fn publish_log(&self, log: &Log) {
         if log.end() > 0 {
-            self.tell(log.job, Some(&log.host), |it| drop(it.logs.insert((log.stage, log.host.clone()), log.clone())));
+            self.tell(log.job, Some(&log.host), |it| {
+                drop(it.logs.insert((log.stage, log.host.clone()), log.clone()))
+            });
         }
     }
 
     /// Applies `change` to the pending changes of each subscriber of a job, and wakes it. If `host` is given,
     /// subscribers that follow only another host are skipped.
     fn tell(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut Changes)) {
-        for subscriber in lock(&self.subscribers).get(&job).into_iter().flatten().filter_map(Weak::upgrade) {
-            if host.zip(subscriber.host.as_deref()).is_none_or(|(host, wanted)| host == wanted) {
+        for subscriber in lock(&self.subscribers)
+            .get(&job)
+            .into_iter()
+            .flatten()
+            .filter_map(Weak::upgrade)
+        {
+            if host
+                .zip(subscriber.host.as_deref())
+                .is_none_or(|(host, wanted)| host == wanted)
+            {
                 change(&mut lock(&subscriber.changes));
                 subscriber.notify.notify_one();
             }

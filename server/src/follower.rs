@@ -109,10 +109,21 @@ impl Follower {
         let mut stages = VecDeque::new();
         let changed = Instant::now();
         for tasks in tasks.chunk_by(|a, b| a.stage == b.stage) {
-            let Ok(index) = rows.binary_search_by_key(&tasks[0].stage, |row| row.number) else { continue };
+            let Ok(index) = rows.binary_search_by_key(&tasks[0].stage, |row| row.number) else {
+                continue;
+            };
 
             let progress = |(row, log): (&Task, Log)| {
-                (row.host.clone(), Progress { row: row.clone(), told: None, log, offset: 0, changed })
+                (
+                    row.host.clone(),
+                    Progress {
+                        row: row.clone(),
+                        told: None,
+                        log,
+                        offset: 0,
+                        changed,
+                    },
+                )
             };
             let tasks: BTreeMap<_, _> = tasks.iter().zip(Log::open_all(data, tasks)?).map(progress).collect();
 
@@ -120,7 +131,15 @@ impl Follower {
             let dirty = tasks.keys().cloned().collect();
             let last = String::new();
             let incomplete = BTreeSet::new();
-            stages.push_back(StageProgress { row, is_told: false, limit, tasks, dirty, last, incomplete });
+            stages.push_back(StageProgress {
+                row,
+                is_told: false,
+                limit,
+                tasks,
+                dirty,
+                last,
+                incomplete,
+            });
         }
 
         Ok(Self { job, is_job_told: false, stages, until })
@@ -128,13 +147,22 @@ impl Follower {
 
     /// Omits the output of each stage for which `fits` returns true.
     pub(crate) fn hide(&mut self, fits: impl Fn(&Stage) -> bool) {
-        self.stages.iter_mut().filter(|stage| fits(&stage.row)).for_each(|stage| stage.limit = 0);
+        self.stages
+            .iter_mut()
+            .filter(|stage| fits(&stage.row))
+            .for_each(|stage| stage.limit = 0);
     }
 
     /// Starts the output of the first task at `offset`, which counts from the end if it is negative. Returns the
     /// resulting absolute offset.
     pub(crate) fn seek(&mut self, offset: i64) -> u64 {
-        let Some(task) = self.stages.front_mut().and_then(|stage| stage.tasks.values_mut().next()) else { return 0 };
+        let Some(task) = self
+            .stages
+            .front_mut()
+            .and_then(|stage| stage.tasks.values_mut().next())
+        else {
+            return 0;
+        };
         task.offset = u64::try_from(offset).unwrap_or_else(|_| task.log.end().saturating_sub(offset.unsigned_abs()));
         task.offset
     }
@@ -153,7 +181,10 @@ impl Follower {
         }
 
         for ((stage, host), row) in changes.tasks {
-            if let Some(task) = self.touch(stage, host, now).filter(|task| rank(&row) >= rank(&task.row)) {
+            if let Some(task) = self
+                .touch(stage, host, now)
+                .filter(|task| rank(&row) >= rank(&task.row))
+            {
                 task.row = row;
             }
         }
@@ -166,7 +197,10 @@ impl Follower {
     }
 
     fn stage(&mut self, number: u32) -> Option<&mut StageProgress> {
-        let index = self.stages.binary_search_by_key(&number, |stage| stage.row.number).ok()?;
+        let index = self
+            .stages
+            .binary_search_by_key(&number, |stage| stage.row.number)
+            .ok()?;
         self.stages.get_mut(index)
     }
 
@@ -183,7 +217,11 @@ impl Follower {
     /// times out.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let stage = self.stages.front()?;
-        stage.incomplete.iter().map(|host| stage.tasks[host].changed + PATIENCE).min()
+        stage
+            .incomplete
+            .iter()
+            .map(|host| stage.tasks[host].changed + PATIENCE)
+            .min()
     }
 
     /// Returns the next items. An empty list means that the caller has to wait. It blocks, because it reads logs.
@@ -221,7 +259,12 @@ impl Follower {
 
 /// Returns a key that orders the versions of a task's row by the task's progress.
 fn rank(task: &Task) -> (bool, bool, bool, bool) {
-    (!task.state.is_open(), task.reported_at.is_some(), task.started_at.is_some(), task.start_by.is_some())
+    (
+        !task.state.is_open(),
+        task.reported_at.is_some(),
+        task.started_at.is_some(),
+        task.start_by.is_some(),
+    )
 }
 
 impl StageProgress {
@@ -241,11 +284,19 @@ impl StageProgress {
         }
 
         // Revisit the tasks whose log has not arrived within the timeout.
-        self.dirty.extend(self.incomplete.extract_if(.., |host| now >= self.tasks[host].changed + PATIENCE));
+        self.dirty.extend(
+            self.incomplete
+                .extract_if(.., |host| now >= self.tasks[host].changed + PATIENCE),
+        );
 
         while *room > 0 {
-            let later = self.dirty.range::<str, _>((Bound::Excluded(self.last.as_str()), Bound::Unbounded)).next();
-            let Some(host) = later.filter(|_| take_turns).or(self.dirty.first()).cloned() else { break };
+            let later = self
+                .dirty
+                .range::<str, _>((Bound::Excluded(self.last.as_str()), Bound::Unbounded))
+                .next();
+            let Some(host) = later.filter(|_| take_turns).or(self.dirty.first()).cloned() else {
+                break;
+            };
             self.last.clone_from(&host);
             let Some(task) = self.tasks.get_mut(&host) else { break };
 
@@ -296,7 +347,12 @@ impl Progress {
         if end > self.offset {
             let stage = self.row.stage;
             let host = self.row.host.clone();
-            items.push(Item::Gap { stage, host, offset: self.offset, bytes: end - self.offset });
+            items.push(Item::Gap {
+                stage,
+                host,
+                offset: self.offset,
+                bytes: end - self.offset,
+            });
             self.offset = end;
         }
     }
@@ -318,7 +374,12 @@ impl Progress {
         let length = data.len();
         if length > 0 {
             self.offset += length as u64;
-            items.push(Item::Output { stage: self.row.stage, host: self.row.host.clone(), offset, data });
+            items.push(Item::Output {
+                stage: self.row.stage,
+                host: self.row.host.clone(),
+                offset,
+                data,
+            });
         }
         Ok(length)
     }

@@ -11,7 +11,10 @@
 //! in the same way as the API.
 
 // Parts of the store, the driver and the API serve only integrations, so they are unused if a feature is off.
-#![cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(dead_code))]
+#![cfg_attr(
+    not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")),
+    allow(dead_code)
+)]
 
 mod address;
 mod api;
@@ -21,7 +24,10 @@ mod feed;
 mod files;
 mod follower;
 // Each integration uses only part of the shared code, so some of that code is unused if a feature is off.
-#[cfg_attr(not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")), allow(unused))]
+#[cfg_attr(
+    not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")),
+    allow(unused)
+)]
 #[cfg_attr(not(feature = "kafka"), allow(unreachable_pub))]
 mod integrations;
 mod logs;
@@ -164,11 +170,23 @@ impl Server {
     /// # Errors
     /// A folder, file or address cannot be used.
     pub async fn start_with(config: Config, options: Options) -> Result<Self, Error> {
-        let Config { data, database, http, listen, certificate: files, join, keyring } = config;
+        let Config {
+            data,
+            database,
+            http,
+            listen,
+            certificate: files,
+            join,
+            keyring,
+        } = config;
         let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
         let sources = Sources::new(&options)?;
         #[cfg(feature = "advice")]
-        let adviser = options.llm.as_ref().map(integrations::advice::Adviser::new).transpose()?;
+        let adviser = options
+            .llm
+            .as_ref()
+            .map(integrations::advice::Adviser::new)
+            .transpose()?;
 
         let lock = lock(&data)?;
         backup::check_complete(&data)?;
@@ -181,11 +199,18 @@ impl Server {
         let tls = tls.map(watch::Sender::new);
 
         let place = Place::new(database, &data)?;
-        let start = opening::Start { is_new_identity, erase_unreadable: options.erase_unreadable };
+        let start = opening::Start {
+            is_new_identity,
+            erase_unreadable: options.erase_unreadable,
+        };
         let (store, saved, reader) = opening::open(place.clone(), start).await?;
 
         let (http_listener, http) = bind(http).await?;
-        let keyring = if join.is_empty() && keyring.is_none() { Some(presence::own_keyring(&data)?) } else { keyring };
+        let keyring = if join.is_empty() && keyring.is_none() {
+            Some(presence::own_keyring(&data)?)
+        } else {
+            keyring
+        };
         let gossip = presence::join(&data, listen, advertised.as_ref(), join, keyring.clone()).await?;
         let (agents_listener, listen) = bind(listen).await?;
         let agents = address::for_tokens(listen, advertised.as_ref());
@@ -221,10 +246,24 @@ impl Server {
         let mut servers = start_own_work(&app);
         servers.spawn(sessions);
         let router = api::router(Arc::clone(&app));
-        servers.spawn(listener::serve(http_listener, tls.as_ref().map(watch::Sender::subscribe), router));
+        servers.spawn(listener::serve(
+            http_listener,
+            tls.as_ref().map(watch::Sender::subscribe),
+            router,
+        ));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
 
-        let mut server = Self { http, fingerprint, files, tls, agents, driver, thread, gossip, servers };
+        let mut server = Self {
+            http,
+            fingerprint,
+            files,
+            tls,
+            agents,
+            driver,
+            thread,
+            gossip,
+            servers,
+        };
         if let Err(error) = sources.start(&app, &mut server.servers).await {
             server.end().await;
             return Err(error);
@@ -239,7 +278,9 @@ impl Server {
     /// # Errors
     /// Fails in the same cases as [`check_certificate`]. The server then keeps its old certificate.
     pub async fn reload(&mut self) -> Result<bool, Error> {
-        let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else { return Ok(false) };
+        let (Some((certificate, key)), Some(tls)) = (self.files.clone(), &self.tls) else {
+            return Ok(false);
+        };
         let read = spawn_blocking(move || Certificate::open_valid(&certificate, &key)).await;
         let certificate = read.map_err(|error| Error(format!("cannot read the certificate: {error}")))??;
 
@@ -300,11 +341,17 @@ fn start_threads(driver: Driver, lock: Lock, save: impl FnOnce() + Send + 'stati
     let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
 
     let no_thread = |error| Error(format!("cannot start a thread: {error}"));
-    thread::Builder::new().name("logs".to_owned()).spawn(save).map_err(no_thread)?;
+    thread::Builder::new()
+        .name("logs".to_owned())
+        .spawn(save)
+        .map_err(no_thread)?;
 
     let work = move || {
         driver.run(&runtime);
         drop(lock);
     };
-    thread::Builder::new().name("driver".to_owned()).spawn(work).map_err(no_thread)
+    thread::Builder::new()
+        .name("driver".to_owned())
+        .spawn(work)
+        .map_err(no_thread)
 }

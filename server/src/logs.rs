@@ -72,7 +72,14 @@ impl Log {
     /// Returns the log of a task that has written nothing yet.
     pub(crate) fn empty(data: &Path, task: &Task) -> Self {
         let folder = folder(data, task.job).join(task.stage.to_string());
-        Self { job: task.job, stage: task.stage, host: task.host.clone(), folder, pieces: Vec::new(), end: 0 }
+        Self {
+            job: task.job,
+            stage: task.stage,
+            host: task.host.clone(),
+            folder,
+            pieces: Vec::new(),
+            end: 0,
+        }
     }
 
     /// Finds the log of a task.
@@ -125,15 +132,24 @@ impl Log {
     /// the end of the output.
     pub(crate) fn append(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
         if offset > OFFSET_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("offset {offset} is impossible")));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                format!("offset {offset} is impossible"),
+            ));
         }
 
         let known = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let Some(new) = data.get(known..).filter(|new| !new.is_empty() || offset > self.end) else { return Ok(()) };
+        let Some(new) = data.get(known..).filter(|new| !new.is_empty() || offset > self.end) else {
+            return Ok(());
+        };
 
         let start = offset.max(self.end);
         // A gap or a full piece starts a new piece.
-        let last = self.pieces.last().copied().filter(|last| start == self.end && self.end - last < PIECE);
+        let last = self
+            .pieces
+            .last()
+            .copied()
+            .filter(|last| start == self.end && self.end - last < PIECE);
         let piece = last.unwrap_or(start);
         if last.is_none() {
             fs::create_dir_all(&self.folder)?;
@@ -164,7 +180,11 @@ impl Log {
         for &piece in &self.pieces {
             File::open(self.piece(piece))?.sync_all()?;
         }
-        if self.pieces.is_empty() { Ok(()) } else { base::atomic::sync_folder(&self.folder) }
+        if self.pieces.is_empty() {
+            Ok(())
+        } else {
+            base::atomic::sync_folder(&self.folder)
+        }
     }
 
     /// Reads at most `max` bytes of one piece, starting at `offset` or, after a gap, at the next stored byte.
@@ -240,7 +260,10 @@ mod tests {
 
         log.append(10, b"xyz").unwrap();
         // The files of a host whose name has the same prefix must not be taken for pieces of this log.
-        Log::open(data.path(), &task("h4.1")).unwrap().append(0, b"other").unwrap();
+        Log::open(data.path(), &task("h4.1"))
+            .unwrap()
+            .append(0, b"other")
+            .unwrap();
 
         let mut log = Log::open(data.path(), &task("h4")).unwrap();
         assert_eq!(log.end(), 13);
@@ -264,11 +287,18 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mut log = Log::open(data.path(), &task("h4")).unwrap();
         for i in 0..6 {
-            log.append(i * PIECE, &vec![b'0' + u8::try_from(i).unwrap(); usize::try_from(PIECE).unwrap()]).unwrap();
+            log.append(
+                i * PIECE,
+                &vec![b'0' + u8::try_from(i).unwrap(); usize::try_from(PIECE).unwrap()],
+            )
+            .unwrap();
         }
 
         assert_eq!(log.pieces, [0, 4 * PIECE, 5 * PIECE]);
-        assert_eq!(log.read(PIECE, 1).unwrap(), Part { offset: 4 * PIECE, data: b"4".to_vec() });
+        assert_eq!(
+            log.read(PIECE, 1).unwrap(),
+            Part { offset: 4 * PIECE, data: b"4".to_vec() }
+        );
         assert_eq!(Log::open(data.path(), &task("h4")).unwrap().pieces, log.pieces);
     }
 }

@@ -36,13 +36,18 @@ pub(crate) async fn open(place: Place, start: Start) -> Result<(Store, Loaded, S
 fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
     let data = &place.data;
     // These files are all written after the tables have been created, so any of them shows that a database has existed.
-    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"].iter().any(|name| data.join(name).exists());
+    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"]
+        .iter()
+        .any(|name| data.join(name).exists());
     store::preflight::check(place, was_used)?;
 
     let mut store = Store::open(place)?;
     let failed = |error| Error(format!("cannot read the database {place}: {error}"));
 
-    let hosts = store.hosts().map_err(|error| Error(format!("{}. Restore it from a backup", failed(error))))?.len();
+    let hosts = store
+        .hosts()
+        .map_err(|error| Error(format!("{}. Restore it from a backup", failed(error))))?
+        .len();
     if start.is_new_identity && hosts > 0 {
         warn!(
             "the database {place} has hosts ({hosts}), but {} had no identity.pem, so they will not trust this server. \
@@ -54,7 +59,13 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
 
     let mut unreadable = store.unreadable().map_err(failed)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
-        for job in erased.rows.get("job").into_iter().flatten().filter_map(|job| job.parse().ok()) {
+        for job in erased
+            .rows
+            .get("job")
+            .into_iter()
+            .flatten()
+            .filter_map(|job| job.parse().ok())
+        {
             logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
         }
         let detail = format!("for lack of their key: {}", name_rows(&erased));
@@ -67,7 +78,9 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
         None => Error(format!("{}. Restore it from a backup", failed(error))),
     })?;
 
-    unreadable.iter().for_each(|unreadable| warn!("{}", describe(unreadable)));
+    unreadable
+        .iter()
+        .for_each(|unreadable| warn!("{}", describe(unreadable)));
     warn_of_copies(data);
 
     crate::backup::note_database(place)?;
@@ -98,7 +111,9 @@ pub(crate) fn describe(unreadable: &Unreadable) -> String {
 /// Warns about copies that migrations have made of the database before it was encrypted.
 fn warn_of_copies(data: &Path) {
     for path in files::entries(data).unwrap_or_default() {
-        let name = path.file_name().and_then(|name| name.to_str()?.strip_prefix("hearsay.db."));
+        let name = path
+            .file_name()
+            .and_then(|name| name.to_str()?.strip_prefix("hearsay.db."));
         let version = name.and_then(|name| name.split('.').next()?.parse::<usize>().ok());
         if version.is_some_and(|version| version < store::FIRST_ENCRYPTED) {
             warn!(
@@ -116,7 +131,9 @@ fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
     if !store.has_accounts().map_err(failed)? {
         let password = secret::text(&secret::draw()?);
         write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
-        store.add_admin("admin", &secret::hash_password(&password)?, driver::wall()).map_err(failed)?;
+        store
+            .add_admin("admin", &secret::hash_password(&password)?, driver::wall())
+            .map_err(failed)?;
     }
     Ok(())
 }

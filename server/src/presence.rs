@@ -62,7 +62,9 @@ pub(crate) async fn join(
         },
     };
 
-    joined.map(|(agent, _)| agent).map_err(|error| Error(format!("cannot join the gossip network: {error}")))
+    joined
+        .map(|(agent, _)| agent)
+        .map_err(|error| Error(format!("cannot join the gossip network: {error}")))
 }
 
 /// Reports regularly to the driver, the thread that owns the server's state, which hosts are alive. Returns when the
@@ -77,7 +79,11 @@ pub(crate) async fn watch(agent: Agent, driver: mpsc::Sender<Message>, shared: A
             *alive.entry(member.name).or_insert(false) |= member.state == State::Alive;
         }
 
-        shared.alive.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&alive);
+        shared
+            .alive
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(&alive);
         if driver.send(Message::Members(alive)).await.is_err() {
             return;
         }

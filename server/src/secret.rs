@@ -24,7 +24,8 @@ pub(crate) fn hash_request(request: &impl serde::Serialize) -> String {
 /// Hashes a password with Argon2, which is deliberately slow.
 pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
     let hash = Argon2::default().hash_password(password.as_bytes());
-    hash.map(|hash| hash.to_string()).map_err(|error| Error(format!("cannot hash a password: {error}")))
+    hash.map(|hash| hash.to_string())
+        .map_err(|error| Error(format!("cannot hash a password: {error}")))
 }
 
 /// Returns whether `password` matches `hash`. Without a hash, it takes just as long and returns false.

@@ -60,7 +60,9 @@ impl Sessions {
         identity: &str,
         transfers: Transfers,
     ) -> Result<impl Future<Output = ()> + use<>, Error> {
-        let tls = ServerTlsConfig::new().identity(Identity::from_pem(identity, identity)).timeout(HANDSHAKE);
+        let tls = ServerTlsConfig::new()
+            .identity(Identity::from_pem(identity, identity))
+            .timeout(HANDSHAKE);
         let server = Server::builder().tls_config(tls);
         let server = server.map_err(|error| Error(format!("cannot use the server's certificate: {error}")))?;
 
@@ -107,7 +109,9 @@ impl Control for Sessions {
         request: Request<Streaming<proto::FromHost>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let key = request.metadata().get(grpc::KEY).and_then(|key| key.to_str().ok());
-        let key = key.ok_or_else(|| Status::unauthenticated("the metadata has no key of a host"))?.to_owned();
+        let key = key
+            .ok_or_else(|| Status::unauthenticated("the metadata has no key of a host"))?
+            .to_owned();
 
         let (answer, opened) = oneshot::channel();
         // This function may be cancelled, so a separate task runs the session and always reports its end to the driver.
@@ -149,7 +153,9 @@ async fn serve(
         };
         let Ok(Some(message)) = message else { break };
         // Ignore unknown messages, which a newer agent may send.
-        let Ok(message) = FromHost::try_from(message) else { continue };
+        let Ok(message) = FromHost::try_from(message) else {
+            continue;
+        };
         if driver.send(Message::FromHost(id.clone(), message)).await.is_err() {
             return;
         }
@@ -164,7 +170,9 @@ async fn hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Statu
     let first = first.map_err(|_| Status::deadline_exceeded("no Hello came within 10 s"))??;
     match first.map(FromHost::try_from) {
         Some(Ok(FromHost::Hello(hello))) => Ok(hello),
-        _ => Err(Status::invalid_argument("the first message of a session must be a Hello")),
+        _ => Err(Status::invalid_argument(
+            "the first message of a session must be a Hello",
+        )),
     }
 }
 

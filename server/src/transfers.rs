@@ -57,7 +57,11 @@ impl Transfers {
     /// Authenticates a call by the host key in its metadata, and returns the host's name.
     async fn host(&self, metadata: &MetadataMap) -> Result<String, Status> {
         let hash = secret::hash(metadata.get(KEY).and_then(|key| key.to_str().ok()).unwrap_or_default());
-        let host = self.app.read(move |store| store.host_of_key(&hash)).await.map_err(unavailable)?;
+        let host = self
+            .app
+            .read(move |store| store.host_of_key(&hash))
+            .await
+            .map_err(unavailable)?;
         host.ok_or_else(|| Status::unauthenticated("the server does not know this host's key: enrol the host again"))
     }
 }
@@ -73,8 +77,15 @@ impl Transfer for Transfers {
 
         let name = sha256.clone();
         let path = self.app.artifacts.path(&sha256);
-        if !self.app.read(move |store| store.is_used_on(&name, &host)).await.map_err(unavailable)? {
-            return Err(Status::permission_denied("no running task of this host uses the artifact"));
+        if !self
+            .app
+            .read(move |store| store.is_used_on(&name, &host))
+            .await
+            .map_err(unavailable)?
+        {
+            return Err(Status::permission_denied(
+                "no running task of this host uses the artifact",
+            ));
         }
 
         let open = move || {
@@ -90,7 +101,9 @@ impl Transfer for Transfers {
 
         let (replies, mut receiver) = mpsc::channel(1);
         tokio::spawn(send(file, size, Arc::clone(&self.turns), replies));
-        Ok(Response::new(Box::pin(poll_fn(move |context| receiver.poll_recv(context)))))
+        Ok(Response::new(Box::pin(poll_fn(move |context| {
+            receiver.poll_recv(context)
+        }))))
     }
 
     async fn upload(&self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
@@ -100,13 +113,19 @@ impl Transfer for Transfers {
         let UploadRequest { order, size, mode, .. } = message;
         check_size(size)?;
 
-        let task = self.app.read(move |store| store.running_get(&host, order)).await.map_err(unavailable)?;
+        let task = self
+            .app
+            .read(move |store| store.running_get(&host, order))
+            .await
+            .map_err(unavailable)?;
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
 
         let folder = fetched::folder(&self.app.data, &task);
         let claim = self.app.artifacts.parts.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
-        let mut arrival = blocking(move || Arrival::begin(folder, claim, size)).await.map_err(|it| disk_status(&it))?;
+        let mut arrival = blocking(move || Arrival::begin(folder, claim, size))
+            .await
+            .map_err(|it| disk_status(&it))?;
 
         loop {
             let UploadRequest { data, sha256, .. } = message;
@@ -116,11 +135,15 @@ impl Transfer for Transfers {
 
             // Only the last message of an upload has a checksum.
             if sha256 == arrival.sink.digest().as_str() {
-                blocking(move || arrival.keep(mode)).await.map_err(|error| disk_status(&error))?;
+                blocking(move || arrival.keep(mode))
+                    .await
+                    .map_err(|error| disk_status(&error))?;
                 return Ok(Response::new(UploadReply {}));
             }
             if !sha256.is_empty() {
-                return Err(Status::data_loss("the file has arrived with another SHA-256 than the host computed"));
+                return Err(Status::data_loss(
+                    "the file has arrived with another SHA-256 than the host computed",
+                ));
             }
 
             message = next(&mut incoming).await?;
@@ -129,7 +152,9 @@ impl Transfer for Transfers {
 
     async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<UpdateReply>, Status> {
         let host = self.host(request.metadata()).await?;
-        relay::update(Arc::clone(&self.app), host, request.into_inner()).await.map(Response::new)
+        relay::update(Arc::clone(&self.app), host, request.into_inner())
+            .await
+            .map(Response::new)
     }
 }
 
@@ -181,5 +206,9 @@ fn unavailable(problem: Problem) -> Status {
 /// Converts a disk error into a gRPC status. For a full disk, it is a status after which the host does not retry.
 fn disk_status(error: &io::Error) -> Status {
     let problem = disk_problem(error);
-    if is_full(error) { Status::failed_precondition(problem.detail) } else { unavailable(problem) }
+    if is_full(error) {
+        Status::failed_precondition(problem.detail)
+    } else {
+        unavailable(problem)
+    }
 }

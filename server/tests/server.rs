@@ -50,39 +50,78 @@ async fn a_job_runs_and_its_log_arrives() {
 
     let job = client.exec(&["uname", "-r"]).await;
     let order = session.order().await;
-    assert_eq!(std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(), b"not of this job");
-    assert_eq!((order.number, order.action.as_str()), (1, r#"{"exec":{"command":["uname","-r"]}}"#));
+    assert_eq!(
+        std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(),
+        b"not of this job"
+    );
+    assert_eq!(
+        (order.number, order.action.as_str()),
+        (1, r#"{"exec":{"command":["uname","-r"]}}"#)
+    );
 
     let (_, mut follower) = client.follow(&format!("/api/jobs/{job}/log?follow=true")).await;
     session.log(1, 0, "").await;
     session.log(1, 0, "6.1.0\n").await;
     let mut seen = Vec::new();
     while seen != b"6.1.0\n" {
-        timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen while the task runs").unwrap();
+        timeout(TIMEOUT, follower.read_buf(&mut seen))
+            .await
+            .expect("the log is seen while the task runs")
+            .unwrap();
     }
 
     session.succeed(1, 9).await;
     let ended = client.ended(job).await;
-    assert_eq!((&ended["state"], &ended["stages"][0]["tasks"][0]["exit_code"]), (&json!("SUCCESSFUL"), &json!(0)));
+    assert_eq!(
+        (&ended["state"], &ended["stages"][0]["tasks"][0]["exit_code"]),
+        (&json!("SUCCESSFUL"), &json!(0))
+    );
 
     // The last bytes of the log arrive after the result.
     session.log(1, 6, "end").await;
     for expected in [0, 6, 9] {
-        assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: expected }));
+        assert_eq!(
+            session.receive().await.unwrap(),
+            ToHost::LogSaved(LogSaved { order: 1, offset: expected })
+        );
     }
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
 
-    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the task").unwrap();
+    timeout(TIMEOUT, follower.read_to_end(&mut seen))
+        .await
+        .expect("the answer ends with the task")
+        .unwrap();
     assert_eq!(seen, b"6.1.0\nend");
 
     let end = client.call("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"").await;
-    assert_eq!((end.header("log-offset"), end.body.as_str()), (Some("5"), "\nend"), "{end:?}");
+    assert_eq!(
+        (end.header("log-offset"), end.body.as_str()),
+        (Some("5"), "\nend"),
+        "{end:?}"
+    );
 
     let events = client.get(&format!("/api/events?job={job}")).await;
-    let what: Vec<&str> = events.as_array().unwrap().iter().map(|event| event["what"].as_str().unwrap()).collect();
-    assert_eq!(what, ["job.submitted", "job.started", "task.started", "task.ended", "job.ended"]);
+    let what: Vec<&str> = events
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|event| event["what"].as_str().unwrap())
+        .collect();
+    assert_eq!(
+        what,
+        [
+            "job.submitted",
+            "job.started",
+            "task.started",
+            "task.ended",
+            "job.ended"
+        ]
+    );
     let own = client.get(&format!("/api/events?job={job}&who=admin")).await;
-    assert_eq!((own.as_array().unwrap().len(), &own[0]["what"]), (1, &json!("job.submitted")));
+    assert_eq!(
+        (own.as_array().unwrap().len(), &own[0]["what"]),
+        (1, &json!("job.submitted"))
+    );
 
     server.end().await;
 }
@@ -99,7 +138,10 @@ async fn a_job_outlives_the_server() {
     let job = client.exec(&["sleep", "60"]).await;
     session.order().await;
     session.log(1, 0, "half").await;
-    assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: 4 }));
+    assert_eq!(
+        session.receive().await.unwrap(),
+        ToHost::LogSaved(LogSaved { order: 1, offset: 4 })
+    );
 
     server.end().await;
     assert!(session.receive().await.is_err(), "the session ends with the server");
@@ -114,11 +156,16 @@ async fn a_job_outlives_the_server() {
 
     session.log(1, 4, " and half").await;
     session.succeed(1, 13).await;
-    assert_eq!(session.receive().await.unwrap(), ToHost::LogSaved(LogSaved { order: 1, offset: 13 }));
+    assert_eq!(
+        session.receive().await.unwrap(),
+        ToHost::LogSaved(LogSaved { order: 1, offset: 13 })
+    );
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
 
     assert_eq!(client.ended(job).await["state"], "SUCCESSFUL");
-    let (_, log) = client.text("GET", &format!("/api/jobs/{job}/log"), &[], &Value::Null).await;
+    let (_, log) = client
+        .text("GET", &format!("/api/jobs/{job}/log"), &[], &Value::Null)
+        .await;
     assert_eq!(log, "half and half");
 
     server.end().await;
@@ -129,7 +176,10 @@ async fn a_repeated_request_starts_nothing_new() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    Agent::new(client.join_token(json!({})).await, "h1")
+        .enrol()
+        .await
+        .unwrap();
 
     let job = |program: &str| json!({ "stage": [{ "on": "h1", "wait": "0s", "exec": { "command": [program] } }] });
     let key = ["Idempotency-Key: release-42"];
@@ -138,7 +188,10 @@ async fn a_repeated_request_starts_nothing_new() {
 
     // The key must still work after the job has ended, when only the database remembers it.
     client.ended(first["id"].as_u64().unwrap()).await;
-    assert_eq!(client.send("POST", "/api/jobs", &key, &job("true")).await.1["id"], first["id"]);
+    assert_eq!(
+        client.send("POST", "/api/jobs", &key, &job("true")).await.1["id"],
+        first["id"]
+    );
 
     let (status, problem) = client.send("POST", "/api/jobs", &key, &job("false")).await;
     assert_eq!(status, 409, "{problem}");
@@ -170,7 +223,10 @@ async fn a_command_becomes_an_order_and_a_dry_run_starts_nothing() {
     // The API's view of a job leaves out the contents of its files.
     assert_eq!((status, &job["id"]), (202, &json!(1)), "{job}");
     assert_eq!(job["stages"][0]["action"], json!({ "file": { "to": "/etc/motd" } }));
-    assert_eq!(session.order().await.action, r#"{"file":{"to":"/etc/motd","content":"hello"}}"#);
+    assert_eq!(
+        session.order().await.action,
+        r#"{"file":{"to":"/etc/motd","content":"hello"}}"#
+    );
 
     server.end().await;
 }
@@ -202,7 +258,10 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
         }
     }
 
-    assert!(files.iter().any(|file| file == "vendor/vue.js") && files.len() > 10, "{files:?}");
+    assert!(
+        files.iter().any(|file| file == "vendor/vue.js") && files.len() > 10,
+        "{files:?}"
+    );
     server.end().await;
 }
 
@@ -213,7 +272,12 @@ async fn nobody_gets_in_without_a_valid_secret() {
     let client = Client::login(&server, data.path()).await;
 
     let stranger = Client { token: "wrong".to_owned(), ..client.clone() };
-    for (method, path) in [("GET", "/api/hosts"), ("POST", "/api/jobs"), ("GET", "/api/events"), ("GET", "/api/none")] {
+    for (method, path) in [
+        ("GET", "/api/hosts"),
+        ("POST", "/api/jobs"),
+        ("GET", "/api/events"),
+        ("GET", "/api/none"),
+    ] {
         assert_eq!(stranger.send(method, path, &[], &Value::Null).await.0, 401, "{path}");
     }
     assert_eq!(stranger.send("GET", "/healthz", &[], &Value::Null).await.0, 200);
@@ -232,7 +296,11 @@ async fn nobody_gets_in_without_a_valid_secret() {
     agent.enrol().await.expect("the answer may have been lost");
 
     other.name = "h1".to_owned();
-    assert_eq!(other.enrol().await.unwrap_err().code(), Code::NotFound, "the token is used up");
+    assert_eq!(
+        other.enrol().await.unwrap_err().code(),
+        Code::NotFound,
+        "the token is used up"
+    );
     assert_eq!(other.session(0, &[]).await.err().unwrap().code(), Code::Unauthenticated);
 
     server.end().await;
@@ -259,7 +327,10 @@ async fn a_host_has_one_session_until_it_is_removed() {
 
     assert_eq!(client.send("DELETE", "/api/hosts/h1", &[], &Value::Null).await.0, 204);
     assert_eq!(session.receive().await.unwrap_err().code(), Code::PermissionDenied);
-    assert_eq!(agent.session(0, &[]).await.err().unwrap().code(), Code::PermissionDenied);
+    assert_eq!(
+        agent.session(0, &[]).await.err().unwrap().code(),
+        Code::PermissionDenied
+    );
 
     server.end().await;
 }
@@ -283,9 +354,21 @@ async fn a_silent_host_is_declared_dead() {
     until_seen_async("a live host", host, |host| host["alive"] == true).await;
 
     member.stop().await.unwrap();
-    within_async(Duration::from_secs(40), "a dead host", host, |host| host["alive"] == false).await;
+    within_async(Duration::from_secs(40), "a dead host", host, |host| {
+        host["alive"] == false
+    })
+    .await;
     // The server saves the event a moment later.
-    let last = async || client.get("/api/events?host=h1").await.as_array().unwrap().last().unwrap().clone();
+    let last = async || {
+        client
+            .get("/api/events?host=h1")
+            .await
+            .as_array()
+            .unwrap()
+            .last()
+            .unwrap()
+            .clone()
+    };
     until_seen_async("the event of the death", last, |event| event["what"] == "host.dead").await;
 
     server.end().await;
@@ -297,7 +380,10 @@ async fn a_second_server_names_the_first() {
     let server = start(data.path()).await;
 
     let error = Server::start(config(data.path())).await.unwrap_err().to_string();
-    assert!(error.contains(&format!("process number {}", std::process::id())), "{error}");
+    assert!(
+        error.contains(&format!("process number {}", std::process::id())),
+        "{error}"
+    );
 
     server.end().await;
 }
@@ -319,8 +405,13 @@ async fn nothing_is_sent_that_was_not_saved() {
     assert_eq!(session.receive().await.unwrap_err().code(), Code::Unavailable);
     drop(blocked);
 
-    until_async("the server goes on", async || client.send("POST", "/api/jobs", &key, &job).await.0 == 202).await;
-    let mut session = until_seen_async("a session", async || agent.session(0, &[]).await, Result::is_ok).await.unwrap();
+    until_async("the server goes on", async || {
+        client.send("POST", "/api/jobs", &key, &job).await.0 == 202
+    })
+    .await;
+    let mut session = until_seen_async("a session", async || agent.session(0, &[]).await, Result::is_ok)
+        .await
+        .unwrap();
     assert_eq!(session.order().await.number, 1);
     server.end().await;
 }
@@ -339,7 +430,10 @@ async fn the_character_0_harms_nothing() {
     assert_eq!(client.get("/api/jobs?author=a%00b").await, json!([]));
 
     let token = client.join_token(json!({ "uses": 2 })).await;
-    assert_eq!(Agent::new(token.clone(), "h\0").enrol().await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(
+        Agent::new(token.clone(), "h\0").enrol().await.unwrap_err().code(),
+        Code::InvalidArgument
+    );
     let agent = Agent::new(token, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
@@ -356,7 +450,14 @@ async fn the_character_0_harms_nothing() {
 /// Runs an SQL statement on the PostgreSQL database of a data folder. It works only under `.ci/postgres`.
 fn psql(data: &Path, sql: &str) {
     let url = database::url(data).expect("`.ci/postgres` runs the tests with a database");
-    assert!(Command::new("psql").args([&url, "-c", sql]).output().unwrap().status.success());
+    assert!(
+        Command::new("psql")
+            .args([&url, "-c", sql])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
 }
 
 #[tokio::test]
@@ -366,7 +467,10 @@ async fn a_database_has_one_server() {
     let other = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
 
-    let second = Config { data: other.path().to_owned(), ..config(data.path()) };
+    let second = Config {
+        data: other.path().to_owned(),
+        ..config(data.path())
+    };
     let error = Server::start(second.clone()).await.unwrap_err().to_string();
     assert!(error.contains(&format!("process {} on", std::process::id())), "{error}");
 

@@ -31,7 +31,11 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
         let rest = legend(
             &rest,
             &[
-                ("real nodes, median over events, 95 % interval".to_owned(), INK, Mark::Point),
+                (
+                    "real nodes, median over events, 95 % interval".to_owned(),
+                    INK,
+                    Mark::Point,
+                ),
                 ("simulated nodes".to_owned(), INK, Mark::Ring),
                 ("model, no fitted parameter".to_owned(), INK, Mark::Dashed),
             ],
@@ -43,7 +47,12 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
 /// Returns the model's median time until all nodes know an event. Returns `None` if the model has no finite prediction
 /// for this run.
 fn predicted(cell: &Cell) -> Option<f64> {
-    let test = cell.tests.as_ref().ok()?.iter().find(|test| test.quantity == Quantity::All)?;
+    let test = cell
+        .tests
+        .as_ref()
+        .ok()?
+        .iter()
+        .find(|test| test.quantity == Quantity::All)?;
     test.model.is_finite().then_some(test.model)
 }
 
@@ -62,25 +71,45 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     sizes.dedup();
     let x = |size: u32| f64::from(size).log2();
     let y = |ms: f64| ms.max(0.1).log10();
-    let (least, most) = shown.iter().fold((f64::INFINITY, 0.0_f64), |(low, high), (_, summary)| {
-        (low.min(summary.interval.low), high.max(summary.top()))
-    });
+    let (least, most) = shown
+        .iter()
+        .fold((f64::INFINITY, 0.0_f64), |(low, high), (_, summary)| {
+            (low.min(summary.interval.low), high.max(summary.top()))
+        });
     let (low, high) = (y(least).floor(), y(most) + 0.08);
 
     let (_, height) = rest.dim_in_pixel();
     let (plot, names) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
     let blank = |_: &f64| String::new();
-    let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
+    let power = |value: &f64| {
+        if value.fract().abs() < 1e-9 {
+            plain(&10_f64.powf(*value))
+        } else {
+            String::new()
+        }
+    };
     let range = x(sizes[0]) - 0.3..x(sizes[sizes.len() - 1]) + 0.3;
     let mut chart = chart(
         &plot,
-        &Axis { range, title: "number of nodes N (log scale)", label: &blank, labels: 0 },
-        &Axis { range: low..high, title: "time (ms, log scale)", label: &power, labels: 6 },
+        &Axis {
+            range,
+            title: "number of nodes N (log scale)",
+            label: &blank,
+            labels: 0,
+        },
+        &Axis {
+            range: low..high,
+            title: "time (ms, log scale)",
+            label: &power,
+            labels: 6,
+        },
     )?;
     mark_sizes(&plot, &chart, &sizes, low)?;
 
-    let strategies: Vec<String> =
-        firsts(cells.iter().map(|cell| cell.strategy.as_str())).into_iter().map(str::to_owned).collect();
+    let strategies: Vec<String> = firsts(cells.iter().map(|cell| cell.strategy.as_str()))
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
     let mut ends = Vec::new();
     for (index, strategy) in strategies.iter().enumerate() {
         let color = qualitative(index);
@@ -93,15 +122,23 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
             let tier = own.iter().filter(|(cell, _)| cell.simulated == simulated);
             let measured = tier.clone().map(|(cell, summary)| (x(cell.size), y(summary.median)));
             chart.draw_series(LineSeries::new(measured, stroke(color, 3)))?;
-            let model: Vec<(f64, f64)> =
-                tier.filter_map(|(cell, _)| Some((x(cell.size), y(predicted(cell)?)))).collect();
+            let model: Vec<(f64, f64)> = tier
+                .filter_map(|(cell, _)| Some((x(cell.size), y(predicted(cell)?))))
+                .collect();
             chart.draw_series(DashedLineSeries::new(model, 12, 8, stroke(color, 3)))?;
         }
 
         for (cell, summary) in &own {
-            let bar = vec![(x(cell.size), y(summary.interval.low)), (x(cell.size), y(summary.top()))];
+            let bar = vec![
+                (x(cell.size), y(summary.interval.low)),
+                (x(cell.size), y(summary.top())),
+            ];
             chart.draw_series([PathElement::new(bar, stroke(color, 3))])?;
-            let style = if cell.simulated { stroke(color, 3) } else { color.filled() };
+            let style = if cell.simulated {
+                stroke(color, 3)
+            } else {
+                color.filled()
+            };
             chart.draw_series([Circle::new((x(cell.size), y(summary.median)), 7, style)])?;
         }
 
@@ -116,7 +153,11 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
 /// Returns the largest cluster size that was measured on real nodes, or the largest simulated size if no nodes were
 /// real.
 fn largest(cells: &[&Cell]) -> u32 {
-    let (_, size) = cells.iter().map(|cell| (!cell.simulated, cell.size)).max().unwrap_or_default();
+    let (_, size) = cells
+        .iter()
+        .map(|cell| (!cell.simulated, cell.size))
+        .max()
+        .unwrap_or_default();
     size
 }
 
@@ -136,43 +177,81 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let alt = format!("Share of uninformed nodes against time, one line per strategy, {setting}");
 
     let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
-    let shown: Vec<&&Cell> = cells.iter().filter(|cell| cell.size == size && !cell.uninformed.is_empty()).collect();
+    let shown: Vec<&&Cell> = cells
+        .iter()
+        .filter(|cell| cell.size == size && !cell.uninformed.is_empty())
+        .collect();
 
-    Figure::draw(format!("uninformed-{}", slug(setting)), alt, caption, (1800, 1000), |area| {
-        let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
-        let color =
-            |cell: &Cell| qualitative(strategies.iter().position(|strategy| *strategy == cell.strategy).unwrap_or(0));
-        let entries: Vec<_> = shown.iter().map(|cell| (cell.strategy.clone(), color(cell), Mark::Line(4))).collect();
-        let plot = legend(&rest, &entries)?;
-
-        // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more than
-        // ten.
-        let floor = (0.1 / f64::from(size.max(1))).log10();
-        let end = |cell: &Cell| {
-            let above = cell.uninformed.iter().rev().find(|(_, share)| *share > 0.0 && share.log10() >= floor);
-            above.map_or(1.0, |(ms, _)| *ms)
-        };
-        let last = shown.iter().map(|cell| end(cell)).fold(1.0, f64::max);
-
-        let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
-        let mut chart = chart(
-            &plot,
-            &Axis { range: 0.0..last * 1.02, title: "time since the start (ms)", label: &plain, labels: 9 },
-            &Axis { range: floor..0.05, title: "share of uninformed nodes (log scale)", label: &power, labels: 5 },
-        )?;
-
-        for cell in &shown {
-            let line: Vec<(f64, f64)> = cell
-                .uninformed
+    Figure::draw(
+        format!("uninformed-{}", slug(setting)),
+        alt,
+        caption,
+        (1800, 1000),
+        |area| {
+            let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
+            let color = |cell: &Cell| {
+                qualitative(
+                    strategies
+                        .iter()
+                        .position(|strategy| *strategy == cell.strategy)
+                        .unwrap_or(0),
+                )
+            };
+            let entries: Vec<_> = shown
                 .iter()
-                .take_while(|(_, share)| *share > 0.0)
-                .map(|(ms, share)| (*ms, share.log10()))
-                .filter(|(_, share)| *share >= floor)
+                .map(|cell| (cell.strategy.clone(), color(cell), Mark::Line(4)))
                 .collect();
-            chart.draw_series(LineSeries::new(line, stroke(color(cell), 4)))?;
-        }
-        Ok(())
-    })
+            let plot = legend(&rest, &entries)?;
+
+            // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more than
+            // ten.
+            let floor = (0.1 / f64::from(size.max(1))).log10();
+            let end = |cell: &Cell| {
+                let above = cell
+                    .uninformed
+                    .iter()
+                    .rev()
+                    .find(|(_, share)| *share > 0.0 && share.log10() >= floor);
+                above.map_or(1.0, |(ms, _)| *ms)
+            };
+            let last = shown.iter().map(|cell| end(cell)).fold(1.0, f64::max);
+
+            let power = |value: &f64| {
+                if value.fract().abs() < 1e-9 {
+                    plain(&10_f64.powf(*value))
+                } else {
+                    String::new()
+                }
+            };
+            let mut chart = chart(
+                &plot,
+                &Axis {
+                    range: 0.0..last * 1.02,
+                    title: "time since the start (ms)",
+                    label: &plain,
+                    labels: 9,
+                },
+                &Axis {
+                    range: floor..0.05,
+                    title: "share of uninformed nodes (log scale)",
+                    label: &power,
+                    labels: 5,
+                },
+            )?;
+
+            for cell in &shown {
+                let line: Vec<(f64, f64)> = cell
+                    .uninformed
+                    .iter()
+                    .take_while(|(_, share)| *share > 0.0)
+                    .map(|(ms, share)| (*ms, share.log10()))
+                    .filter(|(_, share)| *share >= floor)
+                    .collect();
+                chart.draw_series(LineSeries::new(line, stroke(color(cell), 4)))?;
+            }
+            Ok(())
+        },
+    )
 }
 
 /// Draws the time until all nodes know an event against the datagrams per second of the busiest node, at the largest
@@ -202,13 +281,29 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
         let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
 
         let most = points.iter().map(|point| point.1).fold(1.0, f64::max) * 1.35;
-        let (low, high) =
-            points.iter().fold((f64::INFINITY, 1.0_f64), |(low, high), point| (low.min(point.2), high.max(point.2)));
-        let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
-        let low = if low.is_finite() { low.max(0.1).log10().floor() } else { 0.0 };
+        let (low, high) = points.iter().fold((f64::INFINITY, 1.0_f64), |(low, high), point| {
+            (low.min(point.2), high.max(point.2))
+        });
+        let power = |value: &f64| {
+            if value.fract().abs() < 1e-9 {
+                plain(&10_f64.powf(*value))
+            } else {
+                String::new()
+            }
+        };
+        let low = if low.is_finite() {
+            low.max(0.1).log10().floor()
+        } else {
+            0.0
+        };
         let mut chart = chart(
             &rest,
-            &Axis { range: 0.0..most, title: "datagrams per second, busiest node", label: &plain, labels: 8 },
+            &Axis {
+                range: 0.0..most,
+                title: "datagrams per second, busiest node",
+                label: &plain,
+                labels: 8,
+            },
             &Axis {
                 range: low..high.log10() + 0.15,
                 title: "time until all know (ms, log scale)",

@@ -146,7 +146,11 @@ impl Goodness {
     pub fn of(results: &[Experiment], mut progress: impl FnMut(&Cell)) -> Self {
         let mut cells = Vec::new();
         for experiment in results {
-            for run in experiment.runs.iter().filter(|run| !run.events.is_empty() && run.key.size > 1) {
+            for run in experiment
+                .runs
+                .iter()
+                .filter(|run| !run.events.is_empty() && run.key.size > 1)
+            {
                 let cell = Cell::of(experiment, run);
                 progress(&cell);
                 cells.push(cell);
@@ -157,7 +161,9 @@ impl Goodness {
 
     /// Returns all tests, each with its run.
     pub fn tests(&self) -> impl Iterator<Item = (&Cell, &Test)> {
-        self.cells.iter().flat_map(|cell| cell.tests.iter().flatten().map(move |test| (cell, test)))
+        self.cells
+            .iter()
+            .flat_map(|cell| cell.tests.iter().flatten().map(move |test| (cell, test)))
     }
 
     /// Returns the settings in the order of their first run.
@@ -187,7 +193,12 @@ pub(crate) fn firsts<'a>(all: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 impl Cell {
     fn of(experiment: &Experiment, run: &Run) -> Self {
         let metrics = RunMetrics::of(experiment, run);
-        let complete = metrics.times.events.iter().filter(|times| times[SHARES.len() - 1].is_finite()).count();
+        let complete = metrics
+            .times
+            .events
+            .iter()
+            .filter(|times| times[SHARES.len() - 1].is_finite())
+            .count();
 
         Self {
             simulated: experiment.manifest.backend == Backend::Sim,
@@ -207,14 +218,23 @@ impl Cell {
 /// Samples the mean share of uninformed nodes in 400 equal steps, from 0 to the last receipt of any event. Returns
 /// pairs of milliseconds and share.
 fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
-    let last = curves.iter().filter_map(|curve| curve.reached_ms.last()).copied().fold(0.0, f64::max);
+    let last = curves
+        .iter()
+        .filter_map(|curve| curve.reached_ms.last())
+        .copied()
+        .fold(0.0, f64::max);
     let mean = |ms: f64| curves.iter().map(|curve| 1.0 - curve.share_at(ms)).sum::<f64>() / curves.len().max(1) as f64;
-    (0..=400).map(|step| last * f64::from(step) / 400.0).map(|ms| (ms, mean(ms))).collect()
+    (0..=400)
+        .map(|step| last * f64::from(step) / 400.0)
+        .map(|ms| (ms, mean(ms)))
+        .collect()
 }
 
 /// Returns the name of the strategy and its fan-out.
 fn strategy(experiment: &Experiment) -> String {
-    let Ok(config) = experiment.manifest.plan.protocol.config() else { return "unknown".to_owned() };
+    let Ok(config) = experiment.manifest.plan.protocol.config() else {
+        return "unknown".to_owned();
+    };
     let name = match config.strategy {
         Strategy::Push => "push",
         Strategy::Pull => "pull",
@@ -223,7 +243,11 @@ fn strategy(experiment: &Experiment) -> String {
     };
 
     if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
-        return if removed.contains("strategy =") { removed } else { format!("{name}, {removed}") };
+        return if removed.contains("strategy =") {
+            removed
+        } else {
+            format!("{name}, {removed}")
+        };
     }
 
     match config.fanout {
@@ -251,13 +275,17 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
     let label = format!("analysis/goodness/{}/{}", run.key.size, run.key.setting);
     let mut rng = rng(experiment.manifest.seed, &label);
     // The times of receipt, by simulated cluster and event.
-    let played: Vec<Vec<Vec<f64>>> = (0..clusters).map(|_| model.cluster(&calls, &starts, &mut rng)).collect();
+    let played: Vec<Vec<Vec<f64>>> = (0..clusters)
+        .map(|_| model.cluster(&calls, &starts, &mut rng))
+        .collect();
 
     let one = |quantity: Quantity| {
         let of = |times: &[f64]| quantity.of(times, size, model.interval_ms);
         let observed: Vec<f64> = metrics.curves.iter().map(|curve| of(&curve.reached_ms)).collect();
-        let expected: Vec<Vec<f64>> =
-            played.iter().map(|cluster| cluster.iter().map(|event| of(event)).collect()).collect();
+        let expected: Vec<Vec<f64>> = played
+            .iter()
+            .map(|cluster| cluster.iter().map(|event| of(event)).collect())
+            .collect();
 
         let label = format!("{label}/{}", quantity.name());
         let measured = summarise(&observed, experiment.manifest.seed, &label)?;
@@ -267,22 +295,43 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
         medians.sort_unstable_by(f64::total_cmp);
         let model = median(&medians)?;
         let model_interval = percentile_interval(&medians)?;
-        Some(Test { quantity, measured, model, model_interval, chi2, bins, p })
+        Some(Test {
+            quantity,
+            measured,
+            model,
+            model_interval,
+            chi2,
+            bins,
+            p,
+        })
     };
 
-    Ok(Quantity::of_strategy(model.how).iter().filter_map(|quantity| one(*quantity)).collect())
+    Ok(Quantity::of_strategy(model.how)
+        .iter()
+        .filter_map(|quantity| one(*quantity))
+        .collect())
 }
 
 /// Returns the start of each event of the run in the form that the model takes: the milliseconds since the first event,
 /// and the index of the event's origin among the nodes that were in the cluster when the run began.
 fn starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
-    let there: Vec<usize> =
-        (0..experiment.stays.len()).filter(|stay| experiment.stays[*stay].present(run.from)).collect();
+    let there: Vec<usize> = (0..experiment.stays.len())
+        .filter(|stay| experiment.stays[*stay].present(run.from))
+        .collect();
     let first = run.events.iter().map(|event| event.t0).min().unwrap_or(0);
 
     let ms = |nanos: Nanos| nanos as f64 / 1e6;
-    let place = |stay: usize| there.iter().position(|id| *id == stay).filter(|place| *place < size).unwrap_or(0);
-    run.events.iter().map(|event| (ms(event.t0 - first), place(event.origin))).collect()
+    let place = |stay: usize| {
+        there
+            .iter()
+            .position(|id| *id == stay)
+            .filter(|place| *place < size)
+            .unwrap_or(0)
+    };
+    run.events
+        .iter()
+        .map(|event| (ms(event.t0 - first), place(event.origin)))
+        .collect()
 }
 
 /// Tests `observed` against the model's `clusters`, and returns χ², the number of bins and the p-value.
@@ -306,7 +355,9 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
     let mut bounds: Vec<f64> = Vec::new();
     let mut taken = 0.0;
     for cut in 1..BINS {
-        let Some(&bound) = pooled.get(pooled.len() * cut / BINS) else { break };
+        let Some(&bound) = pooled.get(pooled.len() * cut / BINS) else {
+            break;
+        };
         let share = below(bound);
         if (share - taken) * n >= EXPECTED_MIN && (1.0 - share) * n >= EXPECTED_MIN {
             bounds.push(bound);
@@ -317,7 +368,10 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
     // Returns the p-value: the share of the clusters, and of the run itself, whose `statistic` reaches `value`.
     let as_far = |value: f64, statistic: &dyn Fn(&[f64]) -> f64| {
         // The tolerance allows for rounding, since the sums are formed in another order.
-        let far = clusters.iter().filter(|cluster| statistic(cluster) >= value - 1e-9).count();
+        let far = clusters
+            .iter()
+            .filter(|cluster| statistic(cluster) >= value - 1e-9)
+            .count();
         (far + 1) as f64 / (clusters.len() + 1) as f64
     };
 
@@ -359,7 +413,10 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
 pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a Cell)> {
     let value = |cell: &'a Cell| {
         let tests = cell.tests.as_ref().ok()?;
-        tests.iter().find(|test| test.quantity == quantity).map(|test| (cell, test))
+        tests
+            .iter()
+            .find(|test| test.quantity == quantity)
+            .map(|test| (cell, test))
     };
     let all: Vec<(&Cell, &Test)> = cells.iter().copied().filter_map(value).collect();
 
@@ -398,7 +455,10 @@ mod tests {
         let by_hand = (20.0_f64 - 8.4).powi(2) / 8.4 + 3.0 * 8.0 + (20.0_f64 - 7.6).powi(2) / 7.6;
         assert_eq!(bins, 5);
         assert!((chi2 - by_hand).abs() < 1e-9, "{chi2} {by_hand}");
-        assert!((p - 0.2).abs() < 1e-12, "none of the four clusters is as far out: (0 + 1) / (4 + 1), not {p}");
+        assert!(
+            (p - 0.2).abs() < 1e-12,
+            "none of the four clusters is as far out: (0 + 1) / (4 + 1), not {p}"
+        );
     }
 
     #[test]
@@ -419,22 +479,32 @@ mod tests {
     fn runs_of_the_model_fit_it_and_runs_of_another_do_not() {
         let model = Model::plain(100.0, 1);
         let slower = Model { loss: 0.25, ..model };
-        let starts: Vec<(f64, usize)> = (0..60).map(|event| (f64::from(event) * 137.0, event as usize % 16)).collect();
+        let starts: Vec<(f64, usize)> = (0..60)
+            .map(|event| (f64::from(event) * 137.0, event as usize % 16))
+            .collect();
         let calls = [1; 16];
         let mut rng = rng(5, "goodness");
         let mut play = |model: &Model, clusters: usize| -> Vec<Vec<f64>> {
             let half = |times: &Vec<f64>| Quantity::Half.of(times, 16, 100.0);
-            (0..clusters).map(|_| model.cluster(&calls, &starts, &mut rng).iter().map(half).collect()).collect()
+            (0..clusters)
+                .map(|_| model.cluster(&calls, &starts, &mut rng).iter().map(half).collect())
+                .collect()
         };
 
         let clusters = play(&model, test_support::size(99, 199));
         let (runs, rejected_max) = test_support::size((40, 8), (200, 22));
         let same = play(&model, runs);
-        let rejected = same.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
+        let rejected = same
+            .iter()
+            .filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05)
+            .count();
         assert!(rejected <= rejected_max, "{rejected} of {runs}");
 
         let other = play(&slower, 20);
-        let found = other.iter().filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05).count();
+        let found = other
+            .iter()
+            .filter(|run| chi_square(run, &clusters).expect("bins").2 <= 0.05)
+            .count();
         assert!(found >= 16, "{found} of 20");
     }
 }

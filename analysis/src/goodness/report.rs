@@ -53,7 +53,10 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
         1.0 / (clusters(8) + 1) as f64
     )));
 
-    Ok(Report { title: "Real clusters against the model".to_owned(), blocks })
+    Ok(Report {
+        title: "Real clusters against the model".to_owned(),
+        blocks,
+    })
 }
 
 /// Summarises the tests in words: how many p-values of each quantity are significant, and how likely that many are by
@@ -69,8 +72,11 @@ pub fn verdict(goodness: &Goodness) -> String {
 
     let mut words = Vec::new();
     for quantity in [Quantity::Half, Quantity::All, Quantity::Soon] {
-        let p: Vec<f64> =
-            goodness.tests().filter(|(_, test)| test.quantity == quantity).map(|(_, test)| test.p).collect();
+        let p: Vec<f64> = goodness
+            .tests()
+            .filter(|(_, test)| test.quantity == quantity)
+            .map(|(_, test)| test.p)
+            .collect();
         if p.is_empty() {
             continue;
         }
@@ -85,7 +91,14 @@ pub fn verdict(goodness: &Goodness) -> String {
         ));
     }
 
-    text.push_str(&format!(" {}.", if words.is_empty() { "none".to_owned() } else { words.join("; ") }));
+    text.push_str(&format!(
+        " {}.",
+        if words.is_empty() {
+            "none".to_owned()
+        } else {
+            words.join("; ")
+        }
+    ));
     text
 }
 
@@ -134,7 +147,12 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
         let of_size: Vec<&Cell> = cells.iter().copied().filter(same).collect();
         for quantity in [Quantity::Half, Quantity::All] {
             wrong.extend(swapped(&of_size, quantity).into_iter().map(|(quick, slow)| {
-                format!("{} before {} at N = {size} ({})", slow.strategy, quick.strategy, quantity.name())
+                format!(
+                    "{} before {} at N = {size} ({})",
+                    slow.strategy,
+                    quick.strategy,
+                    quantity.name()
+                )
             }));
         }
     }
@@ -157,8 +175,17 @@ fn order(cells: &[&Cell]) -> String {
 
 /// Builds the table that compares each measured quantity with the model.
 fn table(cells: &[&Cell]) -> Table {
-    let mut table =
-        Table::new(&["strategy", "N", "events", "quantity", "measured", "model", "difference", "χ² (bins)", "p"]);
+    let mut table = Table::new(&[
+        "strategy",
+        "N",
+        "events",
+        "quantity",
+        "measured",
+        "model",
+        "difference",
+        "χ² (bins)",
+        "p",
+    ]);
 
     for cell in cells {
         for test in cell.tests.iter().flatten() {

@@ -88,13 +88,20 @@ pub fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
 fn named<'a>(studies: &[&'a Study], of: impl Fn(&'a Study) -> &'a Growth) -> Vec<(String, RGBColor, &'a [Point])> {
     let line =
         |(index, study): (usize, &&'a Study)| (study.series.title(), qualitative(index), of(study).points.as_slice());
-    studies.iter().enumerate().map(line).filter(|(_, _, points)| !points.is_empty()).collect()
+    studies
+        .iter()
+        .enumerate()
+        .map(line)
+        .filter(|(_, _, points)| !points.is_empty())
+        .collect()
 }
 
 impl Lines<'_> {
     fn figure(&self, name: &str, caption: &str) -> Result<Figure, PlotError> {
         let alt = format!("{} against N, one line per strategy", self.title);
-        Figure::draw(name.to_owned(), alt, caption.to_owned(), (1800, 1000), |area| self.paint(area))
+        Figure::draw(name.to_owned(), alt, caption.to_owned(), (1800, 1000), |area| {
+            self.paint(area)
+        })
     }
 
     fn paint(&self, area: &Area<'_>) -> Drawn {
@@ -113,8 +120,18 @@ impl Lines<'_> {
         let pad = 0.02 * (high - low);
         let mut chart = chart(
             &plot,
-            &Axis { range: low - pad..high + pad, title: &x_title, label: &blank, labels: 0 },
-            &Axis { range: 0.0..top * 1.05, title: "rounds", label: &plain, labels: 9 },
+            &Axis {
+                range: low - pad..high + pad,
+                title: &x_title,
+                label: &blank,
+                labels: 0,
+            },
+            &Axis {
+                range: 0.0..top * 1.05,
+                title: "rounds",
+                label: &plain,
+                labels: 9,
+            },
         )?;
         self.ticks(&plot, &chart, least, most)?;
 
@@ -153,7 +170,11 @@ impl Lines<'_> {
             area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
 
             if x - 30 > free {
-                area.draw(&Text::new(power_of_ten(exponent), (x, y + 12), text_style(22.0, INK, false, TOP_CENTER)))?;
+                area.draw(&Text::new(
+                    power_of_ten(exponent),
+                    (x, y + 12),
+                    text_style(22.0, INK, false, TOP_CENTER),
+                ))?;
                 free = x + 34;
             }
         }
@@ -194,7 +215,11 @@ pub(crate) fn label_ends(
     let (plot_left, _) = plot.get_base_pixel();
     let plot_right = plot_left + plot.dim_in_pixel().0 as i32;
     for (((x, y), name, color), place) in ends.into_iter().zip(places) {
-        names.draw(&Text::new(name.clone(), (20, place), text_style(TYPE, color, true, MIDDLE_LEFT)))?;
+        names.draw(&Text::new(
+            name.clone(),
+            (20, place),
+            text_style(TYPE, color, true, MIDDLE_LEFT),
+        ))?;
         // A short leader line points from the name towards its line if the name was moved, or if the line ends early.
         if plot_right - x > 80 || (y - top - place).abs() > 12 {
             let lead = vec![(0, y - top), (14, place)];
@@ -224,7 +249,13 @@ pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColo
                 (label_y - other_y).abs() < 25 && label_x < other_x + other && other_x < label_x + wide
             })
         };
-        let around = |step: i32| [(x + 18, y - 13 * step), (x + 18, y + 13 * step), (x - 18 - wide, y - 13 * step)];
+        let around = |step: i32| {
+            [
+                (x + 18, y - 13 * step),
+                (x + 18, y + 13 * step),
+                (x - 18 - wide, y - 13 * step),
+            ]
+        };
         let inside = |&(label_x, _): &(i32, i32)| label_x > 125 && label_x + wide < right;
         let mut near = (0..30).flat_map(around).filter(inside);
         let (label_x, label_y) = near.find(free).unwrap_or((x + 18, y));
@@ -234,7 +265,11 @@ pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColo
             let end = if label_x > x { label_x - 4 } else { label_x + wide + 4 };
             area.draw(&PathElement::new(vec![(x, y), (end, label_y)], stroke(color, 1)))?;
         }
-        area.draw(&Text::new(name.to_owned(), (label_x, label_y), text_style(TYPE, color, true, MIDDLE_LEFT)))?;
+        area.draw(&Text::new(
+            name.to_owned(),
+            (label_x, label_y),
+            text_style(TYPE, color, true, MIDDLE_LEFT),
+        ))?;
     }
 
     Ok(())
@@ -293,32 +328,58 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
     let most = costs.iter().map(value).fold(2.0, f64::max).log10() + 0.9;
     let top = costs.iter().map(|cost| cost.rounds).fold(1.0, f64::max) * 1.1;
 
-    Figure::draw(name.to_owned(), format!("{title}, a point per strategy"), caption, (1800, 1000), |area| {
-        let rest = titled(area, title, &format!("N = {} · {below}", power_of_ten(nodes.log10().round() as i32)))?;
+    Figure::draw(
+        name.to_owned(),
+        format!("{title}, a point per strategy"),
+        caption,
+        (1800, 1000),
+        |area| {
+            let rest = titled(
+                area,
+                title,
+                &format!("N = {} · {below}", power_of_ten(nodes.log10().round() as i32)),
+            )?;
 
-        let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
-        let low = if price == Price::Load { -0.05 } else { -0.3 };
-        let mut chart = chart(
-            &rest,
-            &Axis { range: low..most, title: axis, label: &power, labels: most as usize + 2 },
-            &Axis { range: 0.0..top, title: "rounds until all know", label: &plain, labels: 8 },
-        )?;
-
-        if price == Price::Load {
-            let bound = |step: i32| {
-                let load = low + (most - low) * f64::from(step) / 100.0;
-                (load, nodes.ln() / (1.0 + 2.0 * 10_f64.powf(load)).ln())
+            let power = |value: &f64| {
+                if value.fract().abs() < 1e-9 {
+                    plain(&10_f64.powf(*value))
+                } else {
+                    String::new()
+                }
             };
-            let line: Vec<(f64, f64)> = (0..=100).map(bound).filter(|(_, rounds)| *rounds <= top).collect();
-            chart.draw_series(DashedLineSeries::new(line, 12, 8, stroke(GREY, 3)))?;
-        }
+            let low = if price == Price::Load { -0.05 } else { -0.3 };
+            let mut chart = chart(
+                &rest,
+                &Axis {
+                    range: low..most,
+                    title: axis,
+                    label: &power,
+                    labels: most as usize + 2,
+                },
+                &Axis {
+                    range: 0.0..top,
+                    title: "rounds until all know",
+                    label: &plain,
+                    labels: 8,
+                },
+            )?;
 
-        let mut points = Vec::new();
-        for (index, cost) in costs.iter().enumerate() {
-            let at = (value(cost).max(0.5).log10(), cost.rounds);
-            chart.draw_series([Circle::new(at, 9, qualitative(index).filled())])?;
-            points.push((chart.backend_coord(&at), cost.name.as_str(), qualitative(index)));
-        }
-        label_points(&rest, &points)
-    })
+            if price == Price::Load {
+                let bound = |step: i32| {
+                    let load = low + (most - low) * f64::from(step) / 100.0;
+                    (load, nodes.ln() / (1.0 + 2.0 * 10_f64.powf(load)).ln())
+                };
+                let line: Vec<(f64, f64)> = (0..=100).map(bound).filter(|(_, rounds)| *rounds <= top).collect();
+                chart.draw_series(DashedLineSeries::new(line, 12, 8, stroke(GREY, 3)))?;
+            }
+
+            let mut points = Vec::new();
+            for (index, cost) in costs.iter().enumerate() {
+                let at = (value(cost).max(0.5).log10(), cost.rounds);
+                chart.draw_series([Circle::new(at, 9, qualitative(index).filled())])?;
+                points.push((chart.backend_coord(&at), cost.name.as_str(), qualitative(index)));
+            }
+            label_points(&rest, &points)
+        },
+    )
 }

@@ -29,7 +29,13 @@ pub enum Form {
 
 impl Form {
     /// All laws, the slowest growth first.
-    pub const ALL: [Self; 5] = [Self::Constant, Self::LogLog, Self::SqrtLog, Self::LogOverLogLog, Self::Log];
+    pub const ALL: [Self; 5] = [
+        Self::Constant,
+        Self::LogLog,
+        Self::SqrtLog,
+        Self::LogOverLogLog,
+        Self::Log,
+    ];
 
     /// Returns f(N) for N > 2.
     #[must_use]
@@ -58,7 +64,11 @@ impl Form {
 
     /// Returns the law's row of the design matrix for a cluster of `nodes` nodes: 1 for the constant, then f(N).
     fn row(self, nodes: f64) -> Vec<f64> {
-        if self == Self::Constant { vec![1.0] } else { vec![1.0, self.of(nodes)] }
+        if self == Self::Constant {
+            vec![1.0]
+        } else {
+            vec![1.0, self.of(nodes)]
+        }
     }
 }
 
@@ -143,9 +153,16 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
         }
 
         let pivot_row = system[column].clone();
-        for row in system.iter_mut().enumerate().filter(|(other, _)| *other != column).map(|(_, row)| row) {
+        for row in system
+            .iter_mut()
+            .enumerate()
+            .filter(|(other, _)| *other != column)
+            .map(|(_, row)| row)
+        {
             let factor = row[column] / pivot_row[column];
-            row.iter_mut().zip(&pivot_row).for_each(|(value, pivot)| *value -= factor * pivot);
+            row.iter_mut()
+                .zip(&pivot_row)
+                .for_each(|(value, pivot)| *value -= factor * pivot);
         }
     }
 
@@ -158,7 +175,12 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
         .sum::<f64>();
 
     let parameters = width as f64;
-    Some(Fit { coefficients, chi2, aic: chi2 + 2.0 * parameters, bic: chi2 + parameters * (x.len() as f64).ln() })
+    Some(Fit {
+        coefficients,
+        chi2,
+        aic: chi2 + 2.0 * parameters,
+        bic: chi2 + parameters * (x.len() as f64).ln(),
+    })
 }
 
 fn dot(a: &[f64], b: &[f64]) -> f64 {
@@ -231,7 +253,10 @@ pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<W
         let fitted = fit_both(&all[start..])?;
         let chi2_without = |form| fit(form, &all[start..]).map(|fit| fit.chi2);
 
-        let fits: Vec<Fit> = replicates.iter().filter_map(|points| fit_both(&points[start..])).collect();
+        let fits: Vec<Fit> = replicates
+            .iter()
+            .filter_map(|points| fit_both(&points[start..]))
+            .collect();
         let interval = |place: usize| {
             let mut values: Vec<f64> = fits.iter().map(|fit| fit.coefficients[place]).collect();
             values.sort_unstable_by(f64::total_cmp);
@@ -253,8 +278,14 @@ pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<W
 /// Resamples the runs of each size with replacement, and returns `points` with the new means.
 fn resample(series: &Series, quantity: Quantity, points: &[Point], rng: &mut impl Rng) -> Vec<Point> {
     let drawn = |point: &Point| {
-        let cell = series.cells.iter().find(|cell| cell.nodes == point.nodes).expect("a point is that of a cell");
-        let sum: f64 = (0..cell.runs.len()).map(|_| quantity.of(&cell.runs[below(rng, cell.runs.len())])).sum();
+        let cell = series
+            .cells
+            .iter()
+            .find(|cell| cell.nodes == point.nodes)
+            .expect("a point is that of a cell");
+        let sum: f64 = (0..cell.runs.len())
+            .map(|_| quantity.of(&cell.runs[below(rng, cell.runs.len())]))
+            .sum();
         Point { mean: sum / cell.runs.len() as f64, ..*point }
     };
     points.iter().map(drawn).collect()
@@ -272,9 +303,14 @@ pub fn chi2_tail_one(x: f64) -> f64 {
 #[must_use]
 pub fn slope_ratio(points: &[Point]) -> Option<f64> {
     let slope = |low: f64, high: f64| {
-        let within: Vec<Point> =
-            points.iter().filter(|point| (low..=high * 1.001).contains(&point.nodes)).copied().collect();
-        fit(Form::Log, &within).filter(|_| within.len() >= 3).map(|fit| fit.coefficients[1])
+        let within: Vec<Point> = points
+            .iter()
+            .filter(|point| (low..=high * 1.001).contains(&point.nodes))
+            .copied()
+            .collect();
+        fit(Form::Log, &within)
+            .filter(|_| within.len() >= 3)
+            .map(|fit| fit.coefficients[1])
     };
     Some(slope(1e14, 1e18)? / slope(1e2, 1e5)?)
 }
@@ -286,10 +322,17 @@ pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
     let (below, above): (Vec<Point>, Vec<Point>) = points.iter().partition(|point| point.nodes <= known);
     let miss = |form: Form| {
         let fit = fit(form, &below)?;
-        let square: f64 = above.iter().map(|point| (point.mean - predict(form, &fit, point.nodes)).powi(2)).sum();
+        let square: f64 = above
+            .iter()
+            .map(|point| (point.mean - predict(form, &fit, point.nodes)).powi(2))
+            .sum();
         Some((form, (square / above.len() as f64).sqrt()))
     };
-    if above.is_empty() { Vec::new() } else { Form::ALL.into_iter().filter_map(miss).collect() }
+    if above.is_empty() {
+        Vec::new()
+    } else {
+        Form::ALL.into_iter().filter_map(miss).collect()
+    }
 }
 
 /// Estimates the probability that the law `other` fits better by AIC although `truth` is the true law. The data sets
@@ -305,7 +348,10 @@ pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) 
             .iter()
             .map(|point| {
                 let normal: f64 = StandardNormal.sample(rng);
-                Point { mean: predict(truth, &fitted, point.nodes) + normal * point.variance().sqrt(), ..*point }
+                Point {
+                    mean: predict(truth, &fitted, point.nodes) + normal * point.variance().sqrt(),
+                    ..*point
+                }
             })
             .collect();
         wrong += usize::from(fit(other, &made)?.aic < fit(truth, &made)?.aic);

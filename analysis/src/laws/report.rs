@@ -48,7 +48,11 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
     // This order puts the loss-free strategies that grow more slowly than log N into the first figure, beside the
     // strategies that they beat.
     shown.sort_by_key(|study| {
-        (study.series.loss > 0.0, study.all.verdict() != Verdict::BelowLog, study.all.slope_ratio.is_none())
+        (
+            study.series.loss > 0.0,
+            study.all.verdict() != Verdict::BelowLog,
+            study.all.slope_ratio.is_none(),
+        )
     });
 
     for axis in [Form::LogLog, Form::Log] {
@@ -138,16 +142,26 @@ fn verdicts(studies: &[Study]) -> Table {
         let all = &study.all;
         let first = all.points.first();
         let last = all.points.last();
-        let share = |share: f64| if share == 0.0 { "< 0.1 %".to_owned() } else { format!("{:.1} %", share * 100.0) };
+        let share = |share: f64| {
+            if share == 0.0 {
+                "< 0.1 %".to_owned()
+            } else {
+                format!("{:.1} %", share * 100.0)
+            }
+        };
         table.row(vec![
             study.series.title(),
             all.verdict().words().to_owned(),
-            or_none(first.zip(last), |(first, last)| format!("{:e} to {:e}", first.nodes, last.nodes)),
+            or_none(first.zip(last), |(first, last)| {
+                format!("{:e} to {:e}", first.nodes, last.nodes)
+            }),
             or_none(all.slope_ratio, |ratio| rounded(ratio, 2)),
             or_none(all.windows.first(), |window| estimate(window.b)),
             or_none(all.windows.first(), |window| estimate(window.c)),
             or_none(all.last_window(), |window| estimate(window.b)),
-            or_none(all.predicts(), |(form, miss)| format!("{} (misses by {miss:.2})", form.name())),
+            or_none(all.predicts(), |(form, miss)| {
+                format!("{} (misses by {miss:.2})", form.name())
+            }),
             or_none(all.mistaken, |(log, _)| share(log)),
             or_none(all.mistaken, |(_, loglog)| share(loglog)),
         ]);
@@ -164,7 +178,11 @@ fn estimate((value, Interval { low, high }): (f64, Interval)) -> String {
 /// Rounds to `decimals` places. A value that rounds to zero has no sign.
 fn rounded(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
-    if text.bytes().all(|byte| b"-0.".contains(&byte)) { text.replace('-', "") } else { text.replace('-', "−") }
+    if text.bytes().all(|byte| b"-0.".contains(&byte)) {
+        text.replace('-', "")
+    } else {
+        text.replace('-', "−")
+    }
 }
 
 /// Builds the table of how much worse than the best law each law fits, by Akaike's information criterion.
@@ -180,7 +198,13 @@ fn criteria(studies: &[Study]) -> Table {
 
 /// Builds the table of the two-term fits over windows, the ranges of sizes that begin at ever larger N.
 fn windows(growth: &Growth) -> Table {
-    let mut table = Table::new(&["from N", "b (log₂ N)", "c (log₂ log₂ N)", "p, no log N", "p, no log log N"]);
+    let mut table = Table::new(&[
+        "from N",
+        "b (log₂ N)",
+        "c (log₂ log₂ N)",
+        "p, no log N",
+        "p, no log log N",
+    ]);
     let row = |window: &Window| {
         vec![
             format!("{:e}", window.from),
@@ -192,17 +216,31 @@ fn windows(growth: &Growth) -> Table {
     };
 
     // Every second window is enough for the table.
-    growth.windows.iter().step_by(2).for_each(|window| table.row(row(window)));
+    growth
+        .windows
+        .iter()
+        .step_by(2)
+        .for_each(|window| table.row(row(window)));
     table
 }
 
 /// Builds the table that gives the best law separately for the rounds to half of the nodes, and from half to all.
 fn phases(studies: &[&Study]) -> Table {
-    let mut table =
-        Table::new(&["strategy", "to 50 %: best law", "slope in log₂ N", "50 % to all: best law", "ΔAIC of log N"]);
+    let mut table = Table::new(&[
+        "strategy",
+        "to 50 %: best law",
+        "slope in log₂ N",
+        "50 % to all: best law",
+        "ΔAIC of log N",
+    ]);
 
     for study in studies {
-        let slope = study.half.fits.iter().find(|(form, _)| *form == Form::Log).map(|(_, fit)| fit.coefficients[1]);
+        let slope = study
+            .half
+            .fits
+            .iter()
+            .find(|(form, _)| *form == Form::Log)
+            .map(|(_, fit)| fit.coefficients[1]);
         table.row(vec![
             study.series.title(),
             or_none(study.half.preferred(), |form| form.name().to_owned()),
@@ -221,8 +259,12 @@ fn cost(study: &Study) -> Option<Cost> {
     let cell: &Cell = study.series.cells.iter().find(|cell| cell.nodes == COSTS_AT)?;
     let mean = |of: fn(&Run) -> f64| cell.runs.iter().map(of).sum::<f64>() / cell.runs.len() as f64;
     let rounds = mean(|run| run.all);
-    let cost =
-        Cost { name: study.series.title(), rounds, load: mean(|run| run.out_max), copies: mean(|run| run.copies) };
+    let cost = Cost {
+        name: study.series.title(),
+        rounds,
+        load: mean(|run| run.out_max),
+        copies: mean(|run| run.copies),
+    };
     rounds.is_finite().then_some(cost)
 }
 
@@ -239,13 +281,16 @@ fn prices(costs: &[Cost]) -> Table {
 
 /// Builds the table of the mean of `quantity` and its standard error, with a row per strategy and a column per size.
 fn rounds(studies: &[Study], quantity: Quantity) -> Table {
-    let mut sizes: Vec<f64> =
-        studies.iter().flat_map(|study| study.series.cells.iter().map(|cell| cell.nodes)).collect();
+    let mut sizes: Vec<f64> = studies
+        .iter()
+        .flat_map(|study| study.series.cells.iter().map(|cell| cell.nodes))
+        .collect();
     sizes.sort_unstable_by(f64::total_cmp);
     sizes.dedup();
 
-    let heads: Vec<String> =
-        std::iter::once("strategy".to_owned()).chain(sizes.iter().map(|size| format!("{size:e}"))).collect();
+    let heads: Vec<String> = std::iter::once("strategy".to_owned())
+        .chain(sizes.iter().map(|size| format!("{size:e}")))
+        .collect();
     let mut table = Table::new(&heads.iter().map(String::as_str).collect::<Vec<_>>());
 
     for study in studies {
@@ -254,7 +299,11 @@ fn rounds(studies: &[Study], quantity: Quantity) -> Table {
             let rounds: Vec<f64> = cell.runs.iter().map(|run| quantity.of(run)).collect();
             let (mean, sd) = mean_sd(&rounds)?;
             let error = sd / (rounds.len() as f64).sqrt();
-            Some(if mean.is_finite() { format!("{mean:.2} ± {error:.2}") } else { "never in some".to_owned() })
+            Some(if mean.is_finite() {
+                format!("{mean:.2} ± {error:.2}")
+            } else {
+                "never in some".to_owned()
+            })
         };
         let cells = sizes.iter().map(|size| cell(size).unwrap_or_else(|| NONE.to_owned()));
         table.row(std::iter::once(study.series.title()).chain(cells).collect());

@@ -96,7 +96,11 @@ impl Series {
     pub fn title(&self) -> String {
         // The title spells out the root sign, as plans do, because not every font has it.
         let strategy = self.strategy.replace("√-", "sqrt-");
-        if self.loss == 0.0 { strategy } else { format!("{strategy}, p={}", self.loss) }
+        if self.loss == 0.0 {
+            strategy
+        } else {
+            format!("{strategy}, p={}", self.loss)
+        }
     }
 }
 
@@ -115,8 +119,17 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
         }
 
         let value: Value = serde_json::from_str(&line).map_err(|error| wrong(&error.to_string()))?;
-        let missing = |key: &str| wrong(&format!("no \"{key}\": this is not a line of `gossip-sim kernel sweep`"));
-        let number = |key: &str| value[key].as_f64().filter(|number| number.is_finite()).ok_or_else(|| missing(key));
+        let missing = |key: &str| {
+            wrong(&format!(
+                "no \"{key}\": this is not a line of `gossip-sim kernel sweep`"
+            ))
+        };
+        let number = |key: &str| {
+            value[key]
+                .as_f64()
+                .filter(|number| number.is_finite())
+                .ok_or_else(|| missing(key))
+        };
         // The value is null if the share was never reached.
         let rounds = |key: &str| match &value[key] {
             Value::Null if value.get(key).is_some() => Ok(f64::INFINITY),
@@ -140,9 +153,15 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
             return Err(wrong("fewer than two nodes"));
         }
 
-        let place = all.iter().position(|series| series.strategy == strategy && series.loss == loss);
+        let place = all
+            .iter()
+            .position(|series| series.strategy == strategy && series.loss == loss);
         let place = place.unwrap_or_else(|| {
-            all.push(Series { strategy: strategy.to_owned(), loss, cells: Vec::new() });
+            all.push(Series {
+                strategy: strategy.to_owned(),
+                loss,
+                cells: Vec::new(),
+            });
             all.len() - 1
         });
 
@@ -154,5 +173,9 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
         cells[cell].runs.push(run);
     }
 
-    if all.is_empty() { Err("there are no runs".to_owned()) } else { Ok(all) }
+    if all.is_empty() {
+        Err("there are no runs".to_owned())
+    } else {
+        Ok(all)
+    }
 }

@@ -33,8 +33,10 @@ impl Growth {
     pub fn of(series: &Series, quantity: Quantity, seed: u64) -> Self {
         let mut rng = rng(seed, &format!("laws/{}/{}", series.title(), quantity.name()));
         let points = points(series, quantity);
-        let fits: Vec<(Form, Fit)> =
-            Form::ALL.into_iter().filter_map(|form| Some((form, fit(form, &points)?))).collect();
+        let fits: Vec<(Form, Fit)> = Form::ALL
+            .into_iter()
+            .filter_map(|form| Some((form, fit(form, &points)?)))
+            .collect();
 
         let power = mistaken(Form::Log, Form::LogLog, &points, &mut rng).zip(mistaken(
             Form::LogLog,
@@ -57,14 +59,20 @@ impl Growth {
     /// Returns the law that Akaike's information criterion (AIC) prefers.
     #[must_use]
     pub fn preferred(&self) -> Option<Form> {
-        self.fits.iter().min_by(|a, b| a.1.aic.total_cmp(&b.1.aic)).map(|(form, _)| *form)
+        self.fits
+            .iter()
+            .min_by(|a, b| a.1.aic.total_cmp(&b.1.aic))
+            .map(|(form, _)| *form)
     }
 
     /// Returns the AIC of the law `form` minus the AIC of the best law. Returns `None` if `form` was not fitted.
     #[must_use]
     pub fn delta_aic(&self, form: Form) -> Option<f64> {
         let best = self.fits.iter().map(|(_, fit)| fit.aic).min_by(f64::total_cmp)?;
-        self.fits.iter().find(|(other, _)| *other == form).map(|(_, fit)| fit.aic - best)
+        self.fits
+            .iter()
+            .find(|(other, _)| *other == form)
+            .map(|(_, fit)| fit.aic - best)
     }
 
     /// Returns the law with the smallest prediction error, and this error.
@@ -85,9 +93,14 @@ impl Growth {
     /// of log N falls over the windows or that AIC prefers another law than log N.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
-        let Some(ratio) = self.slope_ratio else { return Verdict::TooSmall };
-        let falls =
-            self.windows.first().zip(self.windows.last()).is_some_and(|(first, last)| last.b.0 < 0.6 * first.b.0);
+        let Some(ratio) = self.slope_ratio else {
+            return Verdict::TooSmall;
+        };
+        let falls = self
+            .windows
+            .first()
+            .zip(self.windows.last())
+            .is_some_and(|(first, last)| last.b.0 < 0.6 * first.b.0);
 
         match ratio {
             ratio if ratio >= 0.8 => Verdict::Log,
@@ -141,6 +154,11 @@ impl Study {
     #[must_use]
     pub fn of(series: Series, seed: u64) -> Self {
         let growth = |quantity| Growth::of(&series, quantity, seed);
-        Self { all: growth(Quantity::All), half: growth(Quantity::Half), end: growth(Quantity::End), series }
+        Self {
+            all: growth(Quantity::All),
+            half: growth(Quantity::Half),
+            end: growth(Quantity::End),
+            series,
+        }
     }
 }

@@ -29,7 +29,11 @@ fn least_squares_by_hand() {
     assert!((fit.chi2 - chi2).abs() < 1e-12);
     assert!((fit.aic - chi2 - 4.0).abs() < 1e-12 && (fit.bic - chi2 - 2.0 * 3_f64.ln()).abs() < 1e-12);
 
-    assert_eq!(least_squares(&[vec![1.0, 5.0], vec![1.0, 5.0]], &[1.0, 2.0], &[1.0, 1.0]), None, "one x is no line");
+    assert_eq!(
+        least_squares(&[vec![1.0, 5.0], vec![1.0, 5.0]], &[1.0, 2.0], &[1.0, 1.0]),
+        None,
+        "one x is no line"
+    );
     assert_eq!(least_squares(&x[..1], &[1.0], &[1.0]), None);
 }
 
@@ -51,7 +55,10 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
         });
         assert_eq!(best, Some(truth));
 
-        let (form, miss) = out_of_sample(&points, 1e6).into_iter().min_by(|a, b| a.1.total_cmp(&b.1)).expect("laws");
+        let (form, miss) = out_of_sample(&points, 1e6)
+            .into_iter()
+            .min_by(|a, b| a.1.total_cmp(&b.1))
+            .expect("laws");
         assert!(form == truth && miss < 1e-6, "{form:?} {miss}");
     }
 
@@ -87,7 +94,10 @@ fn few_doublings_cannot_tell_and_decades_can() {
 
     let few = mistaken(Form::Log, Form::LogLog, &doublings, &mut rng).expect("a share");
     assert!(few > 0.05, "three runs at 8 to 512 nodes: {few}");
-    assert_eq!(mistaken(Form::Log, Form::LogLog, &made(law, 2..=18), &mut rng), Some(0.0));
+    assert_eq!(
+        mistaken(Form::Log, Form::LogLog, &made(law, 2..=18), &mut rng),
+        Some(0.0)
+    );
 }
 
 /// Returns JSON lines as `gossip-sim kernel sweep` prints them, with 20 slightly scattered runs at each size from 10²
@@ -112,28 +122,51 @@ fn lines(strategy: &str, law: impl Fn(f64) -> f64, end: impl Fn(f64) -> f64) -> 
 fn a_strategy_is_judged_by_its_phases() {
     let text = lines("a", |nodes| 0.63 * nodes.log2(), |nodes| nodes.log2().log2())
         + &lines("b", |nodes| 1.5 * nodes.log2().log2(), |_| 2.0);
-    let studies: Vec<Study> =
-        read(text.as_bytes()).expect("lines").into_iter().map(|series| Study::of(series, 1)).collect();
+    let studies: Vec<Study> = read(text.as_bytes())
+        .expect("lines")
+        .into_iter()
+        .map(|series| Study::of(series, 1))
+        .collect();
 
     assert_eq!(studies.len(), 2);
-    let [log, loglog] = &studies[..] else { panic!("two strategies") };
-    assert_eq!((log.all.verdict(), loglog.all.verdict()), (Verdict::Log, Verdict::BelowLog));
+    let [log, loglog] = &studies[..] else {
+        panic!("two strategies")
+    };
+    assert_eq!(
+        (log.all.verdict(), loglog.all.verdict()),
+        (Verdict::Log, Verdict::BelowLog)
+    );
     assert_eq!(log.end.preferred(), Some(Form::LogLog), "the end phase by itself");
     assert_eq!(loglog.all.preferred(), Some(Form::LogLog));
 
     let window = loglog.all.windows[0];
-    assert!(window.b.1.low < 0.01 && window.b.1.high > -0.01 && window.p_no_log > 0.05, "{window:?}");
+    assert!(
+        window.b.1.low < 0.01 && window.b.1.high > -0.01 && window.p_no_log > 0.05,
+        "{window:?}"
+    );
     assert!(window.p_no_loglog < 1e-6);
-    assert_eq!(Growth::of(&log.series, Quantity::All, 1), log.all, "the same runs, the same numbers");
+    assert_eq!(
+        Growth::of(&log.series, Quantity::All, 1),
+        log.all,
+        "the same runs, the same numbers"
+    );
 }
 
 #[test]
 fn what_is_no_run_is_refused_with_its_line() {
     let good = lines("a", |_| 1.0, |_| 1.0);
-    let second = good.lines().next().expect("a line").replace("\"nodes\":100", "\"nodes\":\"many\"");
+    let second = good
+        .lines()
+        .next()
+        .expect("a line")
+        .replace("\"nodes\":100", "\"nodes\":\"many\"");
     let first = good.lines().next().expect("a line");
 
-    assert!(read(format!("{first}\n{second}\n").as_bytes()).expect_err("a word").starts_with("line 2: no \"nodes\""));
+    assert!(
+        read(format!("{first}\n{second}\n").as_bytes())
+            .expect_err("a word")
+            .starts_with("line 2: no \"nodes\"")
+    );
     assert!(read("".as_bytes()).expect_err("nothing").contains("no runs"));
     assert!(read("{".as_bytes()).expect_err("half a line").starts_with("line 1"));
 

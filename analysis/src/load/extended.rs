@@ -99,12 +99,17 @@ impl Extras {
         {
             Err(format!("the fault \"{text}\""))
         } else {
-            Ok(Plan { protocol: plan.protocol(name).clone(), ..plan.plan.clone() })
+            Ok(Plan {
+                protocol: plan.protocol(name).clone(),
+                ..plan.plan.clone()
+            })
         }
     }
 
     /// Returns the seed of the cluster of run `index`.
     pub(crate) fn seed(&self, experiment: &Experiment, index: u32) -> u64 {
-        self.planned.get(index as usize).map_or(experiment.manifest.seed, |run| run.seed)
+        self.planned
+            .get(index as usize)
+            .map_or(experiment.manifest.seed, |run| run.seed)
     }
 }

@@ -309,7 +309,9 @@ impl Run {
 
     /// Returns true if all nodes of this run were started for it, and none was kept from an earlier run.
     pub(crate) fn has_fresh_cluster(&self) -> bool {
-        self.converged.first().is_some_and(|converged| converged.joined == converged.size)
+        self.converged
+            .first()
+            .is_some_and(|converged| converged.joined == converged.size)
     }
 
     /// Returns the sleeps that took effect in this run.
@@ -317,11 +319,22 @@ impl Run {
     pub fn naps(&self) -> Vec<Nap> {
         let mut naps: Vec<Nap> = Vec::new();
         for applied in &self.applied {
-            let Some(Action::Sleep(sleep)) = self.action(applied.fault) else { continue };
+            let Some(Action::Sleep(sleep)) = self.action(applied.fault) else {
+                continue;
+            };
             if applied.active {
                 let asked = Nanos::try_from(sleep.duration.get().as_nanos()).unwrap_or(Nanos::MAX);
-                naps.push(Nap { node: applied.node, from: applied.at, to: None, asked });
-            } else if let Some(nap) = naps.iter_mut().rev().find(|nap| nap.node == applied.node && nap.to.is_none()) {
+                naps.push(Nap {
+                    node: applied.node,
+                    from: applied.at,
+                    to: None,
+                    asked,
+                });
+            } else if let Some(nap) = naps
+                .iter_mut()
+                .rev()
+                .find(|nap| nap.node == applied.node && nap.to.is_none())
+            {
                 nap.to = Some(applied.at);
             }
         }
@@ -347,7 +360,11 @@ impl Stay {
 /// Returns the path of the log, given a result folder or the log itself.
 #[must_use]
 pub fn log_path(given: &Path) -> PathBuf {
-    if given.is_dir() { given.join("records.jsonl") } else { given.to_path_buf() }
+    if given.is_dir() {
+        given.join("records.jsonl")
+    } else {
+        given.to_path_buf()
+    }
 }
 
 /// Reads the log at `path`, which is a result folder or the log itself.

@@ -210,7 +210,9 @@ impl Loader {
         if self.cluster.1 != run {
             self.cluster = (self.cluster.0 + 1, run);
             for current in self.current.values().filter(|current| current.since != run) {
-                self.stays[current.stay].gone.get_or_insert((self.before, Gone::Stopped));
+                self.stays[current.stay]
+                    .gone
+                    .get_or_insert((self.before, Gone::Stopped));
             }
         }
     }
@@ -232,7 +234,9 @@ impl Loader {
         let planned = self.extras.planned.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
         let run = self.runs.entry(index).or_insert_with(|| {
-            let key = planned.cloned().unwrap_or(RunKey { size: 0, setting: "unknown".to_owned() });
+            let key = planned
+                .cloned()
+                .unwrap_or(RunKey { size: 0, setting: "unknown".to_owned() });
             Run {
                 index,
                 setting: manifest.plan.setting(&key.setting).cloned(),
@@ -267,7 +271,12 @@ impl Loader {
             RecordBody::NodeKilled { name } => self.gone(name, at, Gone::Killed),
 
             RecordBody::FaultOrdered { fault, text, target } => {
-                let order = Order { fault: *fault, text: text.clone(), target: target.clone(), at };
+                let order = Order {
+                    fault: *fault,
+                    text: text.clone(),
+                    target: target.clone(),
+                    at,
+                };
                 let run = self.run(line.run, at);
                 run.orders.push(order);
                 if matches!(run.action(*fault), Some(Action::Leave | Action::Churn(_))) {
@@ -301,20 +310,32 @@ impl Loader {
 
             RecordBody::RunEnded { complete } => {
                 let run = self.run(line.run, at);
-                run.outcome = if *complete { Outcome::Complete } else { Outcome::BrokenOff };
+                run.outcome = if *complete {
+                    Outcome::Complete
+                } else {
+                    Outcome::BrokenOff
+                };
                 run.to = at;
             }
 
             RecordBody::Warning { text } => self.run(line.run, at).warnings.push(text.clone()),
 
             RecordBody::EventCompleted { event, expected, informed, missing } => {
-                let settled = Settled { at, expected: *expected, informed: *informed, missing: missing.clone() };
+                let settled = Settled {
+                    at,
+                    expected: *expected,
+                    informed: *informed,
+                    missing: missing.clone(),
+                };
                 self.settled.push((self.id(event), settled));
             }
 
             // The first pass has already collected the offsets.
             RecordBody::ClockOffset { .. } => {}
-            _ => self.notes.push(format!("Record {} of the master is one that only nodes write.", line.record.number)),
+            _ => self.notes.push(format!(
+                "Record {} of the master is one that only nodes write.",
+                line.record.number
+            )),
         }
     }
 
@@ -334,12 +355,18 @@ impl Loader {
             (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
                 // These records come at the end of a run, when the node may have been restarted. The fault belongs to
                 // the stay that had begun by the record's time.
-                let then = self.stays.iter().rposition(|stay| stay.name == victim && stay.from <= at);
+                let then = self
+                    .stays
+                    .iter()
+                    .rposition(|stay| stay.name == victim && stay.from <= at);
                 let node = then.unwrap_or(self.current[victim].stay);
                 let applied = Applied { fault: *fault, node, active: *active, at };
                 self.run(line.run, at).applied.push(applied);
             }
-            _ => self.notes.push(format!("Record {} of {} is not one of a reflector.", line.record.number, line.node)),
+            _ => self.notes.push(format!(
+                "Record {} of {} is not one of a reflector.",
+                line.record.number, line.node
+            )),
         }
     }
 
@@ -390,7 +417,9 @@ impl Loader {
                 let member = *member;
                 let state = *state;
                 let incarnation = *incarnation;
-                self.run(run, at).changes.push(Change { observer: stay, member, state, incarnation, at });
+                self.run(run, at)
+                    .changes
+                    .push(Change { observer: stay, member, state, incarnation, at });
             }
 
             RecordBody::FaultApplied { fault, active } => {
@@ -403,9 +432,10 @@ impl Loader {
                 self.counted(line, at, current);
             }
 
-            _ => self
-                .notes
-                .push(format!("Record {} of {} is one that only the master writes.", line.record.number, line.node)),
+            _ => self.notes.push(format!(
+                "Record {} of {} is one that only the master writes.",
+                line.record.number, line.node
+            )),
         }
     }
 
@@ -530,7 +560,9 @@ impl Loader {
                     *cause = how;
                 }
             }
-            None => self.notes.push(format!("Node {name} ended ({how:?}) but was never added.")),
+            None => self
+                .notes
+                .push(format!("Node {name} ended ({how:?}) but was never added.")),
         }
     }
 
@@ -555,7 +587,13 @@ impl Loader {
     fn place_learnings(&mut self) {
         for (run, stay, life, key, learning) in std::mem::take(&mut self.pending) {
             let Some(&(home, place)) = self.events.get(&key) else {
-                *self.runs.get_mut(&run).expect("a line's run is in the table").orphans.entry(key.1).or_default() += 1;
+                *self
+                    .runs
+                    .get_mut(&run)
+                    .expect("a line's run is in the table")
+                    .orphans
+                    .entry(key.1)
+                    .or_default() += 1;
                 continue;
             };
 

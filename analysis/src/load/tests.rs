@@ -34,8 +34,17 @@ fn manifest(plan: Plan) -> Manifest {
 pub(crate) fn empty(plan: Plan) -> Experiment {
     let key = plan.runs().first().cloned().expect("a plan has a run");
     let what = RecordBody::RunStarted { key, faults: vec![] };
-    let line = Line { run: 0, node: MASTER.into(), record: Record { number: 0, at_ns: 0, what } };
-    understand(Log { manifest: manifest(plan), lines: vec![line], truncated: false, unknown: 0 })
+    let line = Line {
+        run: 0,
+        node: MASTER.into(),
+        record: Record { number: 0, at_ns: 0, what },
+    };
+    understand(Log {
+        manifest: manifest(plan),
+        lines: vec![line],
+        truncated: false,
+        unknown: 0,
+    })
 }
 
 /// Returns a plan of four nodes in which fault 0 is a sleep and fault 1 is a leave.
@@ -56,9 +65,18 @@ fn addr(last: u8) -> SocketAddr {
 fn understood(told: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
     let lines = told
         .into_iter()
-        .map(|(node, number, at_ns, what)| Line { run: 0, node: node.into(), record: Record { number, at_ns, what } })
+        .map(|(node, number, at_ns, what)| Line {
+            run: 0,
+            node: node.into(),
+            record: Record { number, at_ns, what },
+        })
         .collect();
-    understand(Log { manifest: manifest(plan()), lines, truncated: false, unknown: 0 })
+    understand(Log {
+        manifest: manifest(plan()),
+        lines,
+        truncated: false,
+        unknown: 0,
+    })
 }
 
 /// Returns the master's record that it has added a node at `addr(last)`.
@@ -68,7 +86,11 @@ fn added(name: &str, last: u8) -> RecordBody {
 
 /// Returns the record with which the node at `addr(last)` reports its own start.
 fn started(last: u8) -> RecordBody {
-    RecordBody::NodeStarted { addr: addr(last), version: String::new(), receive_buffer_bytes: 0 }
+    RecordBody::NodeStarted {
+        addr: addr(last),
+        version: String::new(),
+        receive_buffer_bytes: 0,
+    }
 }
 
 /// Returns the key of the event that the tests spread. Its origin is the node at `addr(1)`.
@@ -83,7 +105,12 @@ fn starts() -> RecordBody {
 
 /// Returns a node's record that it has received `event()`.
 fn learns() -> RecordBody {
-    RecordBody::EventReceived { event: event(), hops: 1, from: addr(1), via: Via::Push }
+    RecordBody::EventReceived {
+        event: event(),
+        hops: 1,
+        from: addr(1),
+        via: Via::Push,
+    }
 }
 
 #[test]
@@ -102,16 +129,27 @@ fn a_second_delivery_in_one_life_is_a_duplicate_and_one_in_the_next_life_is_none
     ]);
 
     let event = &experiment.runs[0].events[0];
-    assert_eq!(event.duplicates, 2, "b's second within its first life, and the origin's own event coming back to it");
+    assert_eq!(
+        event.duplicates, 2,
+        "b's second within its first life, and the origin's own event coming back to it"
+    );
     assert_eq!(event.learnt.len(), 1);
     assert_eq!(event.learnt[&1].at, 20, "the first counts");
-    assert!(experiment.notes.iter().any(|note| note.contains("b was started again")), "{:?}", experiment.notes);
+    assert!(
+        experiment.notes.iter().any(|note| note.contains("b was started again")),
+        "{:?}",
+        experiment.notes
+    );
 }
 
 #[test]
 fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() {
     let note = || RecordBody::Noted { text: String::new() };
-    let next = RecordBody::EventStarted { event: EventKey::new(addr(1), 8), index: 1, payload_bytes: 1 };
+    let next = RecordBody::EventStarted {
+        event: EventKey::new(addr(1), 8),
+        index: 1,
+        payload_bytes: 1,
+    };
     let experiment = understood(vec![
         (MASTER, 0, 0, added("a", 1)),
         (MASTER, 1, 0, added("b", 2)),
@@ -126,7 +164,10 @@ fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() 
 
     let run = &experiment.runs[0];
     let informed = |event: &Event| crate::curves::Curve::of_notes(&experiment, run, event).all_ms;
-    assert_eq!(run.events.iter().map(informed).collect::<Vec<_>>(), [vec![2.0, 5.0], vec![0.5]]);
+    assert_eq!(
+        run.events.iter().map(informed).collect::<Vec<_>>(),
+        [vec![2.0, 5.0], vec![0.5]]
+    );
 }
 
 #[test]
@@ -158,7 +199,10 @@ fn a_restarted_node_that_speaks_before_the_master_adds_it_is_the_same_stay() {
     ]);
 
     assert_eq!(experiment.stays.len(), 2);
-    assert_eq!((experiment.stays[1].from, experiment.stays[1].addr), (60, Some(addr(1))));
+    assert_eq!(
+        (experiment.stays[1].from, experiment.stays[1].addr),
+        (60, Some(addr(1)))
+    );
 }
 
 #[test]
@@ -176,7 +220,11 @@ fn the_lines_of_learners_may_stand_above_the_line_of_the_start() {
 
 #[test]
 fn learning_of_an_event_without_a_start_is_counted_apart() {
-    let experiment = understood(vec![(MASTER, 0, 0, added("b", 2)), ("b", 0, 20, learns()), ("c", 0, 21, learns())]);
+    let experiment = understood(vec![
+        (MASTER, 0, 0, added("b", 2)),
+        ("b", 0, 20, learns()),
+        ("c", 0, 21, learns()),
+    ]);
     assert!(experiment.runs[0].events.is_empty());
     assert_eq!(experiment.runs[0].orphans[&event()], 2);
 }
@@ -188,7 +236,15 @@ fn a_leaver_is_gone_from_the_order_on_and_a_nap_lasts_until_the_node_says_so() {
     let experiment = understood(vec![
         (MASTER, 0, 0, added("a", 1)),
         (MASTER, 1, 0, added("b", 2)),
-        (MASTER, 2, 5, RecordBody::RunStarted { key: RunKey { size: 4, setting: "s".into() }, faults: vec![] }),
+        (
+            MASTER,
+            2,
+            5,
+            RecordBody::RunStarted {
+                key: RunKey { size: 4, setting: "s".into() },
+                faults: vec![],
+            },
+        ),
         (MASTER, 3, 10, order(0, "a")),
         (MASTER, 4, 30, order(1, "b")),
         ("a", 0, 11, RecordBody::FaultApplied { fault: 0, active: true }),
@@ -199,7 +255,15 @@ fn a_leaver_is_gone_from_the_order_on_and_a_nap_lasts_until_the_node_says_so() {
     assert_eq!(experiment.stays[1].gone, Some((30, Gone::Left)));
     assert_eq!(experiment.stays[1].stopped, Some(33));
     let naps = experiment.runs[0].naps();
-    assert_eq!(naps, [Nap { node: 0, from: 11, to: Some(90), asked: 2_000_000_000 }]);
+    assert_eq!(
+        naps,
+        [Nap {
+            node: 0,
+            from: 11,
+            to: Some(90),
+            asked: 2_000_000_000
+        }]
+    );
 }
 
 #[test]
@@ -220,7 +284,11 @@ fn stamps_are_moved_onto_the_masters_clock() {
 #[test]
 fn a_log_whose_last_line_is_cut_is_understood_up_to_there() {
     let mut text = serde_json::to_string(&manifest(plan())).expect("plain data");
-    let line = Line { run: 0, node: MASTER.into(), record: Record { number: 0, at_ns: 5, what: added("a", 1) } };
+    let line = Line {
+        run: 0,
+        node: MASTER.into(),
+        record: Record { number: 0, at_ns: 5, what: added("a", 1) },
+    };
     text.push('\n');
     text.push_str(&serde_json::to_string(&line).expect("plain data"));
     text.push_str("\n{\"run\":0,\"node\":\"a\",\"num");
@@ -235,8 +303,17 @@ fn a_log_whose_last_line_is_cut_is_understood_up_to_there() {
 
 #[test]
 fn records_of_unknown_kinds_are_mentioned() {
-    let experiment = understand(Log { manifest: manifest(plan()), lines: vec![], truncated: false, unknown: 3 });
-    assert!(experiment.notes[0].starts_with("3 records are of kinds"), "{:?}", experiment.notes);
+    let experiment = understand(Log {
+        manifest: manifest(plan()),
+        lines: vec![],
+        truncated: false,
+        unknown: 3,
+    });
+    assert!(
+        experiment.notes[0].starts_with("3 records are of kinds"),
+        "{:?}",
+        experiment.notes
+    );
 }
 
 #[test]

@@ -60,9 +60,16 @@ fn offered(study: &Study, extras: &Extras, place: usize) -> f64 {
         experiment.manifest.backend == Backend::Sim || extras.plan.place(&run.key.setting, index) == Place::Node
     };
     let mut faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
-    let are_at_senders =
-        faults.all(|(index, fault)| fault.loss.is_none_or(|it| it.direction == Direction::Out && is_at_node(index)));
+    let are_at_senders = faults.all(|(index, fault)| {
+        fault
+            .loss
+            .is_none_or(|it| it.direction == Direction::Out && is_at_node(index))
+    });
 
     let sent: f64 = per_node(experiment, run).iter().map(|node| node.datagrams as f64).sum();
-    if are_at_senders && sent > 0.0 { 1.0 + study.metrics[place].faults.counts.loss_dropped as f64 / sent } else { 1.0 }
+    if are_at_senders && sent > 0.0 {
+        1.0 + study.metrics[place].faults.counts.loss_dropped as f64 / sent
+    } else {
+        1.0
+    }
 }

@@ -11,18 +11,30 @@ use crate::load::{Experiment, Extras, Run};
 /// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
 pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
     let added = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
-        Some(last.get(name)?.saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)))
+        Some(
+            last.get(name)?
+                .saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)),
+        )
     };
 
     let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
     let at_nodes = experiment.stays.iter().filter_map(|stay| {
         let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;
-        let base = stay.counters.iter().rfind(|it| it.run <= run.index && it.at <= start && it.life == last.life);
+        let base = stay
+            .counters
+            .iter()
+            .rfind(|it| it.run <= run.index && it.at <= start && it.life == last.life);
         added(&last.counts, base.map(|base| &base.counts))
     });
 
-    let reflected = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.nodes.values());
-    at_nodes.chain(reflected.filter_map(|counts| added(counts, None))).reduce(u64::saturating_add)
+    let reflected = extras
+        .reflected
+        .get(&run.index)
+        .into_iter()
+        .flat_map(|reflected| reflected.nodes.values());
+    at_nodes
+        .chain(reflected.filter_map(|counts| added(counts, None)))
+        .reduce(u64::saturating_add)
 }
 
 /// The counts of one run for the queues of links with limited bandwidth.
@@ -78,8 +90,13 @@ impl Messages {
 
         let waits = sum(experiment, extras, run, "read_waits").filter(|waits| *waits > 0);
         let wait_ns = sum(experiment, extras, run, "read_wait_ns");
-        let read_ms = waits.zip(wait_ns).map(|(waits, wait_ns)| wait_ns as f64 / 1e6 / waits as f64);
+        let read_ms = waits
+            .zip(wait_ns)
+            .map(|(waits, wait_ns)| wait_ns as f64 / 1e6 / waits as f64);
 
-        counts.iter().any(Option::is_some).then_some(Self { sent, received, reads, read_ms, per_event })
+        counts
+            .iter()
+            .any(Option::is_some)
+            .then_some(Self { sent, received, reads, read_ms, per_event })
     }
 }

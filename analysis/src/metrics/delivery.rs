@@ -113,12 +113,22 @@ impl Delivery {
             let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, until);
             // This is the range in which the number of nodes that the master waited for should lie.
             let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
-            if event.settled.as_ref().is_some_and(|settled| !accounted.contains(&settled.expected)) {
+            if event
+                .settled
+                .as_ref()
+                .is_some_and(|settled| !accounted.contains(&settled.expected))
+            {
                 delivery.disagreements += 1;
             }
 
-            if let Some(settled) = event.settled.as_ref().filter(|settled| settled.informed < settled.expected) {
-                delivery.unsettled.push((event.index, settled.expected - settled.informed));
+            if let Some(settled) = event
+                .settled
+                .as_ref()
+                .filter(|settled| settled.informed < settled.expected)
+            {
+                delivery
+                    .unsettled
+                    .push((event.index, settled.expected - settled.informed));
             }
         }
 
@@ -161,7 +171,11 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
         let mut last = woke;
         let since = experiment.stays[nap.node].from;
 
-        for event in run.events.iter().filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node) {
+        for event in run
+            .events
+            .iter()
+            .filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node)
+        {
             let at = event.learnt.get(&nap.node).map(|learning| learning.at);
             match at {
                 Some(at) if at < nap.from => {}

@@ -29,15 +29,19 @@ impl Departed {
     /// Returns the nodes that were killed or left gracefully during `run`.
     pub(crate) fn all(experiment: &Experiment, run: &Run) -> Vec<Self> {
         let stays = &experiment.stays;
-        let end =
-            |id: StayId| stays[id].gone.filter(|(at, how)| (run.from..=run.to).contains(at) && *how != Gone::Stopped);
+        let end = |id: StayId| {
+            stays[id]
+                .gone
+                .filter(|(at, how)| (run.from..=run.to).contains(at) && *how != Gone::Stopped)
+        };
         let ends: Vec<(StayId, (Nanos, Gone))> = (0..stays.len()).filter_map(|id| Some((id, end(id)?))).collect();
 
         let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
             let addr = stays[node].addr;
             // A later node may reuse the address. Changes after that node's departure are not about this one.
-            let later =
-                ends.iter().filter(|(other, (end, _))| *end > at && addr.is_some() && stays[*other].addr == addr);
+            let later = ends
+                .iter()
+                .filter(|(other, (end, _))| *end > at && addr.is_some() && stays[*other].addr == addr);
             let until = later.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
 
             let survives = |other: StayId| other != node && stays[other].covers(at, until);
@@ -45,7 +49,13 @@ impl Departed {
                 Some(change.member) == addr && (at..=until).contains(&change.at) && survives(change.observer)
             };
             let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
-            Self { node, how, at, survivors, changes: run.changes.iter().filter(is_about).copied().collect() }
+            Self {
+                node,
+                how,
+                at,
+                survivors,
+                changes: run.changes.iter().filter(is_about).copied().collect(),
+            }
         };
 
         ends.iter().map(departed).collect()
@@ -68,6 +78,11 @@ impl Departed {
     /// Returns the curve of the survivors that know that the node is gone.
     pub(crate) fn curve(&self) -> Curve {
         let reached_ms = self.times_ms(&[MemberState::Left, MemberState::Dead]);
-        Curve { event: 0, expected: self.survivors, reached_ms, all_ms: Vec::new() }
+        Curve {
+            event: 0,
+            expected: self.survivors,
+            reached_ms,
+            all_ms: Vec::new(),
+        }
     }
 }

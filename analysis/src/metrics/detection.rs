@@ -80,7 +80,8 @@ impl Detection {
 
         let naps = run.naps();
         let asleep = |id: StayId, at: Nanos| {
-            naps.iter().any(|nap| nap.node == id && nap.from <= at && nap.to.is_none_or(|to| at <= to))
+            naps.iter()
+                .any(|nap| nap.node == id && nap.from <= at && nap.to.is_none_or(|to| at <= to))
         };
 
         // These sets hold the sleepers that were suspected, and that were declared dead, while they slept.
@@ -144,7 +145,11 @@ impl Detection {
     /// Adds the nodes that were killed or said goodbye in `run`.
     fn add_departures(&mut self, experiment: &Experiment, run: &Run) {
         for departed in Departed::all(experiment, run) {
-            let list = if departed.how == Gone::Killed { &mut self.crashes } else { &mut self.goodbyes };
+            let list = if departed.how == Gone::Killed {
+                &mut self.crashes
+            } else {
+                &mut self.goodbyes
+            };
             list.push(departure(experiment, &departed));
         }
     }
@@ -152,7 +157,10 @@ impl Detection {
     /// Returns the number of crashes that every survivor detected.
     #[must_use]
     pub fn crashes_found(&self) -> usize {
-        self.crashes.iter().filter(|crash| crash.survivors > 0 && crash.declared_dead == crash.survivors).count()
+        self.crashes
+            .iter()
+            .filter(|crash| crash.survivors > 0 && crash.declared_dead == crash.survivors)
+            .count()
     }
 
     /// Returns the number of false declarations of death about nodes that were awake.
@@ -192,9 +200,16 @@ impl<'a> Stays<'a> {
         // earlier cluster. Each simulated run has a cluster of its own.
         let alone = self.experiment.manifest.backend == Backend::Sim;
         let begins = |run: &&Run| run.index <= self.run && (alone || run.has_fresh_cluster());
-        let since = self.experiment.runs.iter().rfind(begins).map_or(Nanos::MIN, |run| run.first);
+        let since = self
+            .experiment
+            .runs
+            .iter()
+            .rfind(begins)
+            .map_or(Nanos::MIN, |run| run.first);
 
-        let before = self.of[&change.member].iter().any(|other| (since..stay.from).contains(&stays[*other].from));
+        let before = self.of[&change.member]
+            .iter()
+            .any(|other| (since..stay.from).contains(&stays[*other].from));
         let known = || {
             let changes = self.experiment.runs.iter().flat_map(|run| &run.changes);
             let earlier = changes.filter(|c| c.member == change.member && (since..stay.from).contains(&c.at));
@@ -208,7 +223,11 @@ impl<'a> Stays<'a> {
     fn at(&self, addr: SocketAddr, at: Nanos) -> Option<StayId> {
         let slack = Nanos::try_from(self.experiment.clock_error_ns).unwrap_or(Nanos::MAX);
         let stays = &self.experiment.stays;
-        self.of.get(&addr)?.iter().copied().find(|id| stays[*id].present(at.saturating_add(slack)))
+        self.of
+            .get(&addr)?
+            .iter()
+            .copied()
+            .find(|id| stays[*id].present(at.saturating_add(slack)))
     }
 }
 
@@ -243,7 +262,16 @@ mod tests {
         let traffic = vec![];
         let faults = vec![];
         let counters = vec![];
-        Stay { name: name.into(), addr, from, gone, stopped: None, traffic, faults, counters }
+        Stay {
+            name: name.into(),
+            addr,
+            from,
+            gone,
+            stopped: None,
+            traffic,
+            faults,
+            counters,
+        }
     }
 
     fn addr(last: u8) -> SocketAddr {
@@ -254,8 +282,11 @@ mod tests {
     /// at 50 ns.
     fn experiment(changes: Vec<Change>) -> Experiment {
         let mut experiment = empty(Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan"));
-        experiment.stays =
-            vec![stay("a", 1, 0, None), stay("b", 2, 0, Some((10, Gone::Killed))), stay("b", 2, 50, None)];
+        experiment.stays = vec![
+            stay("a", 1, 0, None),
+            stay("b", 2, 0, Some((10, Gone::Killed))),
+            stay("b", 2, 50, None),
+        ];
         experiment.runs[0].to = 100;
         experiment.runs[0].changes = changes;
         experiment
@@ -263,7 +294,13 @@ mod tests {
 
     /// Returns the change in which node a declares node b dead.
     fn dead(at: Nanos, incarnation: u32) -> Change {
-        Change { observer: 0, member: addr(2), state: MemberState::Dead, incarnation, at }
+        Change {
+            observer: 0,
+            member: addr(2),
+            state: MemberState::Dead,
+            incarnation,
+            at,
+        }
     }
 
     #[test]
@@ -278,10 +315,18 @@ mod tests {
         assert_eq!(detection.crashes[0].declared_dead, 1);
 
         let detection = of(vec![dead(20, 3), dead(60, 4)]);
-        assert_eq!((detection.old_news, detection.false_deaths.len()), (0, 1), "incarnation 4 is the new node's");
+        assert_eq!(
+            (detection.old_news, detection.false_deaths.len()),
+            (0, 1),
+            "incarnation 4 is the new node's"
+        );
 
         let detection = of(vec![dead(9, 3)]);
-        assert_eq!(detection.false_deaths.len(), 1, "one nanosecond before the kill it was not true yet");
+        assert_eq!(
+            detection.false_deaths.len(),
+            1,
+            "one nanosecond before the kill it was not true yet"
+        );
         assert_eq!(detection.crashes[0].declared_dead, 0);
     }
 
@@ -302,7 +347,13 @@ mod tests {
 
     #[test]
     fn a_suspicion_that_ends_with_the_suspect_alive_is_a_refutation() {
-        let change = |at, state| Change { observer: 0, member: addr(2), state, incarnation: 0, at };
+        let change = |at, state| Change {
+            observer: 0,
+            member: addr(2),
+            state,
+            incarnation: 0,
+            at,
+        };
         let experiment = experiment(vec![
             change(1, MemberState::Suspect),
             change(2, MemberState::Alive),
@@ -312,7 +363,10 @@ mod tests {
         ]);
 
         let detection = Detection::of(&experiment, &experiment.runs[0]);
-        assert_eq!((detection.suspicions, detection.false_suspicions, detection.refutations), (2, 1, 1));
+        assert_eq!(
+            (detection.suspicions, detection.false_suspicions, detection.refutations),
+            (2, 1, 1)
+        );
         assert_eq!(detection.crashes[0].first_suspect_ms, Some(2e-6));
     }
 }

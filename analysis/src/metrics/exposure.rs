@@ -35,8 +35,9 @@ impl Exposure {
     /// and `departed` its leaves and crashes.
     pub(crate) fn all(experiment: &Experiment, run: &Run, timely: &Timely, departed: &[Departed]) -> Vec<Self> {
         let spreads = run.events.iter().zip(timely.all_know_ms());
-        let spreads: Vec<Period> =
-            spreads.map(|(event, ms)| (event.t0, after(event.t0, ms).min(deadline(experiment, run, event)))).collect();
+        let spreads: Vec<Period> = spreads
+            .map(|(event, ms)| (event.t0, after(event.t0, ms).min(deadline(experiment, run, event))))
+            .collect();
 
         let faults = 0..run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
         let actions: Vec<Option<Action>> = faults.map(|fault| run.action(fault)).collect();
@@ -45,21 +46,34 @@ impl Exposure {
         let mut unnoticed = Vec::new();
         for (fault, action) in (0..).zip(&actions) {
             let is_departure = matches!(action, Some(Action::Leave | Action::Crash(_)));
-            let own = if is_departure { ordered(experiment, run, fault, departed) } else { Vec::new() };
+            let own = if is_departure {
+                ordered(experiment, run, fault, departed)
+            } else {
+                Vec::new()
+            };
             let away: Vec<Period> = own.iter().map(|departed| away(experiment, run, departed)).collect();
 
-            let until_known =
-                own.iter().zip(&away).map(|(it, (at, back))| (*at, after(*at, it.curve().time_to(1.0)).min(*back)));
+            let until_known = own
+                .iter()
+                .zip(&away)
+                .map(|(it, (at, back))| (*at, after(*at, it.curve().time_to(1.0)).min(*back)));
             unnoticed.push(is_departure.then(|| overlapping(&spreads, until_known.collect())));
 
             periods.push(match action {
                 Some(Action::Churn(churn)) => {
-                    let at = run.setting.as_ref().map(|setting| setting.faults[fault as usize].at).unwrap_or_default();
+                    let at = run
+                        .setting
+                        .as_ref()
+                        .map(|setting| setting.faults[fault as usize].at)
+                        .unwrap_or_default();
                     let from = after(run.from, at.get().as_secs_f64() * 1e3);
                     vec![(from, after(from, churn.duration.get().as_secs_f64() * 1e3))]
                 }
                 _ if is_departure => away,
-                _ => applied(experiment, run, fault).into_iter().map(|(period, _)| period).collect(),
+                _ => applied(experiment, run, fault)
+                    .into_iter()
+                    .map(|(period, _)| period)
+                    .collect(),
             });
         }
 
@@ -72,7 +86,10 @@ impl Exposure {
                 met: overlapping(&spreads, periods[fault].clone()),
                 unnoticed: unnoticed[fault],
                 first_alike: alike[0],
-                met_alike: overlapping(&spreads, alike.iter().flat_map(|other| periods[*other].clone()).collect()),
+                met_alike: overlapping(
+                    &spreads,
+                    alike.iter().flat_map(|other| periods[*other].clone()).collect(),
+                ),
             }
         };
 
@@ -89,7 +106,9 @@ fn after(at: Nanos, ms: f64) -> Nanos {
 /// period's end. A period without such a record ends when its node or the run ends.
 pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Period, bool)> {
     let unended = |start: Applied| {
-        let end = experiment.stays[start.node].gone.map_or(run.to, |(at, _)| at.min(run.to));
+        let end = experiment.stays[start.node]
+            .gone
+            .map_or(run.to, |(at, _)| at.min(run.to));
         ((start.at, end.max(start.at)), false)
     };
 
@@ -120,7 +139,10 @@ pub(crate) fn ordered<'a>(
 ) -> Vec<&'a Departed> {
     let mut own: Vec<&Departed> = Vec::new();
     for order in run.orders.iter().filter(|order| order.fault == fault) {
-        let node = experiment.stays.iter().rposition(|stay| stay.name == order.target && stay.from <= order.at);
+        let node = experiment
+            .stays
+            .iter()
+            .rposition(|stay| stay.name == order.target && stay.from <= order.at);
         let found = departed.iter().find(|departed| Some(departed.node) == node);
         own.extend(found.filter(|found| own.iter().all(|other| other.node != found.node)));
     }
@@ -130,7 +152,9 @@ pub(crate) fn ordered<'a>(
 /// Returns the period from a departure until the node's restart, or until the end of the run.
 fn away(experiment: &Experiment, run: &Run, departed: &Departed) -> Period {
     let name = &experiment.stays[departed.node].name;
-    let next = experiment.stays[departed.node + 1..].iter().find(|stay| stay.name == *name);
+    let next = experiment.stays[departed.node + 1..]
+        .iter()
+        .find(|stay| stay.name == *name);
     (departed.at, next.map_or(run.to, |stay| stay.from.min(run.to)))
 }
 
@@ -144,7 +168,9 @@ fn overlapping(spreads: &[Period], mut periods: Vec<Period>) -> usize {
     }
 
     let meets = |(from, to): &&Period| {
-        periods[..periods.partition_point(|period| period.0 <= *to)].last().is_some_and(|period| period.1 > *from)
+        periods[..periods.partition_point(|period| period.0 <= *to)]
+            .last()
+            .is_some_and(|period| period.1 > *from)
     };
     spreads.iter().filter(meets).count()
 }
@@ -157,7 +183,11 @@ mod tests {
     fn a_spread_counts_once_if_any_period_overlaps_it() {
         let spreads = [(0, 5), (10, 15), (20, 25), (30, 35)];
         assert_eq!(overlapping(&spreads, vec![(12, 13), (14, 14), (6, 9)]), 1);
-        assert_eq!(overlapping(&spreads, vec![(1, 2), (0, 30)]), 3, "a fault that ends at an event's start is over");
+        assert_eq!(
+            overlapping(&spreads, vec![(1, 2), (0, 30)]),
+            3,
+            "a fault that ends at an event's start is over"
+        );
         assert_eq!(overlapping(&spreads, Vec::new()), 0);
     }
 }

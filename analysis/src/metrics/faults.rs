@@ -95,7 +95,10 @@ impl FaultEvidence {
     pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
         let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
         let inflations = faults.filter_map(|(index, fault)| {
-            Some(burst_inflation(fault.loss?.probability.value(), extras.plan.burst(&run.key.setting, index)?.length()))
+            Some(burst_inflation(
+                fault.loss?.probability.value(),
+                extras.plan.burst(&run.key.setting, index)?.length(),
+            ))
         });
         Self::collect(experiment, extras, run, inflations.fold(1.0, f64::max))
     }
@@ -103,9 +106,19 @@ impl FaultEvidence {
     /// Collects the evidence of `run`. `inflation` is the factor by which bursts multiply the variance of the number of
     /// losses.
     fn collect(experiment: &Experiment, extras: &Extras, run: &Run, inflation: f64) -> Self {
-        let spent: Vec<FaultCounts> = experiment.stays.iter().filter_map(|stay| spent(stay, run.index)).collect();
-        let in_network = extras.reflected.get(&run.index).into_iter().flat_map(|reflected| reflected.faults.values());
-        let all = in_network.map(|[first, last]| combine(*last, *first, -1.0)).chain(spent.iter().copied());
+        let spent: Vec<FaultCounts> = experiment
+            .stays
+            .iter()
+            .filter_map(|stay| spent(stay, run.index))
+            .collect();
+        let in_network = extras
+            .reflected
+            .get(&run.index)
+            .into_iter()
+            .flat_map(|reflected| reflected.faults.values());
+        let all = in_network
+            .map(|[first, last]| combine(*last, *first, -1.0))
+            .chain(spent.iter().copied());
         let counts = all.fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
 
         // Losses in bursts carry only as much information as this smaller number of independent trials.
@@ -122,10 +135,19 @@ impl FaultEvidence {
 
         let faults = run.setting.as_ref().map_or(&[][..], |setting| &setting.faults);
         let delays: Vec<Delay> = faults.iter().filter_map(|fault| fault.delay).collect();
-        let asked_ms = if let [delay] = delays.as_slice() { Some(asked(delay)) } else { None };
+        let asked_ms = if let [delay] = delays.as_slice() {
+            Some(asked(delay))
+        } else {
+            None
+        };
 
-        let mut evidence =
-            Self { counts, nodes: spent.len(), faults: Vec::new(), loss, delay: delay_check(&counts, asked_ms) };
+        let mut evidence = Self {
+            counts,
+            nodes: spent.len(),
+            faults: Vec::new(),
+            loss,
+            delay: delay_check(&counts, asked_ms),
+        };
         let departed = Departed::all(experiment, run);
         let log = Log { experiment, extras, run, departed: &departed };
         evidence.faults = (0..faults.len() as u32).map(|fault| evidence.row(log, fault)).collect();
@@ -143,13 +165,22 @@ impl FaultEvidence {
         let Log { experiment, extras, run, .. } = log;
         let orders = run.orders.iter().filter(|order| order.fault == fault);
         let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
-        let applied = run.applied.iter().filter(|applied| applied.fault == fault && applied.active);
-        let nodes: BTreeSet<&str> = applied.map(|applied| experiment.stays[applied.node].name.as_str()).collect();
+        let applied = run
+            .applied
+            .iter()
+            .filter(|applied| applied.fault == fault && applied.active);
+        let nodes: BTreeSet<&str> = applied
+            .map(|applied| experiment.stays[applied.node].name.as_str())
+            .collect();
 
         let (evidence, happened) = self.evidence(log, fault);
         let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
         let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
-        let text = extras.plan.describe_faults(&run.key.setting).into_iter().nth(fault as usize);
+        let text = extras
+            .plan
+            .describe_faults(&run.key.setting)
+            .into_iter()
+            .nth(fault as usize);
 
         FaultRow {
             text: text.map_or_else(|| format!("fault {fault}"), |text| text.replace(", in the network", "")),
@@ -166,26 +197,41 @@ impl FaultEvidence {
         let orders = run.orders.iter().filter(|order| order.fault == fault).count();
         let gone = |how: Gone| {
             let own = exposure::ordered(experiment, run, fault, departed);
-            own.iter().filter(|it| it.how == how && (how == Gone::Killed || has_left(experiment, run, it))).count()
+            own.iter()
+                .filter(|it| it.how == how && (how == Gone::Killed || has_left(experiment, run, it)))
+                .count()
         };
 
         match run.action(fault) {
             Some(Action::Loss(loss)) => (
-                format!("{} of {} datagrams tried were lost", self.counts.loss_dropped, self.counts.loss_trials),
-                if loss.probability.value() > 0.0 { self.counts.loss_dropped > 0 } else { true },
+                format!(
+                    "{} of {} datagrams tried were lost",
+                    self.counts.loss_dropped, self.counts.loss_trials
+                ),
+                if loss.probability.value() > 0.0 {
+                    self.counts.loss_dropped > 0
+                } else {
+                    true
+                },
             ),
 
-            Some(Action::Delay(_)) => {
-                (format!("{} datagrams were delayed", self.counts.delayed), self.counts.delayed > 0)
-            }
+            Some(Action::Delay(_)) => (
+                format!("{} datagrams were delayed", self.counts.delayed),
+                self.counts.delayed > 0,
+            ),
 
             Some(Action::DropNext(next)) => {
                 let due = u64::from(next.count) * orders.max(exposure::applied(experiment, run, fault).len()) as u64;
-                (format!("{} datagrams dropped, {due} asked", self.counts.next_dropped), self.counts.next_dropped > 0)
+                (
+                    format!("{} datagrams dropped, {due} asked", self.counts.next_dropped),
+                    self.counts.next_dropped > 0,
+                )
             }
 
             Some(Action::Sleep(_)) => {
-                let ended = exposure::applied(experiment, run, fault).into_iter().filter(|(_, has_end)| *has_end);
+                let ended = exposure::applied(experiment, run, fault)
+                    .into_iter()
+                    .filter(|(_, has_end)| *has_end);
                 let naps: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
                 let longest = naps.iter().copied().fold(0.0, f64::max);
                 (
@@ -215,16 +261,28 @@ impl FaultEvidence {
             }
 
             Some(Action::Churn(_)) => {
-                let joined = experiment.stays.iter().filter(|stay| run.from < stay.from && stay.from <= run.to).count();
+                let joined = experiment
+                    .stays
+                    .iter()
+                    .filter(|stay| run.from < stay.from && stay.from <= run.to)
+                    .count();
                 let left = gone(Gone::Left);
                 let killed = gone(Gone::Killed);
-                (format!("{joined} joined, {left} left, {killed} killed"), joined + left + killed > 0)
+                (
+                    format!("{joined} joined, {left} left, {killed} killed"),
+                    joined + left + killed > 0,
+                )
             }
 
             // A bandwidth limit is an extension of the plan, and has no `Action`.
             None => Queued::of(experiment, extras, run).map_or_else(
                 || ("no datagram met a queue".to_owned(), false),
-                |it| (format!("{} datagrams passed a queue, {} found it full", it.passed, it.dropped), true),
+                |it| {
+                    (
+                        format!("{} datagrams passed a queue, {} found it full", it.passed, it.dropped),
+                        true,
+                    )
+                },
             ),
         }
     }
@@ -297,7 +355,13 @@ fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<Del
 
 /// Adds `b` to `a` field by field if `sign` is 1, and subtracts it if `sign` is −1. Counts never fall below zero.
 fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
-    let count = |a: u64, b: u64| if sign < 0.0 { a.saturating_sub(b) } else { a.saturating_add(b) };
+    let count = |a: u64, b: u64| {
+        if sign < 0.0 {
+            a.saturating_sub(b)
+        } else {
+            a.saturating_add(b)
+        }
+    };
     let sum = |a: f64, b: f64| sign.mul_add(b, a).max(0.0);
 
     FaultCounts {
@@ -320,7 +384,10 @@ fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
 /// Returns the fault counts that one node added during `run`, or `None` if it reported none in that run.
 fn spent(stay: &Stay, run: u32) -> Option<FaultCounts> {
     let last = stay.faults.iter().rfind(|snapshot| snapshot.run == run)?;
-    let base = stay.faults.iter().rfind(|snapshot| snapshot.run < run && snapshot.life == last.life);
+    let base = stay
+        .faults
+        .iter()
+        .rfind(|snapshot| snapshot.run < run && snapshot.life == last.life);
     Some(base.map_or(last.counts, |base| combine(last.counts, base.counts, -1.0)))
 }
 
@@ -358,7 +425,10 @@ mod tests {
         };
 
         let check = delay_check(&counts, None).expect("delays");
-        assert!((check.mean_ms - 20.0).abs() < 1e-9 && (check.sd_ms - 10.0).abs() < 1e-9, "{check:?}");
+        assert!(
+            (check.mean_ms - 20.0).abs() < 1e-9 && (check.sd_ms - 10.0).abs() < 1e-9,
+            "{check:?}"
+        );
         assert!((check.late_ms - 1.0).abs() < 1e-9);
 
         assert_eq!(delay_check(&FaultCounts::default(), None), None);

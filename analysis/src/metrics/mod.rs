@@ -45,7 +45,11 @@ impl RunMetrics {
 
     /// Measures `run` as [`of`](Self::of) does, but also uses the plan's extensions and the other records in `extras`.
     pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
-        let curves: Vec<Curve> = run.events.iter().map(|event| Curve::of(experiment, run, event)).collect();
+        let curves: Vec<Curve> = run
+            .events
+            .iter()
+            .map(|event| Curve::of(experiment, run, event))
+            .collect();
         Self {
             delivery: delivery::Delivery::of(experiment, run),
             times: times::Times::of(&curves, experiment.manifest.seed, run.index),

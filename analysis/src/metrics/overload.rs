@@ -62,7 +62,10 @@ impl Overload {
 
 /// Returns the median, over the events, of the greatest hop count among an event's receipts.
 fn recorded_hops(run: &Run) -> u32 {
-    let longest = run.events.iter().filter_map(|event| event.learnt.values().map(|receipt| receipt.hops).max());
+    let longest = run
+        .events
+        .iter()
+        .filter_map(|event| event.learnt.values().map(|receipt| receipt.hops).max());
     let longest: Vec<f64> = longest.map(f64::from).collect();
     median(&longest).map_or(0, |hops| hops as u32)
 }
@@ -76,7 +79,10 @@ fn depth(topology: &Topology, size: u32) -> u32 {
     let mut depth = 0;
 
     loop {
-        let adjacent = frontier.iter().filter_map(|node| neighbours.get(*node as usize)).flatten();
+        let adjacent = frontier
+            .iter()
+            .filter_map(|node| neighbours.get(*node as usize))
+            .flatten();
         frontier = adjacent.copied().filter(|node| reached.insert(*node)).collect();
         if frontier.is_empty() {
             return depth;

@@ -7,8 +7,13 @@ use event_log::record::Via;
 use crate::load::{Experiment, Run};
 
 /// The kinds of message that can carry an event, with their names, in the order in which the report's tables list them.
-pub const VIAS: [(Via, &str); 5] =
-    [(Via::Push, "push"), (Via::Pull, "pull"), (Via::Probe, "probe"), (Via::Sync, "sync"), (Via::Message, "message")];
+pub const VIAS: [(Via, &str); 5] = [
+    (Via::Push, "push"),
+    (Via::Pull, "pull"),
+    (Via::Probe, "probe"),
+    (Via::Sync, "sync"),
+    (Via::Message, "message"),
+];
 
 /// The first deliveries of a run's events, counted by kind of message and by number of hops.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,7 +31,11 @@ impl Paths {
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
         let mut paths = Self::default();
         for event in &run.events {
-            for (_, learning) in event.learnt.iter().filter(|(id, _)| experiment.stays[**id].present(event.t0)) {
+            for (_, learning) in event
+                .learnt
+                .iter()
+                .filter(|(id, _)| experiment.stays[**id].present(event.t0))
+            {
                 *paths.via.entry(learning.via).or_default() += 1;
                 *paths.hops.entry(learning.hops).or_default() += 1;
             }
@@ -50,7 +59,11 @@ impl Paths {
     #[must_use]
     pub fn hops_mean(&self) -> Option<f64> {
         let total = self.total();
-        let sum: f64 = self.hops.iter().map(|(hops, count)| f64::from(*hops) * *count as f64).sum();
+        let sum: f64 = self
+            .hops
+            .iter()
+            .map(|(hops, count)| f64::from(*hops) * *count as f64)
+            .sum();
         (total > 0).then(|| sum / total as f64)
     }
 

@@ -24,10 +24,23 @@ pub(crate) struct Timely {
 impl Timely {
     /// Measures `run`.
     pub(crate) fn of(experiment: &Experiment, run: &Run) -> Self {
-        let curves: Vec<Curve> = run.events.iter().map(|event| Curve::in_time(experiment, run, event)).collect();
+        let curves: Vec<Curve> = run
+            .events
+            .iter()
+            .map(|event| Curve::in_time(experiment, run, event))
+            .collect();
         let in_time = curves.iter().map(|curve| curve.reached_ms.len() as u64).sum();
-        let made: u64 = run.events.iter().map(|event| Curve::of(experiment, run, event).reached_ms.len() as u64).sum();
-        Self { due: curves.iter().map(|curve| curve.expected as u64).sum(), in_time, late: made - in_time, curves }
+        let made: u64 = run
+            .events
+            .iter()
+            .map(|event| Curve::of(experiment, run, event).reached_ms.len() as u64)
+            .sum();
+        Self {
+            due: curves.iter().map(|curve| curve.expected as u64).sum(),
+            in_time,
+            late: made - in_time,
+            curves,
+        }
     }
 
     /// Returns each event's time until all nodes knew it, in milliseconds. The time is infinite for an unfinished

@@ -43,7 +43,11 @@ impl Summary {
     /// Returns the upper end of the interval, or the median if that end is infinite.
     #[must_use]
     pub fn top(&self) -> f64 {
-        if self.interval.high.is_finite() { self.interval.high } else { self.median }
+        if self.interval.high.is_finite() {
+            self.interval.high
+        } else {
+            self.median
+        }
     }
 }
 
@@ -51,7 +55,10 @@ impl Times {
     /// Takes the times from the events' spread curves. `seed` and the index `run` seed the bootstrap.
     #[must_use]
     pub fn of(curves: &[Curve], seed: u64, run: u32) -> Self {
-        let events: Vec<[f64; 4]> = curves.iter().map(|curve| SHARES.map(|share| curve.time_to(share))).collect();
+        let events: Vec<[f64; 4]> = curves
+            .iter()
+            .map(|curve| SHARES.map(|share| curve.time_to(share)))
+            .collect();
         let summary = (0..SHARES.len())
             .filter_map(|place| {
                 let column: Vec<f64> = events.iter().map(|times| times[place]).collect();
@@ -59,7 +66,10 @@ impl Times {
             })
             .collect();
 
-        let before_start = curves.iter().map(|curve| curve.all_ms.iter().filter(|ms| **ms < 0.0).count() as u64).sum();
+        let before_start = curves
+            .iter()
+            .map(|curve| curve.all_ms.iter().filter(|ms| **ms < 0.0).count() as u64)
+            .sum();
         Self { events, summary, before_start }
     }
 
@@ -97,13 +107,23 @@ mod tests {
     use super::*;
 
     fn curve(expected: usize, reached: &[f64]) -> Curve {
-        Curve { event: 0, expected, reached_ms: reached.to_vec(), all_ms: reached.to_vec() }
+        Curve {
+            event: 0,
+            expected,
+            reached_ms: reached.to_vec(),
+            all_ms: reached.to_vec(),
+        }
     }
 
     #[test]
     fn events_that_never_reach_the_last_node_are_counted_and_rank_last() {
-        let curves =
-            [curve(2, &[0.0, 1.0]), curve(2, &[0.0]), curve(2, &[0.0, 5.0]), curve(2, &[0.0, 3.0]), curve(2, &[0.0])];
+        let curves = [
+            curve(2, &[0.0, 1.0]),
+            curve(2, &[0.0]),
+            curve(2, &[0.0, 5.0]),
+            curve(2, &[0.0, 3.0]),
+            curve(2, &[0.0]),
+        ];
 
         let times = Times::of(&curves, 1, 0);
         let last = times.summary[3];

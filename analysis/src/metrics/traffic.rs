@@ -70,10 +70,17 @@ fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
     let (mut all, mut places): (Vec<Spent>, BTreeMap<&str, usize>) = Default::default();
 
     for stay in &experiment.stays {
-        let Some(Spent { counts, took }) = spent(stay, run.index) else { continue };
+        let Some(Spent { counts, took }) = spent(stay, run.index) else {
+            continue;
+        };
         let place = *places.entry(&stay.name).or_insert(all.len());
         match all.get_mut(place) {
-            Some(sum) => *sum = Spent { counts: plus(counts, sum.counts), took: sum.took.saturating_add(took) },
+            Some(sum) => {
+                *sum = Spent {
+                    counts: plus(counts, sum.counts),
+                    took: sum.took.saturating_add(took),
+                }
+            }
             None => all.push(Spent { counts, took }),
         }
     }
@@ -102,8 +109,11 @@ impl TrafficSummary {
         let mean = |of: &dyn Fn(&Spent) -> f64| spent.iter().map(of).sum::<f64>() / nodes;
         let rate = |count: u64, took: Nanos| count as f64 / (took as f64 / 1e9);
 
-        let mut resident: Vec<f64> =
-            spent.iter().filter_map(|node| node.counts.resident_bytes).map(|bytes| bytes as f64).collect();
+        let mut resident: Vec<f64> = spent
+            .iter()
+            .filter_map(|node| node.counts.resident_bytes)
+            .map(|bytes| bytes as f64)
+            .collect();
         resident.sort_unstable_by(f64::total_cmp);
 
         let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
@@ -122,7 +132,11 @@ impl TrafficSummary {
                 .fold(0.0, f64::max),
             datagrams_per_event: events.map(|events| datagrams as f64 / nodes / events),
             bytes_per_event: events.map(|events| bytes as f64 / nodes / events),
-            bytes_per_datagram: if datagrams == 0 { 0.0 } else { bytes as f64 / datagrams as f64 },
+            bytes_per_datagram: if datagrams == 0 {
+                0.0
+            } else {
+                bytes as f64 / datagrams as f64
+            },
             overflows: sum(&|node| node.counts.overflows),
             cpu_share: cpu_share(&spent),
             resident_median: quantile_sorted(&resident, 0.5),
@@ -159,7 +173,11 @@ impl Idle {
             .collect();
 
         let rate = |of: fn(&Traffic) -> u64| {
-            spent.iter().map(|node| of(&node.counts) as f64 * 1e9 / node.took as f64).sum::<f64>() / spent.len() as f64
+            spent
+                .iter()
+                .map(|node| of(&node.counts) as f64 * 1e9 / node.took as f64)
+                .sum::<f64>()
+                / spent.len() as f64
         };
         (!spent.is_empty()).then(|| Self {
             datagrams_per_second: rate(|counts| counts.datagrams_sent),
@@ -170,7 +188,9 @@ impl Idle {
 
 /// Returns the mean share of one processor that the nodes used, or `None` if no node reported its processor time.
 fn cpu_share(spent: &[Spent]) -> Option<f64> {
-    let told = spent.iter().filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.took as f64));
+    let told = spent
+        .iter()
+        .filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.took as f64));
     let (count, sum) = told.fold((0_u32, 0.0), |(count, sum), share| (count + 1, sum + share));
     (count > 0).then(|| sum / f64::from(count))
 }
@@ -205,8 +225,16 @@ fn spent(stay: &Stay, run: u32) -> Option<Spent> {
     let last = stay.traffic.iter().rfind(|snapshot| snapshot.run == run)?;
 
     let same_life = |snapshot: &&Snapshot<Traffic>| snapshot.life == last.life && snapshot.at < last.at;
-    let within = stay.traffic.iter().filter(same_life).find(|snapshot| snapshot.run == run);
-    let before = stay.traffic.iter().filter(same_life).rfind(|snapshot| snapshot.run < run);
+    let within = stay
+        .traffic
+        .iter()
+        .filter(same_life)
+        .find(|snapshot| snapshot.run == run);
+    let before = stay
+        .traffic
+        .iter()
+        .filter(same_life)
+        .rfind(|snapshot| snapshot.run < run);
     let (base, from) = match within.or(before) {
         Some(snapshot) => (snapshot.counts, snapshot.at),
         None => (Traffic::default(), stay.from),
@@ -224,8 +252,12 @@ mod tests {
     use crate::load::tests::empty;
 
     fn snapshot(run: u32, seconds: i64, life: u32, datagrams_sent: u64) -> Snapshot<Traffic> {
-        let counts =
-            Traffic { datagrams_sent, bytes_sent: 100 * datagrams_sent, resident_bytes: Some(7), ..Traffic::default() };
+        let counts = Traffic {
+            datagrams_sent,
+            bytes_sent: 100 * datagrams_sent,
+            resident_bytes: Some(7),
+            ..Traffic::default()
+        };
         Snapshot { run, at: seconds * 1_000_000_000, life, counts }
     }
 
@@ -244,19 +276,34 @@ mod tests {
 
     #[test]
     fn a_run_is_charged_from_its_first_to_its_last_snapshot() {
-        let stay =
-            stay(vec![snapshot(0, 1, 0, 50), snapshot(1, 2, 0, 60), snapshot(1, 3, 0, 65), snapshot(1, 6, 0, 90)]);
+        let stay = stay(vec![
+            snapshot(0, 1, 0, 50),
+            snapshot(1, 2, 0, 60),
+            snapshot(1, 3, 0, 65),
+            snapshot(1, 6, 0, 90),
+        ]);
 
         let spent = spent(&stay, 1).expect("counts");
-        assert_eq!((spent.counts.datagrams_sent, spent.counts.bytes_sent, spent.took), (30, 3000, 4_000_000_000));
-        assert_eq!(spent.counts.resident_bytes, Some(7), "memory is a level, not a difference");
+        assert_eq!(
+            (spent.counts.datagrams_sent, spent.counts.bytes_sent, spent.took),
+            (30, 3000, 4_000_000_000)
+        );
+        assert_eq!(
+            spent.counts.resident_bytes,
+            Some(7),
+            "memory is a level, not a difference"
+        );
     }
 
     #[test]
     fn with_one_snapshot_the_run_is_charged_from_the_one_before_it() {
         let stay = stay(vec![snapshot(0, 1, 0, 50), snapshot(1, 6, 0, 90)]);
         assert_eq!(spent(&stay, 1).expect("counts").counts.datagrams_sent, 40);
-        assert_eq!(spent(&stay, 0).expect("counts").counts.datagrams_sent, 50, "and the first from the node's start");
+        assert_eq!(
+            spent(&stay, 0).expect("counts").counts.datagrams_sent,
+            50,
+            "and the first from the node's start"
+        );
         assert_eq!(spent(&stay, 2), None);
     }
 
@@ -268,21 +315,31 @@ mod tests {
         first.counts.cpu_ns = Some(0);
         let plan = Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan");
         let mut experiment = empty(plan);
-        experiment.stays = vec![stay(vec![first, last]), stay(vec![snapshot(0, 1, 0, 0), snapshot(0, 5, 0, 20)])];
+        experiment.stays = vec![
+            stay(vec![first, last]),
+            stay(vec![snapshot(0, 1, 0, 0), snapshot(0, 5, 0, 20)]),
+        ];
         experiment.stays[1].name = "b".into();
 
         let summary = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
         assert_eq!(summary.datagrams_per_second, 7.5, "10 and 5 per second");
         assert_eq!(summary.bytes_per_second, 750.0);
         assert_eq!(summary.datagrams_per_second_max, 10.0);
-        assert_eq!(summary.cpu_share, Some(0.25), "a quarter of a processor at the one node that tells");
+        assert_eq!(
+            summary.cpu_share,
+            Some(0.25),
+            "a quarter of a processor at the one node that tells"
+        );
         assert_eq!(summary.resident_median, Some(7.0));
         assert_eq!(summary.seconds, 4.0);
         assert_eq!(summary.datagrams_per_event, None, "there were no events");
 
         experiment.stays[1].name = "a".into();
         let restarted = TrafficSummary::of(&experiment, &experiment.runs[0]).expect("counts");
-        assert_eq!((restarted.nodes, restarted.seconds, restarted.datagrams_per_second), (1, 8.0, 7.5));
+        assert_eq!(
+            (restarted.nodes, restarted.seconds, restarted.datagrams_per_second),
+            (1, 8.0, 7.5)
+        );
     }
 
     #[test]

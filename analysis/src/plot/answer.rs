@@ -44,8 +44,11 @@ pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, Plot
 
     Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let events = events_in_words(sizes.values().map(Vec::len));
-        let rest =
-            titled(area, title, &format!("thin lines: {events} events for each size; thick lines: their median"))?;
+        let rest = titled(
+            area,
+            title,
+            &format!("thin lines: {events} events for each size; thick lines: their median"),
+        )?;
 
         let axes = ["time since the event's start (ms)", "containers that know the event"];
         sizes::draw(&rest, sizes, end, axes, |size| format!("{size} containers"))
@@ -53,8 +56,12 @@ pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, Plot
 }
 
 /// Colours for strategies beyond those of [`QUALITATIVE`], from Paul Tol's muted scheme.
-const MORE_COLORS: [RGBColor; 4] =
-    [RGBColor(0x88, 0x22, 0x55), RGBColor(0x33, 0x22, 0x88), RGBColor(0x99, 0x99, 0x33), RGBColor(0x11, 0x77, 0x33)];
+const MORE_COLORS: [RGBColor; 4] = [
+    RGBColor(0x88, 0x22, 0x55),
+    RGBColor(0x33, 0x22, 0x88),
+    RGBColor(0x99, 0x99, 0x33),
+    RGBColor(0x11, 0x77, 0x33),
+];
 
 /// Returns the strategies with their colours, in the order of their first points.
 fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
@@ -79,8 +86,11 @@ fn losses(points: &[Point]) -> Vec<f64> {
 
 /// Returns the legend's entry for all points with loss, if there are any.
 fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> {
-    let percents: Vec<String> =
-        losses(points).iter().filter(|loss| **loss > 0.0).map(|loss| plain(&(loss * 100.0))).collect();
+    let percents: Vec<String> = losses(points)
+        .iter()
+        .filter(|loss| **loss > 0.0)
+        .map(|loss| plain(&(loss * 100.0)))
+        .collect();
     (!percents.is_empty()).then(|| (format!("with {} % loss", percents.join(", ")), GREY, mark))
 }
 
@@ -91,21 +101,40 @@ pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
     let most = points.iter().map(|point| point.y).fold(1.0, f64::max);
 
     Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let rest =
-            titled(area, title, "each step on the axis squares N: log log N is a straight line, log N bends upwards")?;
-        let entries = strategies(points).into_iter().map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
-        let rest = legend(&rest, &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>())?;
+        let rest = titled(
+            area,
+            title,
+            "each step on the axis squares N: log log N is a straight line, log N bends upwards",
+        )?;
+        let entries = strategies(points)
+            .into_iter()
+            .map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
+        let rest = legend(
+            &rest,
+            &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>(),
+        )?;
 
         let (left, right) = rest.split_horizontally(SIZE.0 / 2);
         rounds_panel(&left, points, "rounds", most * 1.05, 5)?;
-        rounds_panel(&right, points, "rounds, enlarged", (fastest(points) * 2.3).clamp(1.0, most * 1.05), 5).map(drop)
+        rounds_panel(
+            &right,
+            points,
+            "rounds, enlarged",
+            (fastest(points) * 2.3).clamp(1.0, most * 1.05),
+            5,
+        )
+        .map(drop)
     })
 }
 
 /// Returns the rounds that the fastest strategy needs at the largest cluster size.
 fn fastest(points: &[Point]) -> f64 {
     let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
-    points.iter().filter(|point| point.x == largest).map(|point| point.y).fold(f64::INFINITY, f64::min)
+    points
+        .iter()
+        .filter(|point| point.x == largest)
+        .map(|point| point.y)
+        .fold(f64::INFINITY, f64::min)
 }
 
 /// Draws rounds against N without loss, on the small canvas used at the top of a report. Each strategy's name is
@@ -116,18 +145,33 @@ pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
                    this axis log log N is a straight line, and log N bends upwards.";
     let alt = "Rounds until all nodes know against N in the models, for each strategy".to_owned();
 
-    Figure::draw("model-rounds".to_owned(), alt, caption.to_owned(), small::SIZE, |area| {
-        let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
+    Figure::draw(
+        "model-rounds".to_owned(),
+        alt,
+        caption.to_owned(),
+        small::SIZE,
+        |area| {
+            let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
 
-        // The names take a column on the right, so `names` is the x coordinate at which that column begins.
-        let widest = points.iter().map(|point| raster::text_width(&point.strategy, small::TYPE)).max().unwrap_or(0);
-        let names = small::SIZE.0 as i32 - widest.min(400) - 8;
-        let (plot, _) = rest.split_horizontally(names + 10);
+            // The names take a column on the right, so `names` is the x coordinate at which that column begins.
+            let widest = points
+                .iter()
+                .map(|point| raster::text_width(&point.strategy, small::TYPE))
+                .max()
+                .unwrap_or(0);
+            let names = small::SIZE.0 as i32 - widest.min(400) - 8;
+            let (plot, _) = rest.split_horizontally(names + 10);
 
-        let top = points.iter().map(|point| point.y * 1.05).fold(1.0, f64::max).min(fastest(&points) * 7.0).max(1.0);
-        let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
-        small::name_ends(&rest, names, ends)
-    })
+            let top = points
+                .iter()
+                .map(|point| point.y * 1.05)
+                .fold(1.0, f64::max)
+                .min(fastest(&points) * 7.0)
+                .max(1.0);
+            let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
+            small::name_ends(&rest, names, ends)
+        },
+    )
 }
 
 /// Draws one panel of rounds against N, with a line for each strategy and loss. The vertical axis ends at `top`, and
@@ -144,22 +188,39 @@ fn rounds_panel(
     let high = places().fold(f64::NEG_INFINITY, f64::max) + 0.1;
     let mut chart = chart(
         area,
-        &Axis { range: low..high, title: "nodes N (log log scale)", label: &plain, labels: 0 },
+        &Axis {
+            range: low..high,
+            title: "nodes N (log log scale)",
+            label: &plain,
+            labels: 0,
+        },
         &Axis { range: 0.0..top, title, label: &plain, labels: 10 },
     )?;
 
-    let ticks = [(1, "10"), (2, "10²"), (4, "10⁴"), (8, "10⁸"), (16, "10¹⁶"), (32, "10³²")];
+    let ticks = [
+        (1, "10"),
+        (2, "10²"),
+        (4, "10⁴"),
+        (8, "10⁸"),
+        (16, "10¹⁶"),
+        (32, "10³²"),
+    ];
     let ticks = ticks.map(|(exponent, label)| (log_log(10f64.powi(exponent)), label.to_owned()));
     small::ticks(
         area,
         &chart,
-        &ticks.into_iter().filter(|(place, _)| (low..high).contains(place)).collect::<Vec<_>>(),
+        &ticks
+            .into_iter()
+            .filter(|(place, _)| (low..high).contains(place))
+            .collect::<Vec<_>>(),
     )?;
 
     let mut ends = Vec::new();
     for (name, color) in strategies(points) {
         for loss in losses(points) {
-            let own = points.iter().filter(|point| point.strategy == name && point.loss == loss);
+            let own = points
+                .iter()
+                .filter(|point| point.strategy == name && point.loss == loss);
             let mut line: Vec<(f64, f64)> = own.map(|point| (log_log(point.x), point.y)).collect();
             line.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
 
@@ -167,10 +228,16 @@ fn rounds_panel(
                 chart.draw_series(DashedLineSeries::new(below(&line, top), 10, 7, stroke(color, 3)))?;
             } else {
                 let shown = below(&line, top);
-                ends.extend(shown.last().map(|end| (small::pixel(area, &chart, *end), name.to_owned(), color)));
+                ends.extend(
+                    shown
+                        .last()
+                        .map(|end| (small::pixel(area, &chart, *end), name.to_owned(), color)),
+                );
                 chart.draw_series(LineSeries::new(shown, stroke(color, 4)))?;
                 chart.draw_series(
-                    line.iter().filter(|(_, y)| *y <= top).map(|at| Circle::new(*at, radius, color.filled())),
+                    line.iter()
+                        .filter(|(_, y)| *y <= top)
+                        .map(|at| Circle::new(*at, radius, color.filled())),
                 )?;
             }
         }
@@ -192,18 +259,33 @@ fn below(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
 pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
     let title = "Time against datagrams";
     let right = points.iter().map(|point| point.x).fold(1.0, f64::max) * 1.25;
-    let top = points.iter().map(|point| point.interval.high.max(point.y)).fold(1.0, f64::max) * 1.06;
+    let top = points
+        .iter()
+        .map(|point| point.interval.high.max(point.y))
+        .fold(1.0, f64::max)
+        * 1.06;
 
     Figure::draw("cost".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let rest = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
-        let entries =
-            [("without loss".to_owned(), GREY, Mark::Point)].into_iter().chain(loss_entry(points, Mark::Ring));
+        let entries = [("without loss".to_owned(), GREY, Mark::Point)]
+            .into_iter()
+            .chain(loss_entry(points, Mark::Ring));
         let rest = legend(&rest, &entries.collect::<Vec<_>>())?;
 
         let mut chart = chart(
             &rest,
-            &Axis { range: 0.0..right, title: "datagrams sent per node and second", label: &plain, labels: 10 },
-            &Axis { range: 0.0..top, title: "median time until all know (ms)", label: &plain, labels: 9 },
+            &Axis {
+                range: 0.0..right,
+                title: "datagrams sent per node and second",
+                label: &plain,
+                labels: 10,
+            },
+            &Axis {
+                range: 0.0..top,
+                title: "median time until all know (ms)",
+                label: &plain,
+                labels: 9,
+            },
         )?;
 
         for (name, color) in strategies(points) {
@@ -220,13 +302,19 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
                     Circle::new((*x, *y), 9, fill.filled()),
                     Circle::new((*x, *y), 9, stroke(color, 3)),
                 ])?;
-                chart
-                    .draw_series([PathElement::new(vec![(*x, interval.low), (*x, interval.high)], stroke(color, 3))])?;
+                chart.draw_series([PathElement::new(
+                    vec![(*x, interval.low), (*x, interval.high)],
+                    stroke(color, 3),
+                )])?;
             }
 
             let last = own[own.len() - 1];
             let (x, y) = small::pixel(&rest, &chart, (last.x, last.y));
-            rest.draw(&Text::new(name.to_owned(), (x + 18, y - 6), text_style(23.0, INK, false, MIDDLE_LEFT)))?;
+            rest.draw(&Text::new(
+                name.to_owned(),
+                (x + 18, y - 6),
+                text_style(23.0, INK, false, MIDDLE_LEFT),
+            ))?;
         }
 
         Ok(())
@@ -239,7 +327,10 @@ mod tests {
 
     #[test]
     fn a_line_that_leaves_the_panel_ends_at_its_edge() {
-        assert_eq!(below(&[(0.0, 2.0), (1.0, 6.0), (2.0, 14.0)], 10.0), [(0.0, 2.0), (1.0, 6.0), (1.5, 10.0)]);
+        assert_eq!(
+            below(&[(0.0, 2.0), (1.0, 6.0), (2.0, 14.0)], 10.0),
+            [(0.0, 2.0), (1.0, 6.0), (1.5, 10.0)]
+        );
         assert_eq!(below(&[(0.0, 12.0), (1.0, 16.0)], 10.0), []);
     }
 }

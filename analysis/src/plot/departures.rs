@@ -28,15 +28,27 @@ pub(crate) fn figure(
         "Setting \"{label}\": survivors that have {knows}. Thin lines are single {many} ({all} in all), thick ones \
          their median."
     );
-    let beyond = curves.values().flatten().filter(|curve| curve.time_to(1.0) > end).count();
+    let beyond = curves
+        .values()
+        .flatten()
+        .filter(|curve| curve.time_to(1.0) > end)
+        .count();
     if beyond > 0 {
         caption.push_str(&format!(" Not known to all survivors at the right edge: {beyond}."));
     }
 
     let title = format!("Nodes that know of a {one}");
-    Figure::draw(format!("{many}-{slug}"), format!("{title} against time, {label}"), caption, small::SIZE, |area| {
-        let rest = small::head(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
-        let since = format!("time since the {one} (ms)");
-        sizes::draw(&rest, curves, end, [&since, "informed nodes"], |size| format!("N = {size}"))
-    })
+    Figure::draw(
+        format!("{many}-{slug}"),
+        format!("{title} against time, {label}"),
+        caption,
+        small::SIZE,
+        |area| {
+            let rest = small::head(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
+            let since = format!("time since the {one} (ms)");
+            sizes::draw(&rest, curves, end, [&since, "informed nodes"], |size| {
+                format!("N = {size}")
+            })
+        },
+    )
 }

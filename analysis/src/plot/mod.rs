@@ -115,7 +115,11 @@ pub fn slug(text: &str) -> String {
     }
 
     let slug = slug.trim_matches('-');
-    if slug.is_empty() { "setting".to_owned() } else { slug.to_owned() }
+    if slug.is_empty() {
+        "setting".to_owned()
+    } else {
+        slug.to_owned()
+    }
 }
 
 #[cfg(test)]

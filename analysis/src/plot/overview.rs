@@ -33,8 +33,12 @@ pub(crate) struct Series<'a> {
 
 /// Returns the legend that both figures share: an entry for each setting, and one for the band if any is drawn.
 fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
-    let settings = series.chunk_by(|a, b| a.group.setting == b.group.setting).map(|all| all[0].group);
-    let mut entries: Vec<_> = settings.map(|group| (group.label.clone(), qualitative(group.setting), mark)).collect();
+    let settings = series
+        .chunk_by(|a, b| a.group.setting == b.group.setting)
+        .map(|all| all[0].group);
+    let mut entries: Vec<_> = settings
+        .map(|group| (group.label.clone(), qualitative(group.setting), mark))
+        .collect();
     if series.iter().any(|series| series.band.is_some()) {
         entries.push(("simulated".to_owned(), GREY, Mark::Band));
     }
@@ -44,7 +48,10 @@ fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
 /// Draws informed nodes against time for `series`. `groups` is the total number of combinations of size and setting, so
 /// that the caption can say if some are not shown.
 pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
-    let end = series.iter().map(|series| axis_end(&series.group.events.curves).0).fold(1.0, f64::max);
+    let end = series
+        .iter()
+        .map(|series| axis_end(&series.group.events.curves).0)
+        .fold(1.0, f64::max);
     let curves = || series.iter().flat_map(|series| &series.group.events.curves);
     let top = curves().map(|curve| curve.expected).max().unwrap_or(1) as f64;
 
@@ -55,7 +62,9 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
     }
     let beyond = curves().filter(|curve| curve.time_to(1.0) > end).count();
     if beyond > 0 {
-        caption.push_str(&format!(" Events that had not reached all at the right edge: {beyond}."));
+        caption.push_str(&format!(
+            " Events that had not reached all at the right edge: {beyond}."
+        ));
     }
     if series.len() < groups || series.iter().any(|series| series.group.events.curves.len() > LINES_MAX) {
         caption.push_str(" The appendix has more curves.");
@@ -66,14 +75,27 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
         let rest = small::head(area, "Informed nodes against time", &entries(series, Mark::Line(6)))?;
         let mut chart = chart(
             &rest,
-            &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 7 },
-            &Axis { range: 0.0..top * 1.1, title: "informed nodes", label: &plain, labels: 8 },
+            &Axis {
+                range: 0.0..end,
+                title: "time since the event's start (ms)",
+                label: &plain,
+                labels: 7,
+            },
+            &Axis {
+                range: 0.0..top * 1.1,
+                title: "informed nodes",
+                label: &plain,
+                labels: 8,
+            },
         )?;
 
         for series in series {
             let color = qualitative(series.group.setting).mix(0.17);
             for curve in series.group.events.curves.iter().take(LINES_MAX) {
-                chart.draw_series(LineSeries::new(steps(&curve.reached_ms, end, 1.0), color.stroke_width(2)))?;
+                chart.draw_series(LineSeries::new(
+                    steps(&curve.reached_ms, end, 1.0),
+                    color.stroke_width(2),
+                ))?;
             }
         }
 
@@ -107,7 +129,13 @@ fn expected(curves: &[Curve]) -> usize {
 pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
     let all = expected(curves);
     let until = |nodes: usize| {
-        let share = |curve: &Curve| if nodes == all { 1.0 } else { (nodes as f64 / curve.expected as f64).min(1.0) };
+        let share = |curve: &Curve| {
+            if nodes == all {
+                1.0
+            } else {
+                (nodes as f64 / curve.expected as f64).min(1.0)
+            }
+        };
         let times: Vec<f64> = curves.iter().map(|curve| curve.time_to(share(curve))).collect();
         (median(&times).unwrap_or(f64::INFINITY).max(0.0), nodes as f64)
     };
@@ -123,13 +151,25 @@ impl Series<'_> {
     fn draw_band(&self, chart: &mut Chart<'_, '_>, end: f64) -> Drawn {
         let Some(band) = self.band else { return Ok(()) };
         let all = expected(&self.group.events.curves) as u32;
-        let rows = band.informed.iter().copied().filter(|(nodes, _)| *nodes < all).chain([(all, band.all_know)]);
+        let rows = band
+            .informed
+            .iter()
+            .copied()
+            .filter(|(nodes, _)| *nodes < all)
+            .chain([(all, band.all_know)]);
         let (early, late): (Vec<_>, Vec<_>) = rows
-            .map(|(nodes, times)| ((times.low.min(end), f64::from(nodes)), (times.high.min(end), f64::from(nodes))))
+            .map(|(nodes, times)| {
+                (
+                    (times.low.min(end), f64::from(nodes)),
+                    (times.high.min(end), f64::from(nodes)),
+                )
+            })
             .unzip();
 
         let outline: Vec<(f64, f64)> = early.into_iter().chain(late.into_iter().rev()).collect();
-        chart.draw_series([Polygon::new(outline, GREY.mix(0.3).filled())]).map(|_| ())
+        chart
+            .draw_series([Polygon::new(outline, GREY.mix(0.3).filled())])
+            .map(|_| ())
     }
 }
 
@@ -156,11 +196,21 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
     }
 
     let heights = series.iter().flat_map(|Series { group, band }| {
-        [Some(group.all_know_ms()), group.interval().map(|it| it.high), band.map(|band| band.all_know.high)]
+        [
+            Some(group.all_know_ms()),
+            group.interval().map(|it| it.high),
+            band.map(|band| band.all_know.high),
+        ]
     });
-    let top =
-        heights.flatten().filter(|time| time.is_finite() && *time > 0.0).reduce(f64::max).map_or(1.0, |top| 1.1 * top);
-    let ticks: Vec<(f64, String)> = sizes.iter().map(|size| (log_log(f64::from(*size)), size.to_string())).collect();
+    let top = heights
+        .flatten()
+        .filter(|time| time.is_finite() && *time > 0.0)
+        .reduce(f64::max)
+        .map_or(1.0, |top| 1.1 * top);
+    let ticks: Vec<(f64, String)> = sizes
+        .iter()
+        .map(|size| (log_log(f64::from(*size)), size.to_string()))
+        .collect();
     let low = ticks.first().map_or(0.0, |tick| tick.0);
     let high = ticks.last().map_or(0.0, |tick| tick.0);
     let margin = 0.08 * (high - low).max(0.1);
@@ -170,8 +220,18 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
         let rest = small::head(area, "Time until all know against N", &entries(series, Mark::Point))?;
         let mut chart = chart(
             &rest,
-            &Axis { range: low - margin..high + margin, title: "nodes N (log log scale)", label: &plain, labels: 0 },
-            &Axis { range: 0.0..top, title: "median time (ms)", label: &plain, labels: 7 },
+            &Axis {
+                range: low - margin..high + margin,
+                title: "nodes N (log log scale)",
+                label: &plain,
+                labels: 0,
+            },
+            &Axis {
+                range: 0.0..top,
+                title: "median time (ms)",
+                label: &plain,
+                labels: 7,
+            },
         )?;
         small::ticks(&rest, &chart, &ticks)?;
 
@@ -186,26 +246,39 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
 fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, reach: f64) -> Drawn {
     let band = |series: &Series<'_>| Some((log_log(f64::from(series.group.key.size)), series.band?.all_know));
     let mut bands: Vec<_> = setting.iter().filter_map(band).collect();
-    let (Some(first), Some(last)) = (bands.first().copied(), bands.last().copied()) else { return Ok(()) };
+    let (Some(first), Some(last)) = (bands.first().copied(), bands.last().copied()) else {
+        return Ok(());
+    };
     bands.insert(0, (first.0 - reach, first.1));
     bands.push((last.0 + reach, last.1));
 
     let upper = bands.iter().map(|(x, band)| (*x, band.high.min(top)));
     let lower = bands.iter().rev().map(|(x, band)| (*x, band.low.min(top)));
-    chart.draw_series([Polygon::new(upper.chain(lower).collect::<Vec<_>>(), GREY.mix(0.25).filled())]).map(|_| ())
+    chart
+        .draw_series([Polygon::new(
+            upper.chain(lower).collect::<Vec<_>>(),
+            GREY.mix(0.25).filled(),
+        )])
+        .map(|_| ())
 }
 
 /// Draws the measured times of one setting as connected points with their intervals. Infinite times are left out.
 fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
     let color = qualitative(setting[0].group.setting);
     let point = |group: &Group| (log_log(f64::from(group.key.size)), group.all_know_ms());
-    let finite = || setting.iter().map(|series| series.group).filter(|group| group.all_know_ms().is_finite());
+    let finite = || {
+        setting
+            .iter()
+            .map(|series| series.group)
+            .filter(|group| group.all_know_ms().is_finite())
+    };
 
     chart.draw_series(LineSeries::new(finite().map(point), stroke(color, 2)))?;
     for group in finite() {
         let (x, y) = point(group);
-        let bar =
-            group.interval().map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
+        let bar = group
+            .interval()
+            .map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
         chart.draw_series(bar)?;
         chart.draw_series([Circle::new((x, y), 8, color.filled())])?;
     }
@@ -219,11 +292,18 @@ mod tests {
 
     #[test]
     fn the_median_curve_ends_at_the_median_time_until_all_knew() {
-        let curve =
-            |expected, times: &[f64]| Curve { event: 0, expected, reached_ms: times.to_vec(), all_ms: Vec::new() };
+        let curve = |expected, times: &[f64]| Curve {
+            event: 0,
+            expected,
+            reached_ms: times.to_vec(),
+            all_ms: Vec::new(),
+        };
         let curves = [curve(3, &[0.0, 1.0, 9.0]), curve(3, &[0.0, 2.0]), curve(2, &[0.0, 3.0])];
 
-        assert_eq!(median_curve(&curves, 20.0), [(0.0, 1.0), (2.0, 2.0), (9.0, 3.0), (20.0, 3.0)]);
+        assert_eq!(
+            median_curve(&curves, 20.0),
+            [(0.0, 1.0), (2.0, 2.0), (9.0, 3.0), (20.0, 3.0)]
+        );
         assert_eq!(median_curve(&curves, 5.0), [(0.0, 1.0), (2.0, 2.0), (5.0, 2.0)]);
     }
 }

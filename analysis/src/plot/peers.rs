@@ -39,7 +39,11 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
     let alt = "Time to all against N, one line per agent and setting".to_owned();
 
     let finite = |line: &Line| -> Vec<(u32, Summary)> {
-        line.points.iter().filter(|(_, summary)| summary.median.is_finite()).copied().collect()
+        line.points
+            .iter()
+            .filter(|(_, summary)| summary.median.is_finite())
+            .copied()
+            .collect()
     };
 
     Figure::draw("peers".to_owned(), alt, caption, (1800, 1000), |area| {
@@ -49,17 +53,28 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
         let mut sizes: Vec<u32> = all.iter().map(|(size, _)| *size).collect();
         sizes.sort_unstable();
         sizes.dedup();
-        let (Some(least), Some(most)) = (sizes.first(), sizes.last()) else { return Ok(()) };
+        let (Some(least), Some(most)) = (sizes.first(), sizes.last()) else {
+            return Ok(());
+        };
 
         let x = |size: u32| f64::from(size).log2();
         let y = |ms: f64| ms.max(0.1).log10();
-        let low = all.iter().map(|(_, summary)| y(summary.interval.low)).fold(f64::INFINITY, f64::min);
+        let low = all
+            .iter()
+            .map(|(_, summary)| y(summary.interval.low))
+            .fold(f64::INFINITY, f64::min);
         let high = all.iter().map(|(_, summary)| y(summary.top())).fold(0.0, f64::max);
 
         let (_, height) = rest.dim_in_pixel();
         let (plot, right) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
         let blank = |_: &f64| String::new();
-        let power = |value: &f64| if value.fract().abs() < 1e-9 { plain(&10_f64.powf(*value)) } else { String::new() };
+        let power = |value: &f64| {
+            if value.fract().abs() < 1e-9 {
+                plain(&10_f64.powf(*value))
+            } else {
+                String::new()
+            }
+        };
         let mut chart = chart(
             &plot,
             &Axis {
@@ -68,11 +83,19 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
                 label: &blank,
                 labels: 0,
             },
-            &Axis { range: low.floor()..high + 0.1, title: "time (ms, log scale)", label: &power, labels: 7 },
+            &Axis {
+                range: low.floor()..high + 0.1,
+                title: "time (ms, log scale)",
+                label: &power,
+                labels: 7,
+            },
         )?;
         mark_sizes(&plot, &chart, &sizes, low.floor())?;
 
-        let named: Vec<String> = lines.iter().map(|line| format!("{}, {}", names[line.side], line.setting)).collect();
+        let named: Vec<String> = lines
+            .iter()
+            .map(|line| format!("{}, {}", names[line.side], line.setting))
+            .collect();
         let mut ends = Vec::new();
         for (line, name) in lines.iter().zip(&named) {
             let color = qualitative(line.side);

@@ -30,7 +30,10 @@ pub fn png(svg: &str) -> Result<Vec<u8>, String> {
         Pixmap::new(width, height).ok_or_else(|| format!("{width} × {height} pixels do not fit into memory"))?;
 
     // If the title was removed from a figure, its `viewBox` starts below the top of the canvas.
-    let top = root.attribute("viewBox").and_then(|it| it.split(' ').nth(1)?.parse::<f32>().ok()).unwrap_or(0.0);
+    let top = root
+        .attribute("viewBox")
+        .and_then(|it| it.split(' ').nth(1)?.parse::<f32>().ok())
+        .unwrap_or(0.0);
     let shift = Transform::from_translate(0.0, -top);
 
     for element in root.children().filter(Node::is_element) {
@@ -40,7 +43,10 @@ pub fn png(svg: &str) -> Result<Vec<u8>, String> {
             pixels.fill_path(&path, &paint, FillRule::Winding, shift, None);
         }
         if let Some(paint) = paint(element, "stroke")? {
-            let stroke = Stroke { width: number(element, "stroke-width")?, ..Stroke::default() };
+            let stroke = Stroke {
+                width: number(element, "stroke-width")?,
+                ..Stroke::default()
+            };
             pixels.stroke_path(&path, &paint, &stroke, shift, None);
         }
     }
@@ -57,12 +63,20 @@ fn number<T: FromStr>(element: Node<'_, '_>, name: &str) -> Result<T, String> {
 /// Returns the paint for an element's lines or for its area, where `part` is `stroke` or `fill`. Returns `None` if that
 /// part has no colour.
 fn paint(element: Node<'_, '_>, part: &str) -> Result<Option<Paint<'static>>, String> {
-    let Some(color) = element.attribute(part).filter(|color| *color != "none") else { return Ok(None) };
-    let rgb = color.strip_prefix('#').and_then(|digits| u32::from_str_radix(digits, 16).ok());
+    let Some(color) = element.attribute(part).filter(|color| *color != "none") else {
+        return Ok(None);
+    };
+    let rgb = color
+        .strip_prefix('#')
+        .and_then(|digits| u32::from_str_radix(digits, 16).ok());
     let [_, red, green, blue] = rgb.ok_or_else(|| format!("{color} is not a colour"))?.to_be_bytes();
 
     let opacity = format!("{part}-opacity");
-    let opacity: f32 = if element.has_attribute(&*opacity) { number(element, &opacity)? } else { 1.0 };
+    let opacity: f32 = if element.has_attribute(&*opacity) {
+        number(element, &opacity)?
+    } else {
+        1.0
+    };
 
     let mut paint = Paint::default();
     paint.set_color_rgba8(red, green, blue, (opacity * 255.0).round() as u8);
@@ -88,7 +102,11 @@ fn outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
                 let (x, y) = corner.split_once(',').ok_or("a corner is not x,y")?;
                 let x = x.parse().map_err(|_| "x is not a number")?;
                 let y = y.parse().map_err(|_| "y is not a number")?;
-                if place == 0 { path.move_to(x, y) } else { path.line_to(x, y) }
+                if place == 0 {
+                    path.move_to(x, y)
+                } else {
+                    path.line_to(x, y)
+                }
             }
             if kind == "polygon" {
                 path.close();
@@ -103,7 +121,11 @@ fn outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
 
 /// Returns the outlines of a line of text.
 fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
-    let font = if element.attribute("font-weight") == Some("bold") { BOLD } else { REGULAR };
+    let font = if element.attribute("font-weight") == Some("bold") {
+        BOLD
+    } else {
+        REGULAR
+    };
     let letters = element.text().unwrap_or_default().trim().chars();
     let glyphs: Vec<(f32, &str)> = letters.map(|letter| glyph(font, letter)).collect();
 
@@ -143,9 +165,13 @@ pub(super) fn text_width(text: &str, pixels: f64) -> i32 {
 /// Returns the advance width and the outline of a letter. A letter that the font lacks becomes a blank, half an em
 /// wide.
 fn glyph(font: &'static str, letter: char) -> (f32, &'static str) {
-    let line = font.lines().find_map(|line| line.strip_prefix(letter)?.strip_prefix('\t'));
+    let line = font
+        .lines()
+        .find_map(|line| line.strip_prefix(letter)?.strip_prefix('\t'));
     let found = line.and_then(|line| line.split_once('\t'));
-    found.map_or((UNITS / 2.0, ""), |(advance, outline)| (advance.parse().unwrap_or(0.0), outline))
+    found.map_or((UNITS / 2.0, ""), |(advance, outline)| {
+        (advance.parse().unwrap_or(0.0), outline)
+    })
 }
 
 /// Adds a glyph's outline to `path`, with its origin at `(x, y)`. The y axis is flipped, because it points upwards in

@@ -65,7 +65,9 @@ impl Scaling<'_> {
         );
         let alt = format!("Times against N with fitted reference curves, {}", self.setting);
 
-        Figure::draw(self.name.to_owned(), alt, caption, (1800, 1640), |area| self.paint(area))
+        Figure::draw(self.name.to_owned(), alt, caption, (1800, 1640), |area| {
+            self.paint(area)
+        })
     }
 
     fn paint(&self, area: &Area<'_>) -> Drawn {
@@ -94,24 +96,39 @@ impl Scaling<'_> {
 
 impl Panel {
     fn paint(&self, area: &Area<'_>) -> Drawn {
-        area.draw(&Text::new(self.title.clone(), (30, 14), text_style(27.0, INK, true, TOP_LEFT)))?;
+        area.draw(&Text::new(
+            self.title.clone(),
+            (30, 14),
+            text_style(27.0, INK, true, TOP_LEFT),
+        ))?;
         match &self.fits {
             Ok(fits) => {
                 label(area, 62, &fits.log, LOG, Mark::Line(4))?;
                 label(area, 92, &fits.loglog, LOGLOG, Mark::Dashed)?;
             }
             Err(_) => {
-                area.draw(&Text::new("no fit, see the text", (30, 52), text_style(21.0, GREY, false, TOP_LEFT)))?;
+                area.draw(&Text::new(
+                    "no fit, see the text",
+                    (30, 52),
+                    text_style(21.0, GREY, false, TOP_LEFT),
+                ))?;
             }
         }
 
         let rest = area.split_vertically(108).1;
-        let shown: Vec<&(u32, Summary)> =
-            self.points.iter().filter(|(_, summary)| summary.median.is_finite()).collect();
-        let (Some(first), Some(last)) = (self.points.first(), self.points.last()) else { return Ok(()) };
+        let shown: Vec<&(u32, Summary)> = self
+            .points
+            .iter()
+            .filter(|(_, summary)| summary.median.is_finite())
+            .collect();
+        let (Some(first), Some(last)) = (self.points.first(), self.points.last()) else {
+            return Ok(());
+        };
         let sizes: Vec<u32> = self.points.iter().map(|(size, _)| *size).collect();
         let tops = shown.iter().map(|(_, summary)| summary.top());
-        let top = tops.chain(self.theory.iter().map(|(_, time)| *time)).fold(1.0, f64::max);
+        let top = tops
+            .chain(self.theory.iter().map(|(_, time)| *time))
+            .fold(1.0, f64::max);
         let range = f64::from(first.0).log2() - 0.35..f64::from(last.0).log2() + 0.35;
 
         // Only measured sizes get a label, so the chart's own labels are blank and `mark_sizes` draws them. The axis is
@@ -119,8 +136,18 @@ impl Panel {
         let blank = |_: &f64| String::new();
         let mut chart = chart(
             &rest,
-            &Axis { range: range.clone(), title: "number of nodes N (log scale)", label: &blank, labels: 0 },
-            &Axis { range: 0.0..top * 1.08, title: "time (ms)", label: &plain, labels: 7 },
+            &Axis {
+                range: range.clone(),
+                title: "number of nodes N (log scale)",
+                label: &blank,
+                labels: 0,
+            },
+            &Axis {
+                range: 0.0..top * 1.08,
+                title: "time (ms)",
+                label: &plain,
+                labels: 7,
+            },
         )?;
         mark_sizes(&rest, &chart, &sizes, 0.0)?;
 
@@ -146,7 +173,10 @@ impl Panel {
         for (size, summary) in shown {
             let x = f64::from(*size).log2();
             let high = summary.interval.high.min(top * 1.08);
-            chart.draw_series([PathElement::new(vec![(x, summary.interval.low), (x, high)], stroke(INK, 3))])?;
+            chart.draw_series([PathElement::new(
+                vec![(x, summary.interval.low), (x, high)],
+                stroke(INK, 3),
+            )])?;
             chart.draw_series([Circle::new((x, summary.median), 7, INK.filled())])?;
         }
 
@@ -195,14 +225,22 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
             &format!("Time to inform {share} of the nodes, by setting"),
             "median over events, 95 % interval",
         )?;
-        let entries: Vec<(String, RGBColor, Mark)> =
-            lines.iter().enumerate().map(|(i, (name, _))| (name.clone(), qualitative(i), Mark::Line(5))).collect();
+        let entries: Vec<(String, RGBColor, Mark)> = lines
+            .iter()
+            .enumerate()
+            .map(|(i, (name, _))| (name.clone(), qualitative(i), Mark::Line(5)))
+            .collect();
         let rest = legend(&rest, &entries)?;
 
-        let mut sizes: Vec<u32> = lines.iter().flat_map(|(_, points)| points.iter().map(|(size, _)| *size)).collect();
+        let mut sizes: Vec<u32> = lines
+            .iter()
+            .flat_map(|(_, points)| points.iter().map(|(size, _)| *size))
+            .collect();
         sizes.sort_unstable();
         sizes.dedup();
-        let (Some(first), Some(last)) = (sizes.first(), sizes.last()) else { return Ok(()) };
+        let (Some(first), Some(last)) = (sizes.first(), sizes.last()) else {
+            return Ok(());
+        };
         let finite = |summary: &&(u32, Summary)| summary.1.median.is_finite();
         let top = lines
             .iter()
@@ -214,8 +252,18 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
         let range = f64::from(*first).log2() - 0.35..f64::from(*last).log2() + 0.35;
         let mut chart = chart(
             &rest,
-            &Axis { range, title: "number of nodes N (log scale)", label: &blank, labels: 0 },
-            &Axis { range: 0.0..top * 1.08, title: "time (ms)", label: &plain, labels: 8 },
+            &Axis {
+                range,
+                title: "number of nodes N (log scale)",
+                label: &blank,
+                labels: 0,
+            },
+            &Axis {
+                range: 0.0..top * 1.08,
+                title: "time (ms)",
+                label: &plain,
+                labels: 8,
+            },
         )?;
         mark_sizes(&rest, &chart, &sizes, 0.0)?;
 
@@ -226,10 +274,15 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
             let place = |size: u32| f64::from(size).log2() + shift;
             let shown: Vec<&(u32, Summary)> = points.iter().filter(finite).collect();
 
-            chart.draw_series(LineSeries::new(shown.iter().map(|(n, s)| (place(*n), s.median)), stroke(color, 4)))?;
+            chart.draw_series(LineSeries::new(
+                shown.iter().map(|(n, s)| (place(*n), s.median)),
+                stroke(color, 4),
+            ))?;
             for (size, summary) in shown {
-                let ends =
-                    vec![(place(*size), summary.interval.low), (place(*size), summary.interval.high.min(top * 1.08))];
+                let ends = vec![
+                    (place(*size), summary.interval.low),
+                    (place(*size), summary.interval.high.min(top * 1.08)),
+                ];
                 chart.draw_series([PathElement::new(ends, stroke(color, 3))])?;
                 chart.draw_series([Circle::new((place(*size), summary.median), 7, color.filled())])?;
             }

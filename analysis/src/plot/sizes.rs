@@ -21,12 +21,28 @@ pub(crate) fn draw(
     titles: [&str; 2],
     label: fn(u32) -> String,
 ) -> Drawn {
-    let top = sizes.values().flatten().map(|curve| curve.expected).max().unwrap_or(0).max(1) as f64;
+    let top = sizes
+        .values()
+        .flatten()
+        .map(|curve| curve.expected)
+        .max()
+        .unwrap_or(0)
+        .max(1) as f64;
     let labels = if area.dim_in_pixel().0 > small::SIZE.0 { 10 } else { 6 };
     let mut chart = chart(
         area,
-        &Axis { range: 0.0..end, title: titles[0], label: &plain, labels },
-        &Axis { range: 0.0..top * 1.08, title: titles[1], label: &plain, labels: 9 },
+        &Axis {
+            range: 0.0..end,
+            title: titles[0],
+            label: &plain,
+            labels,
+        },
+        &Axis {
+            range: 0.0..top * 1.08,
+            title: titles[1],
+            label: &plain,
+            labels: 9,
+        },
     )?;
 
     let mut labels = Vec::new();

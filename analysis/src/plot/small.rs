@@ -38,7 +38,11 @@ pub(crate) fn head<'a>(
     title: &str,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
-    area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(27.0, INK, true, TOP_LEFT)))?;
+    area.draw(&Text::new(
+        title.to_owned(),
+        (30, TITLE.start),
+        text_style(27.0, INK, true, TOP_LEFT),
+    ))?;
 
     let short = |name: &str| match name.char_indices().nth(NAME_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]),
@@ -59,7 +63,9 @@ pub(crate) fn head<'a>(
         x += wide + 26;
     }
 
-    Ok(area.split_vertically(if entries.is_empty() { TITLE.end } else { y + 16 }).1)
+    Ok(area
+        .split_vertically(if entries.is_empty() { TITLE.end } else { y + 16 })
+        .1)
 }
 
 /// Converts `point` from the coordinates of `chart` to a pixel position within `area`.
@@ -79,7 +85,11 @@ pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, Strin
 
         let half = width(label, TYPE) / 2;
         if x + half < free {
-            area.draw(&Text::new(label.clone(), (x, y + 12), text_style(TYPE, INK, false, TOP_CENTER)))?;
+            area.draw(&Text::new(
+                label.clone(),
+                (x, y + 12),
+                text_style(TYPE, INK, false, TOP_CENTER),
+            ))?;
             free = x - half - 8;
         }
     }
@@ -125,8 +135,17 @@ pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn
     }
 
     for ((end, name, color), place) in ends.into_iter().zip(places) {
-        area.draw(&DashedPathElement::new(vec![end, (left - 6, place)], 3, 5, stroke(color, 2)))?;
-        area.draw(&Text::new(name, (left, place), text_style(TYPE, color, false, MIDDLE_LEFT)))?;
+        area.draw(&DashedPathElement::new(
+            vec![end, (left - 6, place)],
+            3,
+            5,
+            stroke(color, 2),
+        ))?;
+        area.draw(&Text::new(
+            name,
+            (left, place),
+            text_style(TYPE, color, false, MIDDLE_LEFT),
+        ))?;
     }
 
     Ok(())

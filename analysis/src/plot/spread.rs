@@ -39,7 +39,11 @@ impl RunSpread<'_> {
     /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
         let (end, cut) = axis_end(self.curves);
-        let beyond = self.curves.iter().filter(|curve| curve.all_ms.last().is_some_and(|last| *last > end)).count();
+        let beyond = self
+            .curves
+            .iter()
+            .filter(|curve| curve.all_ms.last().is_some_and(|last| *last > end))
+            .count();
 
         let mut caption = format!(
             "Nodes that have received an event, N = {}, setting \"{}\": one thin line per event, the median over {} \
@@ -59,13 +63,22 @@ impl RunSpread<'_> {
             ));
         }
 
-        let alt = format!("Step curves of informed nodes against time for N = {}, {}", self.size, self.setting);
+        let alt = format!(
+            "Step curves of informed nodes against time for N = {}, {}",
+            self.size, self.setting
+        );
         Figure::draw(self.name.to_owned(), alt, caption, SIZE, |area| self.paint(area, end))
     }
 
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
         let color = qualitative(0);
-        let top = self.curves.iter().map(|curve| curve.all_ms.len()).max().unwrap_or(1).max(self.size as usize) as f64;
+        let top = self
+            .curves
+            .iter()
+            .map(|curve| curve.all_ms.len())
+            .max()
+            .unwrap_or(1)
+            .max(self.size as usize) as f64;
 
         let rest = titled(
             area,
@@ -81,8 +94,18 @@ impl RunSpread<'_> {
 
         let mut chart = chart(
             &rest,
-            &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 9 },
-            &Axis { range: 0.0..top * 1.04, title: "informed nodes", label: &plain, labels: 9 },
+            &Axis {
+                range: 0.0..end,
+                title: "time since the event's start (ms)",
+                label: &plain,
+                labels: 9,
+            },
+            &Axis {
+                range: 0.0..top * 1.04,
+                title: "informed nodes",
+                label: &plain,
+                labels: 9,
+            },
         )?;
 
         let band = Band::of(self.curves, end, POINTS, |curve, at| curve.informed_at(at) as f64);
@@ -115,9 +138,16 @@ impl Overlay<'_> {
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
-        let end = self.series.iter().map(|(_, _, curves)| axis_end(curves).0).fold(1.0, f64::max);
+        let end = self
+            .series
+            .iter()
+            .map(|(_, _, curves)| axis_end(curves).0)
+            .fold(1.0, f64::max);
         let cut = |curves: &[Curve]| {
-            curves.iter().filter(|curve| curve.reached_ms.last().is_some_and(|last| *last > end)).count()
+            curves
+                .iter()
+                .filter(|curve| curve.reached_ms.last().is_some_and(|last| *last > end))
+                .count()
         };
         let beyond: usize = self.series.iter().map(|(_, _, curves)| cut(curves)).sum();
 
@@ -128,10 +158,15 @@ impl Overlay<'_> {
             self.common, self.each
         );
         if beyond > 0 {
-            caption.push_str(&format!(" {beyond} events reached their last node after the right end of the axis."));
+            caption.push_str(&format!(
+                " {beyond} events reached their last node after the right end of the axis."
+            ));
         }
 
-        let alt = format!("Share of informed nodes against time for each {}, {}", self.each, self.common);
+        let alt = format!(
+            "Share of informed nodes against time for each {}, {}",
+            self.each, self.common
+        );
         Figure::draw(self.name.clone(), alt, caption, SIZE, |area| self.paint(area, end))
     }
 
@@ -140,17 +175,33 @@ impl Overlay<'_> {
         let rest = titled(
             area,
             "Share of informed nodes against time",
-            &format!("{} · {events} events per {} · line: median, band: 10–90 % of events", self.common, self.each),
+            &format!(
+                "{} · {events} events per {} · line: median, band: 10–90 % of events",
+                self.common, self.each
+            ),
         )?;
-        let entries: Vec<(String, RGBColor, Mark)> =
-            self.series.iter().map(|(name, color, _)| (name.clone(), *color, Mark::Line(6))).collect();
+        let entries: Vec<(String, RGBColor, Mark)> = self
+            .series
+            .iter()
+            .map(|(name, color, _)| (name.clone(), *color, Mark::Line(6)))
+            .collect();
         let rest = legend(&rest, &entries)?;
 
         let percent = |share: &f64| format!("{:.0} %", share * 100.0);
         let mut chart = chart(
             &rest,
-            &Axis { range: 0.0..end, title: "time since the event's start (ms)", label: &plain, labels: 9 },
-            &Axis { range: 0.0..1.04, title: "informed nodes", label: &percent, labels: 6 },
+            &Axis {
+                range: 0.0..end,
+                title: "time since the event's start (ms)",
+                label: &plain,
+                labels: 9,
+            },
+            &Axis {
+                range: 0.0..1.04,
+                title: "informed nodes",
+                label: &percent,
+                labels: 6,
+            },
         )?;
 
         let bands: Vec<(Band, RGBColor)> = self
@@ -176,7 +227,11 @@ impl Overlay<'_> {
 pub fn events_in_words(counts: impl Iterator<Item = usize> + Clone) -> String {
     let least = counts.clone().min().unwrap_or(0);
     let most = counts.max().unwrap_or(0);
-    if least == most { format!("{least}") } else { format!("{least} to {most}") }
+    if least == most {
+        format!("{least}")
+    } else {
+        format!("{least} to {most}")
+    }
 }
 
 fn draw_band(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor) -> Drawn {
@@ -187,12 +242,16 @@ fn draw_band(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor) -> Drawn {
         return Ok(());
     }
 
-    chart.draw_series([Polygon::new(outline, color.mix(0.16).filled())]).map(|_| ())
+    chart
+        .draw_series([Polygon::new(outline, color.mix(0.16).filled())])
+        .map(|_| ())
 }
 
 fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, thick: u32) -> Drawn {
     let line = band.at_ms.iter().copied().zip(band.median.iter().copied());
-    chart.draw_series(LineSeries::new(line, stroke(color, thick))).map(|_| ())
+    chart
+        .draw_series(LineSeries::new(line, stroke(color, thick)))
+        .map(|_| ())
 }
 
 /// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on the

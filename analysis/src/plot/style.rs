@@ -72,7 +72,11 @@ pub fn sequential(index: usize, count: usize) -> RGBColor {
         (0xb5, 0xc9, 0x18),
     ];
 
-    let place = if count < 2 { 0.4 } else { index as f64 / (count - 1) as f64 } * (STOPS.len() - 1) as f64;
+    let place = if count < 2 {
+        0.4
+    } else {
+        index as f64 / (count - 1) as f64
+    } * (STOPS.len() - 1) as f64;
     let low = (place.floor() as usize).min(STOPS.len() - 2);
     let share = place.fract();
     let share = if place >= (STOPS.len() - 1) as f64 { 1.0 } else { share };
@@ -102,7 +106,10 @@ pub fn canvas(svg: &mut String, size: (u32, u32), paint: impl FnOnce(&Area<'_>) 
 /// fill, so the result looks the same without that layer.
 fn lighten(svg: &str) -> String {
     svg.replace(" opacity=\"1\"", "")
-        .replace("<polyline fill=\"none\" opacity=", "<polyline fill=\"none\" stroke-opacity=")
+        .replace(
+            "<polyline fill=\"none\" opacity=",
+            "<polyline fill=\"none\" stroke-opacity=",
+        )
         .replace("<polygon opacity=", "<polygon fill-opacity=")
 }
 
@@ -138,8 +145,16 @@ pub(super) const TITLE: Range<i32> = 22..108;
 /// # Errors
 /// Returns the error of the SVG backend.
 pub fn titled<'a>(area: &Area<'a>, title: &str, below: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
-    area.draw(&Text::new(title.to_owned(), (30, TITLE.start), text_style(32.0, INK, true, TOP_LEFT)))?;
-    area.draw(&Text::new(below.to_owned(), (30, 68), text_style(24.0, GREY, false, TOP_LEFT)))?;
+    area.draw(&Text::new(
+        title.to_owned(),
+        (30, TITLE.start),
+        text_style(32.0, INK, true, TOP_LEFT),
+    ))?;
+    area.draw(&Text::new(
+        below.to_owned(),
+        (30, 68),
+        text_style(24.0, GREY, false, TOP_LEFT),
+    ))?;
     Ok(area.split_vertically(TITLE.end).1)
 }
 
@@ -182,7 +197,11 @@ pub fn legend<'a>(
         }
 
         draw_mark(area, (x, y), *color, *mark)?;
-        area.draw(&Text::new(name.clone(), (x + 62, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
+        area.draw(&Text::new(
+            name.clone(),
+            (x + 62, y),
+            text_style(TYPE, INK, false, MIDDLE_LEFT),
+        ))?;
         x += wide;
     }
 
@@ -210,7 +229,11 @@ pub fn draw_mark(area: &Area<'_>, (x, y): (i32, i32), color: RGBColor, mark: Mar
 /// Returns the style of a line that is `thick` pixels wide.
 #[must_use]
 pub fn stroke(color: RGBColor, thick: u32) -> ShapeStyle {
-    ShapeStyle { color: color.to_rgba(), filled: false, stroke_width: thick }
+    ShapeStyle {
+        color: color.to_rgba(),
+        filled: false,
+        stroke_width: thick,
+    }
 }
 
 /// Range and labels of an axis.
@@ -244,7 +267,11 @@ pub fn chart<'a, 'b>(
         .build_cartesian_2d(x.range.clone(), y.range.clone())?;
 
     // The title of the vertical axis is horizontal and above it, which is easier to read.
-    area.draw(&Text::new(y.title.to_owned(), (30, 14), text_style(23.0, INK, false, TOP_LEFT)))?;
+    area.draw(&Text::new(
+        y.title.to_owned(),
+        (30, 14),
+        text_style(23.0, INK, false, TOP_LEFT),
+    ))?;
 
     let mut mesh = chart.configure_mesh();
     if x.labels == 0 {
@@ -280,7 +307,11 @@ pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom:
 
         let half = width(&size.to_string(), 22.0) / 2;
         if x - half > free {
-            area.draw(&Text::new(size.to_string(), (x, y + 12), text_style(22.0, INK, false, TOP_CENTER)))?;
+            area.draw(&Text::new(
+                size.to_string(),
+                (x, y + 12),
+                text_style(22.0, INK, false, TOP_CENTER),
+            ))?;
             free = x + half + 8;
         }
     }
@@ -293,7 +324,11 @@ pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom:
 pub fn plain(value: &f64) -> String {
     let rounded = (value * 1000.0).round() / 1000.0;
     // The comparison also catches negative zero, which would be written as "-0".
-    if rounded == 0.0 { "0".to_owned() } else { format!("{rounded}") }
+    if rounded == 0.0 {
+        "0".to_owned()
+    } else {
+        format!("{rounded}")
+    }
 }
 
 #[cfg(test)]
@@ -304,7 +339,10 @@ mod tests {
     fn sizes_get_distinct_colours_from_dark_to_light() {
         let colours: Vec<RGBColor> = (0..8).map(|index| sequential(index, 8)).collect();
         let light = |c: &RGBColor| 0.299 * f64::from(c.0) + 0.587 * f64::from(c.1) + 0.114 * f64::from(c.2);
-        assert!(colours.windows(2).all(|pair| light(&pair[0]) + 5.0 < light(&pair[1])), "{colours:?}");
+        assert!(
+            colours.windows(2).all(|pair| light(&pair[0]) + 5.0 < light(&pair[1])),
+            "{colours:?}"
+        );
         assert_eq!(sequential(0, 1), sequential(0, 1));
     }
 

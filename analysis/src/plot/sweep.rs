@@ -27,18 +27,30 @@ impl Values {
     /// is not numeric, the values are spaced evenly.
     pub(crate) fn of(key: &str, unit: &str, values: &[(&str, Option<f64>)]) -> Self {
         let Some(numbers) = values.iter().map(|(_, number)| *number).collect::<Option<Vec<f64>>>() else {
-            let ticks = values.iter().enumerate().map(|(place, (text, _))| (place as f64, (*text).to_owned()));
+            let ticks = values
+                .iter()
+                .enumerate()
+                .map(|(place, (text, _))| (place as f64, (*text).to_owned()));
             return Self { title: key.to_owned(), ticks: ticks.collect() };
         };
 
         let least = numbers.iter().copied().fold(f64::INFINITY, f64::min);
         let is_log = least > 0.0 && numbers.iter().any(|number| *number > least * LINEAR_MAX);
-        let notes: Vec<&str> =
-            [unit, if is_log { "log scale" } else { "" }].into_iter().filter(|it| !it.is_empty()).collect();
+        let notes: Vec<&str> = [unit, if is_log { "log scale" } else { "" }]
+            .into_iter()
+            .filter(|it| !it.is_empty())
+            .collect();
 
         Self {
-            title: if notes.is_empty() { key.to_owned() } else { format!("{key} ({})", notes.join(", ")) },
-            ticks: numbers.iter().map(|number| (if is_log { number.ln() } else { *number }, plain(number))).collect(),
+            title: if notes.is_empty() {
+                key.to_owned()
+            } else {
+                format!("{key} ({})", notes.join(", "))
+            },
+            ticks: numbers
+                .iter()
+                .map(|number| (if is_log { number.ln() } else { *number }, plain(number)))
+                .collect(),
         }
     }
 }
@@ -64,8 +76,14 @@ pub(crate) fn figure(
     values: &Values,
     lines: &[(String, Vec<Point>)],
 ) -> Result<Figure, PlotError> {
-    let heights = lines.iter().flat_map(|(_, points)| points).map(|it| it.interval.map_or(it.y, |range| range.high));
-    let top = heights.filter(|y| y.is_finite() && *y > 0.0).reduce(f64::max).map_or(1.0, |top| 1.1 * top);
+    let heights = lines
+        .iter()
+        .flat_map(|(_, points)| points)
+        .map(|it| it.interval.map_or(it.y, |range| range.high));
+    let top = heights
+        .filter(|y| y.is_finite() && *y > 0.0)
+        .reduce(f64::max)
+        .map_or(1.0, |top| 1.1 * top);
 
     let mut ticks = values.ticks.clone();
     ticks.sort_by(|a, b| a.0.total_cmp(&b.0));
@@ -74,16 +92,33 @@ pub(crate) fn figure(
     let margin = if high > low { 0.08 * (high - low) } else { 1.0 };
 
     Figure::draw(name.to_owned(), title.to_owned(), caption, SIZE, |area| {
-        let mark =
-            |points: &[Point]| if points.iter().all(|it| it.value.is_none()) { Mark::Dashed } else { Mark::Point };
-        let entries =
-            lines.iter().enumerate().map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
+        let mark = |points: &[Point]| {
+            if points.iter().all(|it| it.value.is_none()) {
+                Mark::Dashed
+            } else {
+                Mark::Point
+            }
+        };
+        let entries = lines
+            .iter()
+            .enumerate()
+            .map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
         let rest = small::head(area, title, &entries.collect::<Vec<_>>())?;
 
         let mut chart = chart(
             &rest,
-            &Axis { range: low - margin..high + margin, title: &values.title, label: &plain, labels: 0 },
-            &Axis { range: 0.0..top, title: quantity, label: &plain, labels: 7 },
+            &Axis {
+                range: low - margin..high + margin,
+                title: &values.title,
+                label: &plain,
+                labels: 0,
+            },
+            &Axis {
+                range: 0.0..top,
+                title: quantity,
+                label: &plain,
+                labels: 7,
+            },
         )?;
         small::ticks(&rest, &chart, &ticks)?;
 
@@ -131,11 +166,23 @@ mod tests {
     fn numbers_stand_at_their_values_and_words_evenly() {
         let axis = |unit, values: &[(&str, Option<f64>)]| {
             let values = Values::of("key", unit, values);
-            (values.title, values.ticks.iter().map(|tick| tick.0).collect::<Vec<f64>>())
+            (
+                values.title,
+                values.ticks.iter().map(|tick| tick.0).collect::<Vec<f64>>(),
+            )
         };
 
-        assert_eq!(axis("%", &[("0 %", Some(0.0)), ("50 %", Some(50.0))]), ("key (%)".to_owned(), vec![0.0, 50.0]));
-        assert_eq!(axis("", &[("4", Some(4.0)), ("growing", None)]), ("key".to_owned(), vec![0.0, 1.0]));
-        assert_eq!(axis("ms", &[("1ms", Some(1.0)), ("1s", Some(1e3))]).0, "key (ms, log scale)");
+        assert_eq!(
+            axis("%", &[("0 %", Some(0.0)), ("50 %", Some(50.0))]),
+            ("key (%)".to_owned(), vec![0.0, 50.0])
+        );
+        assert_eq!(
+            axis("", &[("4", Some(4.0)), ("growing", None)]),
+            ("key".to_owned(), vec![0.0, 1.0])
+        );
+        assert_eq!(
+            axis("ms", &[("1ms", Some(1.0)), ("1s", Some(1e3))]).0,
+            "key (ms, log scale)"
+        );
     }
 }

@@ -20,7 +20,11 @@ pub enum Titles {
 impl Figure {
     /// Returns this figure with or without its title.
     pub(crate) fn with(&self, titles: Titles) -> Cow<'_, Self> {
-        let svg = if titles == Titles::Omitted { untitled(&self.svg) } else { None };
+        let svg = if titles == Titles::Omitted {
+            untitled(&self.svg)
+        } else {
+            None
+        };
         svg.map_or(Cow::Borrowed(self), |svg| Cow::Owned(Self { svg, ..self.clone() }))
     }
 }
@@ -29,14 +33,23 @@ impl Figure {
 /// the figure has no title.
 fn untitled(svg: &str) -> Option<String> {
     let number = |element: &str, name: &str| {
-        element.split_once(&format!(" {name}=\""))?.1.split('"').next()?.parse::<i32>().ok()
+        element
+            .split_once(&format!(" {name}=\""))?
+            .1
+            .split('"')
+            .next()?
+            .parse::<i32>()
+            .ok()
     };
 
     let (root, body) = svg.split_once('\n')?;
     let (background, mut rest) = body.split_at(body.find("<text ")?);
 
     // The position of the first text shows which title layout the figure has, and so where its title ends.
-    let head = [style::TITLE, small::TITLE].into_iter().find(|rows| number(rest, "y") == Some(rows.start))?.end;
+    let head = [style::TITLE, small::TITLE]
+        .into_iter()
+        .find(|rows| number(rest, "y") == Some(rows.start))?
+        .end;
     while rest.starts_with("<text ") && number(rest, "y")? < head {
         rest = rest.split_once("</text>\n")?.1;
     }

@@ -15,7 +15,11 @@ pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rou
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
 /// grows with N: it ran no other program, and at least one setting has several cluster sizes.
 pub(super) fn belongs(supplement: &Supplement) -> bool {
-    !supplement.has_programs() && supplement.groups.windows(2).any(|pair| pair[0].setting == pair[1].setting)
+    !supplement.has_programs()
+        && supplement
+            .groups
+            .windows(2)
+            .any(|pair| pair[0].setting == pair[1].setting)
 }
 
 /// Draws the models' rounds against N.

@@ -44,7 +44,13 @@ pub fn write_with(
     folder: &Path,
     titles: Titles,
 ) -> Result<PathBuf, ReportError> {
-    write_with_options(comparison, verdicts, unfinished, folder, Options { titles, ..Options::default() })
+    write_with_options(
+        comparison,
+        verdicts,
+        unfinished,
+        folder,
+        Options { titles, ..Options::default() },
+    )
 }
 
 /// Same as [`write_with`], with all choices for the files.
@@ -61,10 +67,18 @@ pub fn write_with_options(
     let mut page = Page::default();
     let [a, b] = &comparison.names;
     if !verdicts.is_empty() {
-        page.text(&format!("Time until all know, {b} divided by {a}, without late deliveries:"));
-        page.blocks.push(Block::List(verdicts.iter().map(ToString::to_string).collect()));
+        page.text(&format!(
+            "Time until all know, {b} divided by {a}, without late deliveries:"
+        ));
+        page.blocks
+            .push(Block::List(verdicts.iter().map(ToString::to_string).collect()));
     }
-    page.blocks.extend(unfinished.iter().filter(|it| it.is_any()).map(|it| Block::Warning(format!("{it}."))));
+    page.blocks.extend(
+        unfinished
+            .iter()
+            .filter(|it| it.is_any())
+            .map(|it| Block::Warning(format!("{it}."))),
+    );
 
     let text = format!(
         "A is the baseline, {a}; B is the candidate, {b}. An event is unfinished if a node still lacked it \
@@ -87,9 +101,13 @@ fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
         .add("run", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.title))
         .add("unfinished in A", "a_unfinished a_events", |it| count(it, 0))
         .add("unfinished in B", "b_unfinished b_events", |it| count(it, 1))
-        .add_if_any("ratio B / A", "ratio", |it| Cell::optional(verdict(it).and_then(|it| Some(it.ratio?.0))))
+        .add_if_any("ratio B / A", "ratio", |it| {
+            Cell::optional(verdict(it).and_then(|it| Some(it.ratio?.0)))
+        })
         .add_if_any("95 % interval", "ratio_low ratio_high", |it| {
-            Cell::maybe(verdict(it).and_then(|it| it.ratio), |(_, interval)| Cell::interval(interval))
+            Cell::maybe(verdict(it).and_then(|it| it.ratio), |(_, interval)| {
+                Cell::interval(interval)
+            })
         })
         .add_if_any("slower", "slower", |it| {
             Cell::maybe(verdict(it), |it| Cell::text(if it.is_slower() { "yes" } else { "no" }))
@@ -104,7 +122,10 @@ fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
 pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
     let mut page = Page::default();
     let [a, b] = &comparison.names;
-    runs(comparison, &mut page).map(|()| Report { title: format!("{a} against {b}"), blocks: page.blocks })
+    runs(comparison, &mut page).map(|()| Report {
+        title: format!("{a} against {b}"),
+        blocks: page.blocks,
+    })
 }
 
 /// Adds the notes, a section for each compared size and setting, and the description of the statistical method.
@@ -112,14 +133,22 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
     let [a, b] = &comparison.names;
     page.blocks.push(Block::List(comparison.notes.clone()));
     if comparison.runs.is_empty() {
-        page.blocks.push(Block::Warning("There is no run with events that all results have.".to_owned()));
+        page.blocks.push(Block::Warning(
+            "There is no run with events that all results have.".to_owned(),
+        ));
     }
 
     for run in &comparison.runs {
         page.heading(2, &run.title);
         page.text(&verdict(comparison, run));
 
-        let series = (0..2).map(|place| (comparison.names[place].clone(), qualitative(place), &run.curves[place][..]));
+        let series = (0..2).map(|place| {
+            (
+                comparison.names[place].clone(),
+                qualitative(place),
+                &run.curves[place][..],
+            )
+        });
         let overlay = Overlay {
             name: format!("compare-{}", run.slug),
             common: run.title.clone(),
@@ -180,13 +209,21 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         ms(run.area.by_chance_ms)
     );
 
-    for time in run.times.iter().filter(|time| ["mean", "t50", "t100"].contains(&time.name)) {
+    for time in run
+        .times
+        .iter()
+        .filter(|time| ["mean", "t50", "t100"].contains(&time.name))
+    {
         if let Some(distance) = time.distance {
             let difference = signed(distance.difference);
             let share = relative(&distance);
             let most = significant(time.test.statistic);
             let p = p_value(time.test.p);
-            let _ = write!(text, " {}: {difference} ms ({share}), max |F1 − F2| {most}, p = {p}.", time.name);
+            let _ = write!(
+                text,
+                " {}: {difference} ms ({share}), max |F1 − F2| {most}, p = {p}.",
+                time.name
+            );
         }
     }
 
@@ -212,7 +249,9 @@ fn least(run: &RunComparison) -> String {
 /// the CSV file.
 fn columns<T>(run: &RunComparison, items: Vec<T>) -> Columns<T> {
     let setting = run.title.split_once(", ").map_or("", |(_, setting)| setting);
-    Columns::of(items).add("", "size", |_| Cell::whole(run.size as usize)).add("", "setting", |_| Cell::text(setting))
+    Columns::of(items)
+        .add("", "size", |_| Cell::whole(run.size as usize))
+        .add("", "setting", |_| Cell::text(setting))
 }
 
 /// Returns the table that compares each time (the mean, t50 to t100) between the two sides.
@@ -222,14 +261,28 @@ fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
 
     columns(run, run.times.iter().collect())
         .add("time", "time", |it| Cell::text(it.name))
-        .add(&format!("{a}, ms"), "a_ms a_least_cluster_ms a_greatest_cluster_ms", |it| median(it, 0))
-        .add(&format!("{b}, ms"), "b_ms b_least_cluster_ms b_greatest_cluster_ms", |it| median(it, 1))
+        .add(
+            &format!("{a}, ms"),
+            "a_ms a_least_cluster_ms a_greatest_cluster_ms",
+            |it| median(it, 0),
+        )
+        .add(
+            &format!("{b}, ms"),
+            "b_ms b_least_cluster_ms b_greatest_cluster_ms",
+            |it| median(it, 1),
+        )
         .add("difference, ms", "difference_ms", |it| {
             Cell::maybe(it.distance, |it| Cell::new(signed(it.difference), &[it.difference]))
         })
-        .add("95 % interval", "low_ms high_ms", |it| Cell::maybe(it.distance, |it| Cell::interval(it.interval)))
-        .add("difference, %", RELATIVE, |it| Cell::maybe(it.distance.as_ref(), relative_cell))
-        .add("KS distance (max |F1 − F2|)", "ks_distance", |it| Cell::number(it.test.statistic))
+        .add("95 % interval", "low_ms high_ms", |it| {
+            Cell::maybe(it.distance, |it| Cell::interval(it.interval))
+        })
+        .add("difference, %", RELATIVE, |it| {
+            Cell::maybe(it.distance.as_ref(), relative_cell)
+        })
+        .add("KS distance (max |F1 − F2|)", "ks_distance", |it| {
+            Cell::number(it.test.statistic)
+        })
         .add("p", "p", |it| p(it.test.p))
         .add("p, adjusted", "p_adjusted", |it| p(it.adjusted_p))
         .sheet
@@ -240,7 +293,10 @@ fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
 fn median(time: &TimeComparison, side: usize) -> Cell {
     let median = time.medians[side];
     time.of_clusters[side].map_or(Cell::number(median), |range| {
-        Cell::new(format!("{} ({})", ms(median), interval(range)), &[median, range.low, range.high])
+        Cell::new(
+            format!("{} ({})", ms(median), interval(range)),
+            &[median, range.low, range.high],
+        )
     })
 }
 
@@ -251,7 +307,9 @@ fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
         .add("sent", "sent", |it| Cell::text(it.name))
         .add(a, "a", |it| Cell::number(it.means[0]))
         .add(b, "b", |it| Cell::number(it.means[1]))
-        .add("difference, %", RELATIVE, |it| Cell::maybe(it.distance.as_ref(), relative_cell))
+        .add("difference, %", RELATIVE, |it| {
+            Cell::maybe(it.distance.as_ref(), relative_cell)
+        })
         .sheet
 }
 
@@ -283,7 +341,12 @@ const RELATIVE: &str = "difference_percent low_percent high_percent";
 
 /// Returns the relative difference and the two ends of its interval, in per cent.
 fn percents(distance: &Distance) -> [f64; 3] {
-    [distance.relative, distance.relative_interval.low, distance.relative_interval.high].map(|share| share * 100.0)
+    [
+        distance.relative,
+        distance.relative_interval.low,
+        distance.relative_interval.high,
+    ]
+    .map(|share| share * 100.0)
 }
 
 /// Formats the relative difference with its interval, such as `+12.0 % [+3.00, +20.0]`.

@@ -23,19 +23,30 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
         .add("due", "due", |it| Cell::count(it.expected_awake))
         .add("delivered", "delivered", |it| Cell::count(it.delivered_awake))
         .add("missed", "missed", |it| Cell::count(it.missed()))
-        .add("due to sleepers", "due_to_sleepers", |it| Cell::count(it.expected_asleep))
-        .add("delivered to sleepers", "delivered_to_sleepers", |it| Cell::count(it.delivered_asleep))
+        .add("due to sleepers", "due_to_sleepers", |it| {
+            Cell::count(it.expected_asleep)
+        })
+        .add("delivered to sleepers", "delivered_to_sleepers", |it| {
+            Cell::count(it.delivered_asleep)
+        })
         .add("duplicates", "duplicates", |it| Cell::count(it.duplicates))
         .add("after the wait", "late", |it| Cell::count(it.late))
-        .add("to nodes that joined later", "to_later_nodes", |it| Cell::count(it.joined_later))
-        .add("events given up", "events_given_up", |it| Cell::whole(it.unsettled.len()))
+        .add("to nodes that joined later", "to_later_nodes", |it| {
+            Cell::count(it.joined_later)
+        })
+        .add("events given up", "events_given_up", |it| {
+            Cell::whole(it.unsettled.len())
+        })
         .sheet;
     page.table("deliveries", sheet);
 
     let mut misses = Vec::new();
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         for (event, node) in &metrics.delivery.missing {
-            misses.push(format!("Run {}, event {event}: {node} never received it.", run_label(study, run)));
+            misses.push(format!(
+                "Run {}, event {event}: {node} never received it.",
+                run_label(study, run)
+            ));
         }
     }
     if !misses.is_empty() {
@@ -54,8 +65,12 @@ fn sleepers(study: &Study, page: &mut Page) {
         .add("slept ms", "slept_ms", |it| Cell::optional(it.slept_ms))
         .add("missed asleep", "events_missed", |it| Cell::whole(it.missed))
         .add("caught up", "events_caught_up", |it| Cell::whole(it.caught_up))
-        .add("all after ms", "caught_up_after_ms", |it| Cell::optional(it.catch_up_ms))
-        .add("learnt asleep", "events_learnt_asleep", |it| Cell::whole(it.learnt_asleep))
+        .add("all after ms", "caught_up_after_ms", |it| {
+            Cell::optional(it.catch_up_ms)
+        })
+        .add("learnt asleep", "events_learnt_asleep", |it| {
+            Cell::whole(it.learnt_asleep)
+        })
         .sheet;
 
     let text = "Each sleep: the events that the node had missed when it woke up, how many of them it received later, \

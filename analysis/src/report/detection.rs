@@ -26,8 +26,14 @@ pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figu
         for how in [Gone::Left, Gone::Killed] {
             let mut curves: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
             for place in &setting.runs {
-                for departed in supplement.departed[*place].iter().filter(|it| it.how == how && it.survivors > 0) {
-                    curves.entry(study.experiment.runs[*place].key.size).or_default().push(departed.curve());
+                for departed in supplement.departed[*place]
+                    .iter()
+                    .filter(|it| it.how == how && it.survivors > 0)
+                {
+                    curves
+                        .entry(study.experiment.runs[*place].key.size)
+                        .or_default()
+                        .push(departed.curve());
                 }
             }
 
@@ -55,7 +61,10 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
     let sum = |of: fn(&Detection) -> usize| all.iter().map(|it| of(it)).sum::<usize>();
     let killed = match sum(|it| it.crashes.len()) {
         0 => "no node was killed".to_owned(),
-        crashes => format!("{} of {crashes} crashes were detected by every survivor", sum(Detection::crashes_found)),
+        crashes => format!(
+            "{} of {crashes} crashes were detected by every survivor",
+            sum(Detection::crashes_found)
+        ),
     };
     let awake = sum(Detection::false_deaths_awake);
     let asleep = sum(|it| it.false_deaths.len()) - awake;
@@ -71,7 +80,14 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
 /// Adds the section, beginning with `figures`. Does nothing if no setting's nodes record the states of members.
 pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
     let of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
-    if !study.experiment.manifest.plan.settings.iter().any(|setting| extras.has_membership(&setting.name)) {
+    if !study
+        .experiment
+        .manifest
+        .plan
+        .settings
+        .iter()
+        .any(|setting| extras.has_membership(&setting.name))
+    {
         return;
     }
 
@@ -82,12 +98,18 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
         .add("killed", "node", |it| Cell::text(&it.name))
         .add("survivors", "survivors", |it| Cell::whole(it.survivors))
         .add("declared it dead", "declared_dead", |it| Cell::whole(it.declared_dead))
-        .add("first suspicion ms", "first_suspicion_ms", |it| Cell::optional(it.first_suspect_ms))
+        .add("first suspicion ms", "first_suspicion_ms", |it| {
+            Cell::optional(it.first_suspect_ms)
+        })
         .add("first death ms", "first_death_ms", |it| Cell::optional(it.first_ms))
         .add("last death ms", "last_death_ms", |it| Cell::optional(it.last_ms))
         .sheet;
     if crashes.values.is_empty() {
-        page.text(if extras.plan.has_programs() { "No node of Hearsay was killed." } else { "No node was killed." });
+        page.text(if extras.plan.has_programs() {
+            "No node of Hearsay was killed."
+        } else {
+            "No node was killed."
+        });
     }
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
@@ -127,13 +149,19 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
 fn suspicions<'a>(study: &Study, of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
     Columns::of_runs(study, of)
         .add("suspicions", "suspicions", |it| Cell::count(it.suspicions))
-        .add("of these, about living nodes", "false_suspicions", |it| Cell::count(it.false_suspicions))
+        .add("of these, about living nodes", "false_suspicions", |it| {
+            Cell::count(it.false_suspicions)
+        })
         .add("refuted", "refuted", |it| Cell::count(it.refutations))
-        .add("false deaths, awake", "false_deaths_awake", |it| Cell::whole(it.false_deaths_awake()))
+        .add("false deaths, awake", "false_deaths_awake", |it| {
+            Cell::whole(it.false_deaths_awake())
+        })
         .add("false deaths, asleep", "false_deaths_asleep", |it| {
             Cell::whole(it.false_deaths.len() - it.false_deaths_awake())
         })
-        .add("about earlier nodes", "deaths_of_earlier_nodes", |it| Cell::count(it.old_news))
+        .add("about earlier nodes", "deaths_of_earlier_nodes", |it| {
+            Cell::count(it.old_news)
+        })
         .add("sleepers suspected", "sleepers_suspected sleepers", |it| {
             Cell::share(it.sleepers_suspected.0, it.sleepers_suspected.1)
         })

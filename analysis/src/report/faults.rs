@@ -47,26 +47,39 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
     let plan = &supplement.extras.plan;
     let runs = &study.experiment.runs;
     let row = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
-    let sheet =
-        Columns::of_runs(study, &|run| (0..study.metrics[run].faults.faults.len()).map(|it| (run, it)).collect())
-            .add("fault", "fault", |it| Cell::text(&row(it).text))
-            .add("ordered to", "nodes_ordered", |it| Cell::whole(row(it).ordered))
-            .add("took effect at", "nodes_affected", |it| Cell::maybe(row(it).applied, Cell::whole))
-            .add("evidence", "evidence", |it| Cell::text(&row(it).evidence))
-            .add("happened", "happened", |it| {
-                if row(it).happened { Cell::text("yes") } else { Cell::text("no").shown_as("NO") }
-            })
-            .add("place", "place", |(run, index)| {
-                Cell::text(&plan.place(&runs[*run].key.setting, *index as u32).to_string())
-            })
-            .add("met by", "events_met events events_met_unnoticed", |(run, index)| {
-                met(supplement.exposure[*run][*index], runs[*run].events.len())
-            })
-            .sheet;
+    let sheet = Columns::of_runs(study, &|run| {
+        (0..study.metrics[run].faults.faults.len())
+            .map(|it| (run, it))
+            .collect()
+    })
+    .add("fault", "fault", |it| Cell::text(&row(it).text))
+    .add("ordered to", "nodes_ordered", |it| Cell::whole(row(it).ordered))
+    .add("took effect at", "nodes_affected", |it| {
+        Cell::maybe(row(it).applied, Cell::whole)
+    })
+    .add("evidence", "evidence", |it| Cell::text(&row(it).evidence))
+    .add("happened", "happened", |it| {
+        if row(it).happened {
+            Cell::text("yes")
+        } else {
+            Cell::text("no").shown_as("NO")
+        }
+    })
+    .add("place", "place", |(run, index)| {
+        Cell::text(&plan.place(&runs[*run].key.setting, *index as u32).to_string())
+    })
+    .add("met by", "events_met events events_met_unnoticed", |(run, index)| {
+        met(supplement.exposure[*run][*index], runs[*run].events.len())
+    })
+    .sheet;
 
     if sheet.values.is_empty() {
         let plan = &plan.plan;
-        let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
+        let networks = plan
+            .settings
+            .iter()
+            .filter_map(|setting| setting.network.as_ref())
+            .chain(&plan.network);
         let networks: Vec<String> = networks.map(ToString::to_string).collect();
         page.text(&match networks.as_slice() {
             [] => "The plan has no faults.".to_owned(),
@@ -83,8 +96,15 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
 
 /// Returns a cell that says how many of a run's `events` met a fault, that is, spread while it was in effect.
 fn met(exposure: Exposure, events: usize) -> Cell {
-    let note = exposure.unnoticed.map(|count| format!(", {count} before all nodes knew of it")).unwrap_or_default();
-    let values: Vec<f64> = [exposure.met, events].into_iter().chain(exposure.unnoticed).map(|it| it as f64).collect();
+    let note = exposure
+        .unnoticed
+        .map(|count| format!(", {count} before all nodes knew of it"))
+        .unwrap_or_default();
+    let values: Vec<f64> = [exposure.met, events]
+        .into_iter()
+        .chain(exposure.unnoticed)
+        .map(|it| it as f64)
+        .collect();
     Cell::new(format!("{} of {events} events{note}", exposure.met), &values)
 }
 
@@ -92,19 +112,25 @@ fn met(exposure: Exposure, events: usize) -> Cell {
 fn losses(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.loss.into_iter().collect())
         .add("tried", "datagrams_tried", |it| Cell::count(it.trials))
-        .add("expected lost", "expected_lost", |it| Cell::new(format!("{:.1}", it.expected), &[it.expected]))
+        .add("expected lost", "expected_lost", |it| {
+            Cell::new(format!("{:.1}", it.expected), &[it.expected])
+        })
         .add("lost", "lost", |it| Cell::count(it.dropped))
         .add("asked", "asked_percent", |it| {
             let percent = it.expected / it.trials as f64 * 100.0;
             Cell::new(format!("{percent:.2} %"), &[percent])
         })
-        .add("realised", "realised_percent", |it| Cell::percent(it.dropped, it.trials))
+        .add("realised", "realised_percent", |it| {
+            Cell::percent(it.dropped, it.trials)
+        })
         .add("95 % interval", "low_percent high_percent", |it| {
             let low = it.interval.low * 100.0;
             let high = it.interval.high * 100.0;
             Cell::new(format!("{low:.2} to {high:.2} %"), &[low, high])
         })
-        .add("z", "z", |it| Cell::maybe(it.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z])))
+        .add("z", "z", |it| {
+            Cell::maybe(it.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z]))
+        })
         .sheet;
 
     let text = "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what \
@@ -116,10 +142,14 @@ fn losses(study: &Study, page: &mut Page) {
 fn delays(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.delay.into_iter().collect())
         .add("delayed", "datagrams_delayed", |it| Cell::count(it.delayed))
-        .add("mean configured ms", "configured_mean_ms", |it| Cell::optional(it.asked_ms.map(|(mean, _)| mean)))
+        .add("mean configured ms", "configured_mean_ms", |it| {
+            Cell::optional(it.asked_ms.map(|(mean, _)| mean))
+        })
         .add("mean ms", "mean_ms", |it| Cell::number(it.mean_ms))
         .add("95 % interval", "low_ms high_ms", |it| Cell::interval(it.interval))
-        .add("sd configured ms", "configured_sd_ms", |it| Cell::optional(it.asked_ms.map(|(_, sd)| sd)))
+        .add("sd configured ms", "configured_sd_ms", |it| {
+            Cell::optional(it.asked_ms.map(|(_, sd)| sd))
+        })
         .add("sd ms", "sd_ms", |it| Cell::number(it.sd_ms))
         .add("timer late ms", "timer_late_ms", |it| Cell::number(it.late_ms))
         .sheet;
@@ -132,12 +162,15 @@ fn delays(study: &Study, page: &mut Page) {
 /// Adds the table of the queues at the nodes whose bandwidth was limited.
 fn queues(study: &Study, extras: &Extras, page: &mut Page) {
     let experiment = &study.experiment;
-    let sheet =
-        Columns::of_runs(study, &|run| Queued::of(experiment, extras, &experiment.runs[run]).into_iter().collect())
-            .add("passed", "datagrams_passed", |it| Cell::count(it.passed))
-            .add("dropped, queue full", "datagrams_dropped", |it| Cell::count(it.dropped))
-            .add("mean wait ms", "mean_wait_ms", |it| Cell::optional(it.wait_ms()))
-            .sheet;
+    let sheet = Columns::of_runs(study, &|run| {
+        Queued::of(experiment, extras, &experiment.runs[run])
+            .into_iter()
+            .collect()
+    })
+    .add("passed", "datagrams_passed", |it| Cell::count(it.passed))
+    .add("dropped, queue full", "datagrams_dropped", |it| Cell::count(it.dropped))
+    .add("mean wait ms", "mean_wait_ms", |it| Cell::optional(it.wait_ms()))
+    .sheet;
 
     page.explained(
         "Bandwidth",
@@ -149,16 +182,27 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
 
 /// Adds the table of the frames that the reflector handled, and of the delay that it added.
 fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
-    let counters = |run: usize| extras.reflected.get(&study.experiment.runs[run].index).map(|it| &it.counters);
+    let counters = |run: usize| {
+        extras
+            .reflected
+            .get(&study.experiment.runs[run].index)
+            .map(|it| &it.counters)
+    };
     let count = |value: Option<&u64>| Cell::maybe(value.copied(), Cell::count);
     let micros = |value: Option<&u64>| Cell::optional(value.map(|ns| *ns as f64 / 1e3));
 
     let sheet = Columns::of_runs(study, &|run| counters(run).into_iter().collect())
         .add("frames", "frames", |it| count(it.get("frames")))
-        .add("lost by the reflector", "frames_lost", |it| count(it.get("frames_dropped")))
-        .add("late, median µs", "late_median_us", |it| micros(it.get("lateness_median_ns")))
+        .add("lost by the reflector", "frames_lost", |it| {
+            count(it.get("frames_dropped"))
+        })
+        .add("late, median µs", "late_median_us", |it| {
+            micros(it.get("lateness_median_ns"))
+        })
         .add("late, 99 % µs", "late_p99_us", |it| micros(it.get("lateness_p99_ns")))
-        .add("unjudged packets", "unjudged_packets", |it| count(it.get("unjudged_packets")))
+        .add("unjudged packets", "unjudged_packets", |it| {
+            count(it.get("unjudged_packets"))
+        })
         .sheet;
 
     let text = "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it \
@@ -178,22 +222,32 @@ fn applications(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &orders)
         .add("node", "node", |it| Cell::text(&it.0.target))
         .add("fault", "fault", |it| Cell::text(&it.0.text))
-        .add("ms after the run's start", "after_start_ms", |it| Cell::new(significant(it.1), &[it.1]))
+        .add("ms after the run's start", "after_start_ms", |it| {
+            Cell::new(significant(it.1), &[it.1])
+        })
         .sheet;
     page.explained("Ordered by applications", "", "application-faults", sheet);
 }
 
 /// Adds the table with all counters of the fault shim.
 fn drops(study: &Study, page: &mut Page) {
-    let counts = |run: usize| Some(&study.metrics[run].faults).filter(|it| it.nodes > 0).map(|it| it.counts);
+    let counts = |run: usize| {
+        Some(&study.metrics[run].faults)
+            .filter(|it| it.nodes > 0)
+            .map(|it| it.counts)
+    };
     let sheet = Columns::of_runs(study, &|run| counts(run).into_iter().collect())
         .add("judged out", "judged_out", |it| Cell::count(it.judged_out))
         .add("judged in", "judged_in", |it| Cell::count(it.judged_in))
         .add("lost", "lost", |it| Cell::count(it.loss_dropped))
         .add("next dropped", "next_dropped", |it| Cell::count(it.next_dropped))
         .add("dropped asleep", "dropped_asleep", |it| Cell::count(it.sleep_dropped))
-        .add("dropped at a partition", "dropped_at_partition", |it| Cell::count(it.partition_dropped))
-        .add("too many delayed", "too_many_delayed", |it| Cell::count(it.queue_dropped))
+        .add("dropped at a partition", "dropped_at_partition", |it| {
+            Cell::count(it.partition_dropped)
+        })
+        .add("too many delayed", "too_many_delayed", |it| {
+            Cell::count(it.queue_dropped)
+        })
         .add("delayed", "delayed", |it| Cell::count(it.delayed))
         .sheet;
 

@@ -11,7 +11,11 @@ pub const NEVER: &str = "not reached";
 /// Formats milliseconds with about three significant digits, or as "not reached" if the time is infinite.
 #[must_use]
 pub fn ms(value: f64) -> String {
-    if value.is_infinite() { NEVER.to_owned() } else { significant(value) }
+    if value.is_infinite() {
+        NEVER.to_owned()
+    } else {
+        significant(value)
+    }
 }
 
 /// Formats a number with about three significant digits.
@@ -35,7 +39,13 @@ pub fn significant(value: f64) -> String {
 /// Formats an interval in brackets.
 #[must_use]
 pub fn interval(interval: Interval) -> String {
-    let end = |value: f64| if value.is_infinite() { "∞".to_owned() } else { significant(value) };
+    let end = |value: f64| {
+        if value.is_infinite() {
+            "∞".to_owned()
+        } else {
+            significant(value)
+        }
+    };
     format!("[{}, {}]", end(interval.low), end(interval.high))
 }
 

@@ -26,7 +26,9 @@ const SHARE_WORDS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 /// Returns each cluster size of `setting` with the summary of its times to inform one share of the nodes.
 fn points(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
     let sizes = by_size(&study.experiment, &setting.runs);
-    sizes.filter_map(|(size, places)| Some((size, summary(study, places, share)?))).collect()
+    sizes
+        .filter_map(|(size, places)| Some((size, summary(study, places, share)?)))
+        .collect()
 }
 
 /// Summarises the times to inform one share of the nodes, over the events of the runs whose indices are `places`.
@@ -37,7 +39,11 @@ fn summary(study: &Study, places: &[usize], share: usize) -> Option<Summary> {
     }
 
     let label = format!("analysis/pooled/{}/{}", places.first()?, SHARE_NAMES[share]);
-    summarise(&pooled(&study.metrics, places, share), study.experiment.manifest.seed, &label)
+    summarise(
+        &pooled(&study.metrics, places, share),
+        study.experiment.manifest.seed,
+        &label,
+    )
 }
 
 /// Returns the number of events in the runs whose indices are `places`.
@@ -73,9 +79,14 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
         page.heading(3, &format!("Growth, setting \"{label}\""));
 
         let is_hearsay = extras.program(&setting.name).is_none();
-        let note = if is_hearsay { prediction_note(setting) } else { String::new() };
-        let counts: Vec<usize> =
-            by_size(&study.experiment, &setting.runs).map(|(_, places)| events(study, places)).collect();
+        let note = if is_hearsay {
+            prediction_note(setting)
+        } else {
+            String::new()
+        };
+        let counts: Vec<usize> = by_size(&study.experiment, &setting.runs)
+            .map(|(_, places)| events(study, places))
+            .collect();
 
         if counts.len() > 1 {
             let panels: Vec<Panel> = (0..4)
@@ -85,15 +96,27 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
                     fits: setting.fits[share].clone(),
                     theory: setting.prediction.as_ref().map_or_else(
                         |_| Vec::new(),
-                        |prediction| prediction.sizes.iter().map(|size| (size.size, size.medians_ms[share])).collect(),
+                        |prediction| {
+                            prediction
+                                .sizes
+                                .iter()
+                                .map(|size| (size.size, size.medians_ms[share]))
+                                .collect()
+                        },
                     ),
                 })
                 .collect();
 
             let name = format!("scaling-{}", setting.slug);
             let events = events_in_words(counts.iter().copied());
-            let figure = Scaling { name: &name, setting: &label, panels: &panels, events: &events, theory_note: &note }
-                .figure()?;
+            let figure = Scaling {
+                name: &name,
+                setting: &label,
+                panels: &panels,
+                events: &events,
+                theory_note: &note,
+            }
+            .figure()?;
             page.figure(figure);
         }
 
@@ -111,7 +134,11 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
                 let line =
                     |setting: &SettingStudy| (setting_label(study, &setting.name), points(study, setting, share));
                 let lines: Vec<SettingLine> = part.iter().map(line).collect();
-                page.figure(settings(&format!("settings-{}{suffix}", SHARE_NAMES[share]), SHARE_WORDS[share], &lines)?);
+                page.figure(settings(
+                    &format!("settings-{}{suffix}", SHARE_NAMES[share]),
+                    SHARE_WORDS[share],
+                    &lines,
+                )?);
             }
         }
     }
@@ -121,7 +148,13 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
 
 /// Returns the table of a setting's median times to each share of the nodes, with a row for each cluster size.
 fn times(study: &Study, setting: &SettingStudy) -> Sheet {
-    let row = |(size, places)| (size, events(study, places), [0, 1, 2, 3].map(|share| summary(study, places, share)));
+    let row = |(size, places)| {
+        (
+            size,
+            events(study, places),
+            [0, 1, 2, 3].map(|share| summary(study, places, share)),
+        )
+    };
     let mut columns = Columns::of(by_size(&study.experiment, &setting.runs).map(row).collect())
         .add("N", "size", |it| Cell::whole(it.0 as usize))
         .add("", "setting", |_| Cell::text(&setting.name))
@@ -129,21 +162,27 @@ fn times(study: &Study, setting: &SettingStudy) -> Sheet {
 
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
-            .add(&format!("{name} ms"), &format!("{name}_ms"), |it| Cell::optional(it.2[share].map(|it| it.median)))
+            .add(&format!("{name} ms"), &format!("{name}_ms"), |it| {
+                Cell::optional(it.2[share].map(|it| it.median))
+            })
             .add("95 % interval", &format!("{name}_low_ms {name}_high_ms"), |it| {
                 Cell::maybe(it.2[share], |summary| Cell::interval(summary.interval))
             });
     }
 
     columns
-        .add("never reached 100 %", "events_incomplete", |it| Cell::maybe(it.2[3], |it| Cell::whole(it.censored)))
+        .add("never reached 100 %", "events_incomplete", |it| {
+            Cell::maybe(it.2[3], |it| Cell::whole(it.censored))
+        })
         .sheet
 }
 
 /// Returns the table of a setting's fitted coefficients, with a row for each share and growth law.
 fn fits(setting: &SettingStudy) -> Sheet {
-    let fitted =
-        SHARE_NAMES.into_iter().zip(&setting.fits).filter_map(|(name, fits)| Some((name, fits.as_ref().ok()?)));
+    let fitted = SHARE_NAMES
+        .into_iter()
+        .zip(&setting.fits)
+        .filter_map(|(name, fits)| Some((name, fits.as_ref().ok()?)));
     let rows =
         fitted.flat_map(|(name, fits)| [(name, &fits.log, -fits.delta_aic), (name, &fits.loglog, fits.delta_aic)]);
 
@@ -183,7 +222,11 @@ fn verdicts(setting: &SettingStudy, page: &mut Page) {
     }
 
     // A reason that holds for all four shares is given once.
-    let mut said: Vec<String> = setting.fits.iter().filter_map(|fits| fits.as_ref().err().cloned()).collect();
+    let mut said: Vec<String> = setting
+        .fits
+        .iter()
+        .filter_map(|fits| fits.as_ref().err().cloned())
+        .collect();
     said.dedup();
     if said.len() == 1 && setting.fits.iter().all(Result::is_err) {
         page.text(&said[0]);
@@ -241,7 +284,14 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
             })
             .add("p-value", &format!("{name}_p"), |it| {
                 let (_, p) = it.tests[share];
-                Cell::new(if p < 0.001 { "<0.001".to_owned() } else { format!("{p:.3}") }, &[p])
+                Cell::new(
+                    if p < 0.001 {
+                        "<0.001".to_owned()
+                    } else {
+                        format!("{p:.3}")
+                    },
+                    &[p],
+                )
             });
     }
 
@@ -256,12 +306,21 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
 /// Returns an empty string if there is no prediction.
 #[must_use]
 pub fn agreement(setting: &SettingStudy) -> String {
-    let Some(size) = setting.prediction.as_ref().ok().and_then(|prediction| prediction.sizes.last()) else {
+    let Some(size) = setting
+        .prediction
+        .as_ref()
+        .ok()
+        .and_then(|prediction| prediction.sizes.last())
+    else {
         return String::new();
     };
 
     let (_, p) = size.tests[2];
-    let p = if p < 0.001 { "p < 0.001".to_owned() } else { format!("p = {p:.3}") };
+    let p = if p < 0.001 {
+        "p < 0.001".to_owned()
+    } else {
+        format!("p = {p:.3}")
+    };
     format!(
         " Theory without fitted parameters has a median t99 of {} ms at N = {} ({p}).",
         ms(size.medians_ms[2]),
@@ -282,7 +341,11 @@ pub fn law(setting: &SettingStudy) -> String {
                 Conclusion::CannotTell => format!("{sizes} cannot tell log N from log log N (t99)."),
                 Conclusion::TooClose => format!("On {sizes} log N and log log N fit t99 about equally well."),
                 Conclusion::Prefers(law) => {
-                    format!("On {sizes} t99 fits {} better (AIC by {:.1}).", law.name(), fits.delta_aic.abs())
+                    format!(
+                        "On {sizes} t99 fits {} better (AIC by {:.1}).",
+                        law.name(),
+                        fits.delta_aic.abs()
+                    )
                 }
             }
         }

@@ -31,7 +31,11 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     );
 
     let anchors = anchors(report);
-    let first = report.blocks.iter().position(|block| matches!(block, Block::Heading(2, _))).unwrap_or(0);
+    let first = report
+        .blocks
+        .iter()
+        .position(|block| matches!(block, Block::Heading(2, _)))
+        .unwrap_or(0);
 
     let warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
     let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
@@ -39,10 +43,17 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let mut groups = vec![
         (
             &warnings,
-            format!("<details class=\"more\"><summary>More warnings: {}</summary>", warnings.len()),
+            format!(
+                "<details class=\"more\"><summary>More warnings: {}</summary>",
+                warnings.len()
+            ),
             "</details>",
         ),
-        (&appendix, format!("<details class=\"appendix\"><summary>{APPENDIX}</summary>"), "</details>"),
+        (
+            &appendix,
+            format!("<details class=\"appendix\"><summary>{APPENDIX}</summary>"),
+            "</details>",
+        ),
     ];
     for row in &layout.beside {
         let class = if row.len() % 3 == 0 { "beside three" } else { "beside" };
@@ -96,7 +107,13 @@ fn anchors(report: &Report) -> Vec<Option<String>> {
     report
         .blocks
         .iter()
-        .map(|block| if let Block::Heading(_, text) = block { Some(anchor(text)) } else { None })
+        .map(|block| {
+            if let Block::Heading(_, text) = block {
+                Some(anchor(text))
+            } else {
+                None
+            }
+        })
         .collect()
 }
 
@@ -114,12 +131,24 @@ fn contents(out: &mut String, report: &Report, anchors: &[Option<String>]) {
 fn render_block(out: &mut String, block: &Block, anchor: Option<&str>) {
     let _ = match block {
         Block::Heading(level, text) => {
-            writeln!(out, "<h{level} id=\"{}\">{}</h{level}>", anchor.unwrap_or(""), escape(text))
+            writeln!(
+                out,
+                "<h{level} id=\"{}\">{}</h{level}>",
+                anchor.unwrap_or(""),
+                escape(text)
+            )
         }
         Block::Text(text) => writeln!(out, "<p>{}</p>", escape(text)),
-        Block::Warning(text) => writeln!(out, "<p class=\"warning\"><strong>Warning.</strong> {}</p>", escape(text)),
+        Block::Warning(text) => writeln!(
+            out,
+            "<p class=\"warning\"><strong>Warning.</strong> {}</p>",
+            escape(text)
+        ),
         Block::List(items) => {
-            let items: String = items.iter().map(|item| format!("<li>{}</li>\n", escape(item))).collect();
+            let items: String = items
+                .iter()
+                .map(|item| format!("<li>{}</li>\n", escape(item)))
+                .collect();
             writeln!(out, "<ul>\n{items}</ul>")
         }
         Block::Table(table) => {
@@ -145,7 +174,10 @@ fn render_table(out: &mut String, table: &Table) {
         (false, false) => "",
     };
     let cells = |row: &[String], tag: &str| -> String {
-        row.iter().enumerate().map(|(place, cell)| format!("<{tag}{}>{}</{tag}>", class(place), escape(cell))).collect()
+        row.iter()
+            .enumerate()
+            .map(|(place, cell)| format!("<{tag}{}>{}</{tag}>", class(place), escape(cell)))
+            .collect()
     };
 
     // The keyboard can scroll a wide table only if its container can get the focus.
@@ -247,8 +279,10 @@ mod tests {
     #[test]
     fn equal_headings_get_distinct_anchors_and_level_two_stands_in_the_contents() {
         let heading = |level, text: &str| Block::Heading(level, text.to_owned());
-        let page =
-            render(&Report { title: "t".into(), blocks: vec![heading(2, "A"), heading(3, "b"), heading(2, "A")] });
+        let page = render(&Report {
+            title: "t".into(),
+            blocks: vec![heading(2, "A"), heading(3, "b"), heading(2, "A")],
+        });
 
         assert!(page.contains("<h2 id=\"a\">") && page.contains("<h2 id=\"a-2\">"));
         assert!(page.contains("href=\"#a-2\"") && !page.contains("href=\"#b\""));

@@ -24,9 +24,19 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
     row("seed", manifest.seed.to_string());
     row("backend", manifest.backend.to_string());
     row("version", manifest.version.clone());
-    row("commit", format!("{}{}", manifest.commit, if manifest.dirty { " with local changes" } else { "" }));
+    row(
+        "commit",
+        format!(
+            "{}{}",
+            manifest.commit,
+            if manifest.dirty { " with local changes" } else { "" }
+        ),
+    );
     row("started", manifest.started.clone());
-    row("processor", format!("{}, {} processors", manifest.machine.cpu, manifest.machine.cores));
+    row(
+        "processor",
+        format!("{}, {} processors", manifest.machine.cpu, manifest.machine.cores),
+    );
     row("memory", bytes(manifest.machine.memory_bytes as f64));
     row("kernel", manifest.machine.kernel.clone());
     row("load at the start", manifest.machine.load.clone());
@@ -77,25 +87,56 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     let sizes: Vec<String> = plan.cluster.sizes.iter().map(ToString::to_string).collect();
     row("sizes", sizes.join(", "));
     let events = &plan.events;
-    let has_payload = plan.settings.iter().any(|setting| extras.plan.program(&setting.name).is_none());
-    let payload = if has_payload { format!(", {} bytes each", events.payload_bytes) } else { String::new() };
-    row("events", format!("{} per run{payload}, waited for {}", events.count, events.limit));
+    let has_payload = plan
+        .settings
+        .iter()
+        .any(|setting| extras.plan.program(&setting.name).is_none());
+    let payload = if has_payload {
+        format!(", {} bytes each", events.payload_bytes)
+    } else {
+        String::new()
+    };
+    row(
+        "events",
+        format!("{} per run{payload}, waited for {}", events.count, events.limit),
+    );
 
     // The plan's own protocol is shown only if at least one setting runs Hearsay with it.
     let is_used = |setting: &Setting| {
         extras.program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol
-            && !extras.plan.traffic(&setting.name).is_some_and(|traffic| traffic.exclusive)
+            && !extras
+                .plan
+                .traffic(&setting.name)
+                .is_some_and(|traffic| traffic.exclusive)
     };
-    if let Some(config) = plan.protocol.config().ok().filter(|_| plan.settings.iter().any(is_used)) {
+    if let Some(config) = plan
+        .protocol
+        .config()
+        .ok()
+        .filter(|_| plan.settings.iter().any(is_used))
+    {
         let (_, retired) = event_log::compat::manifest::split_question(plan);
         let removed = retired.into_iter().find(|setting| setting.key == "strategy");
-        let strategy = removed.map_or_else(|| format!("{:?}", config.strategy), |it| format!("{} (removed)", it.value));
-        row("strategy", format!("{strategy}, idle calls {}", if config.idle_calls { "on" } else { "off" }));
+        let strategy = removed.map_or_else(
+            || format!("{:?}", config.strategy),
+            |it| format!("{} (removed)", it.value),
+        );
+        row(
+            "strategy",
+            format!(
+                "{strategy}, idle calls {}",
+                if config.idle_calls { "on" } else { "off" }
+            ),
+        );
         row("gossip interval", format!("{} ms", config.gossip_interval.as_millis()));
         row(
             "probing",
-            format!("every {} ms, timeout {} ms", config.probe_interval.as_millis(), config.probe_timeout.as_millis()),
+            format!(
+                "every {} ms, timeout {} ms",
+                config.probe_interval.as_millis(),
+                config.probe_timeout.as_millis()
+            ),
         );
     }
 
@@ -126,6 +167,13 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
 /// Lists the keys that a protocol sets, with their values, such as `fanout = 4, preset = "lan"`.
 fn keys(protocol: &Protocol) -> String {
     let all = serde_json::to_value(protocol).unwrap_or_default();
-    let given = all.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-    given.map(|(key, value)| format!("{key} = {value}")).collect::<Vec<String>>().join(", ")
+    let given = all
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null());
+    given
+        .map(|(key, value)| format!("{key} = {value}"))
+        .collect::<Vec<String>>()
+        .join(", ")
 }

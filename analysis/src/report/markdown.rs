@@ -88,7 +88,10 @@ mod tests {
 
     #[test]
     fn nothing_that_a_plan_says_becomes_markup() {
-        assert_eq!(escape("a|b *c* <d> [e](f)\n# g"), "a\\|b \\*c\\* &lt;d&gt; \\[e\\](f) \\# g");
+        assert_eq!(
+            escape("a|b *c* <d> [e](f)\n# g"),
+            "a\\|b \\*c\\* &lt;d&gt; \\[e\\](f) \\# g"
+        );
     }
 
     #[test]

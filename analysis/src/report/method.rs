@@ -25,7 +25,11 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
          has been read and has passed the fault models; nothing is stamped at the master. In this log {clocks}. Clock \
          error bound: two stamps of different nodes are off by at most {} ms against each other{}.",
         significant(experiment.clock_error_ns as f64 / 1e6),
-        if experiment.clock_error_ns == 0 { " (one shared clock)" } else { "" }
+        if experiment.clock_error_ns == 0 {
+            " (one shared clock)"
+        } else {
+            ""
+        }
     ));
 
     page.text(&format!(

@@ -74,7 +74,10 @@ impl Table {
     /// Creates a table with these column headings and no rows.
     #[must_use]
     pub fn new(head: &[&str]) -> Self {
-        Self { head: head.iter().map(ToString::to_string).collect(), rows: Vec::new() }
+        Self {
+            head: head.iter().map(ToString::to_string).collect(),
+            rows: Vec::new(),
+        }
     }
 
     /// Adds a row.
@@ -82,7 +85,12 @@ impl Table {
     /// # Panics
     /// Panics if the number of cells differs from the number of columns.
     pub fn row(&mut self, cells: Vec<String>) {
-        assert_eq!(cells.len(), self.head.len(), "a row must have a cell for every head {:?}", self.head);
+        assert_eq!(
+            cells.len(),
+            self.head.len(),
+            "a row must have a cell for every head {:?}",
+            self.head
+        );
         self.rows.push(cells);
     }
 
@@ -91,7 +99,10 @@ impl Table {
     #[must_use]
     pub fn numeric(&self, place: usize) -> bool {
         let number = |cell: &str| {
-            let words = cell.split_whitespace().filter(|word| word.contains(char::is_alphabetic)).count();
+            let words = cell
+                .split_whitespace()
+                .filter(|word| word.contains(char::is_alphabetic))
+                .count();
             let begins = cell.starts_with(|c: char| c.is_ascii_digit() || "+−<∞".contains(c));
             cell.is_empty() || cell == format::NONE || cell == format::NEVER || (begins && words < 2)
         };
@@ -159,7 +170,9 @@ pub(crate) fn write_with(
     };
     put("curves.csv", &|path| export::curves_with(study, path, options.names))?;
     put("times.csv", &|path| export::times_with(study, path, options.names))?;
-    put("departures.csv", &|path| export::departures(study, &supplement.departed, path, options.names))?;
+    put("departures.csv", &|path| {
+        export::departures(study, &supplement.departed, path, options.names)
+    })?;
 
     Ok(page)
 }
@@ -181,7 +194,16 @@ mod tests {
             Table { head: vec![String::new()], rows }.numeric(0)
         };
 
-        assert!(numeric(&["1", "−2.5", "–", "not reached", "<0.001", "3 of 4", "2.4 MB", ""]));
+        assert!(numeric(&[
+            "1",
+            "−2.5",
+            "–",
+            "not reached",
+            "<0.001",
+            "3 of 4",
+            "2.4 MB",
+            ""
+        ]));
         assert!(!numeric(&["1", "two"]));
         assert!(!numeric(&["12 datagrams were dropped"]));
         assert!(!numeric(&["[1, 2]"]));

@@ -30,18 +30,29 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
     let shown: Vec<&Group> = if supplement.compares() {
         largest.into_iter().take(2 * SERIES_MAX).collect()
     } else {
-        [&first[first.len().saturating_sub(SERIES_MAX)..], &largest[1..largest.len().min(1 + SERIES_MAX)]].concat()
+        [
+            &first[first.len().saturating_sub(SERIES_MAX)..],
+            &largest[1..largest.len().min(1 + SERIES_MAX)],
+        ]
+        .concat()
     };
 
     let shown: Vec<Series<'_>> = shown.into_iter().map(series).collect();
-    let all: Vec<Series<'_>> = groups.iter().filter(|group| group.setting < 2 * SERIES_MAX).map(series).collect();
+    let all: Vec<Series<'_>> = groups
+        .iter()
+        .filter(|group| group.setting < 2 * SERIES_MAX)
+        .map(series)
+        .collect();
     Ok(vec![informed(&shown, groups.len())?, times(&all, groups.len())?])
 }
 
 /// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.
 pub(super) fn sheet(supplement: &Supplement) -> Sheet {
     let groups = &supplement.groups;
-    let rows = groups.iter().filter(|group| supplement.band(&group.key).is_some()).count();
+    let rows = groups
+        .iter()
+        .filter(|group| supplement.band(&group.key).is_some())
+        .count();
     let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), rows);
 
     let tail = match groups.iter().filter(|group| group.has_percentile()).count() {
@@ -54,28 +65,51 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
 
     Columns::of(groups.iter().collect())
         .add("N", "size", |it| Cell::whole(it.key.size as usize))
-        .add("setting", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.label))
+        .add("setting", "setting", |it| {
+            Cell::text(&it.key.setting).shown_as(&it.label)
+        })
         .add("all know, ms", "all_know_ms", |it| Cell::number(it.all_know_ms()))
-        .add_if_any("95 % interval", "low_ms high_ms", |it| Cell::maybe(it.interval(), range))
+        .add_if_any("95 % interval", "low_ms high_ms", |it| {
+            Cell::maybe(it.interval(), range)
+        })
         .add(tail, "tail_ms tail_percentile", |it| {
-            Cell::new(ms(it.tail_ms()), &[it.tail_ms(), if it.has_percentile() { 99.0 } else { 100.0 }])
+            Cell::new(
+                ms(it.tail_ms()),
+                &[it.tail_ms(), if it.has_percentile() { 99.0 } else { 100.0 }],
+            )
         })
         .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |it| {
             Cell::maybe(supplement.band(&it.key), |band| range(band.all_know))
         })
-        .add_if_any("band", "band", |it| Cell::maybe(limits(it), |limits| mark(it.all_know_ms(), limits)))
+        .add_if_any("band", "band", |it| {
+            Cell::maybe(limits(it), |limits| mark(it.all_know_ms(), limits))
+        })
         .add("clusters", "clusters", |it| Cell::whole(it.clusters.len()))
         .add("events", "events", |it| Cell::whole(it.events.curves.len()))
-        .add("in time", "in_time_percent", |it| Cell::percent(it.events.in_time, it.events.due))
-        .add("late", "late", |it| Cell::count(it.events.late))
-        .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |it| Cell::maybe(limits(it), range))
-        .add(cost("datagrams/s"), "datagrams_per_s", |it| Cell::optional(it.cost.datagrams_per_second))
-        .add(cost("bytes/s"), "bytes_per_s", |it| Cell::optional(it.cost.bytes_per_second))
-        .add(cost("datagrams/event"), "datagrams_per_event", |it| Cell::optional(it.cost.datagrams_per_event))
-        .add_if_any("messages/event", "messages_per_event", |it| Cell::optional(it.cost.messages_per_event))
-        .add(if supplement.has_programs() { "program" } else { "" }, "program", |it| {
-            Cell::text(it.program.as_deref().unwrap_or("Hearsay"))
+        .add("in time", "in_time_percent", |it| {
+            Cell::percent(it.events.in_time, it.events.due)
         })
+        .add("late", "late", |it| Cell::count(it.events.late))
+        .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |it| {
+            Cell::maybe(limits(it), range)
+        })
+        .add(cost("datagrams/s"), "datagrams_per_s", |it| {
+            Cell::optional(it.cost.datagrams_per_second)
+        })
+        .add(cost("bytes/s"), "bytes_per_s", |it| {
+            Cell::optional(it.cost.bytes_per_second)
+        })
+        .add(cost("datagrams/event"), "datagrams_per_event", |it| {
+            Cell::optional(it.cost.datagrams_per_event)
+        })
+        .add_if_any("messages/event", "messages_per_event", |it| {
+            Cell::optional(it.cost.messages_per_event)
+        })
+        .add(
+            if supplement.has_programs() { "program" } else { "" },
+            "program",
+            |it| Cell::text(it.program.as_deref().unwrap_or("Hearsay")),
+        )
         .add_if_any("finished clusters", "finished_clusters", |it| {
             Cell::maybe(it.partly_finished(), |finished| Cell::whole(finished.count))
         })
@@ -93,7 +127,13 @@ fn has_cost(supplement: &Supplement) -> bool {
 
 /// Returns a cell that shows an interval as "low–high". A negative lower end is raised to 0.
 pub(super) fn range(Interval { low, high }: Interval) -> Cell {
-    let end = |value: f64| if value.is_finite() { significant(value.max(0.0)) } else { "∞".to_owned() };
+    let end = |value: f64| {
+        if value.is_finite() {
+            significant(value.max(0.0))
+        } else {
+            "∞".to_owned()
+        }
+    };
     Cell::new(format!("{}–{}", end(low), end(high)), &[low.max(0.0), high])
 }
 
@@ -121,7 +161,9 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     );
 
     if groups.iter().all(|group| group.clusters.len() < CLUSTERS_MIN) {
-        text.push_str(&format!("An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "));
+        text.push_str(&format!(
+            "An interval needs {CLUSTERS_MIN} clusters or more (the plan's key repeat). "
+        ));
     } else {
         text.push_str("The interval is Student's, over the clusters. ");
     }
@@ -137,7 +179,11 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
         text.push_str("Messages are those of all nodes together. ");
     }
 
-    let clusters = groups.iter().filter_map(|group| supplement.band(&group.key)).map(|band| band.clusters.len()).min();
+    let clusters = groups
+        .iter()
+        .filter_map(|group| supplement.band(&group.key))
+        .map(|band| band.clusters.len())
+        .min();
     text + &match (&supplement.simulated, clusters) {
         (Err(absent), _) => absent.to_string(),
         (Ok(_), None) => {

@@ -53,7 +53,9 @@ impl Page {
 
     /// Adds figures that stand side by side.
     pub(crate) fn beside(&mut self, figures: Vec<Figure>) {
-        self.layout.beside.push(self.blocks.len()..self.blocks.len() + figures.len());
+        self.layout
+            .beside
+            .push(self.blocks.len()..self.blocks.len() + figures.len());
         self.blocks.extend(figures.into_iter().map(Block::Figure));
     }
 
@@ -63,7 +65,10 @@ impl Page {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
             let head = sheet.names.into_iter().map(Value::Text).collect();
-            self.files.entry(path.clone()).or_insert_with(|| vec![head]).extend(sheet.values);
+            self.files
+                .entry(path.clone())
+                .or_insert_with(|| vec![head])
+                .extend(sheet.values);
 
             self.layout.files.insert(self.blocks.len(), path);
             self.blocks.push(Block::Table(sheet.table));
@@ -73,8 +78,10 @@ impl Page {
     /// Adds a table below a heading and a text, unless it has no rows. An empty heading or text is left out.
     pub(crate) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
-            self.blocks.extend((!heading.is_empty()).then(|| Block::Heading(3, heading.to_owned())));
-            self.blocks.extend((!text.is_empty()).then(|| Block::Text(text.to_owned())));
+            self.blocks
+                .extend((!heading.is_empty()).then(|| Block::Heading(3, heading.to_owned())));
+            self.blocks
+                .extend((!text.is_empty()).then(|| Block::Text(text.to_owned())));
             self.table(name, sheet);
         }
     }
@@ -104,12 +111,16 @@ impl Page {
         let put = |name: &str, text: String| {
             let path = folder.join(name);
             let made = fs::create_dir_all(path.parent().unwrap_or(folder));
-            made.and_then(|()| fs::write(&path, text)).map_err(|source| io(&path, source)).map(|()| path)
+            made.and_then(|()| fs::write(&path, text))
+                .map_err(|source| io(&path, source))
+                .map(|()| path)
         };
 
         for (name, rows) in &self.files {
-            let written: Vec<Vec<String>> =
-                rows.iter().map(|row| row.iter().map(|value| value.written(options.names)).collect()).collect();
+            let written: Vec<Vec<String>> = rows
+                .iter()
+                .map(|row| row.iter().map(|value| value.written(options.names)).collect())
+                .collect();
             put(name, event_log::sheet::write(&written))?;
         }
 
@@ -130,8 +141,14 @@ fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
     let page = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
 
     // The Markdown links only to the SVG of a figure, so that link also stands for its PNG.
-    for (part, linked, extension) in [("plots", "svg", "svg"), ("plots", "svg", "png"), ("tables", "csv", "csv")] {
-        let Ok(entries) = fs::read_dir(folder.join(part)) else { continue };
+    for (part, linked, extension) in [
+        ("plots", "svg", "svg"),
+        ("plots", "svg", "png"),
+        ("tables", "csv", "csv"),
+    ] {
+        let Ok(entries) = fs::read_dir(folder.join(part)) else {
+            continue;
+        };
         for entry in entries {
             let path = entry?.path();
             let link = format!("]({part}/{}.{linked})", path.file_stem().unwrap_or_default().display());

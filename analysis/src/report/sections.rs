@@ -29,7 +29,10 @@ use crate::study::{Study, by_size, pooled};
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(study: &Study) -> Result<Report, PlotError> {
-    Ok(Report { title: title(study), blocks: page(study, &Supplement::plain(study))?.blocks })
+    Ok(Report {
+        title: title(study),
+        blocks: page(study, &Supplement::plain(study))?.blocks,
+    })
 }
 
 pub(super) fn title(study: &Study) -> String {
@@ -107,9 +110,17 @@ pub fn run_name(run: &Run) -> String {
 /// Same as [`run_name`], but with the setting's label instead of its name, and with the run's number if other runs have
 /// the same size and setting.
 pub(super) fn run_label(study: &Study, run: &Run) -> String {
-    let is_repeated = study.experiment.runs.iter().any(|other| other.key == run.key && other.index != run.index);
+    let is_repeated = study
+        .experiment
+        .runs
+        .iter()
+        .any(|other| other.key == run.key && other.index != run.index);
     let name = format!("N = {} · {}", run.key.size, setting_label(study, &run.key.setting));
-    if is_repeated { format!("{name} · run {}", run.index) } else { name }
+    if is_repeated {
+        format!("{name} · run {}", run.index)
+    } else {
+        name
+    }
 }
 
 /// Returns the label under which the report shows the setting called `name`.
@@ -126,7 +137,9 @@ pub fn headline(study: &Study) -> Table {
 /// Returns the headline numbers of each run.
 pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
-    let runs: Vec<_> = runs.map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run))).collect();
+    let runs: Vec<_> = runs
+        .map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run)))
+        .collect();
 
     let mut columns = Columns::of(runs)
         .add("", "run", |(run, ..)| Cell::whole(run.index as usize))
@@ -150,17 +163,31 @@ pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
 
     let traffic = |it: &RunMetrics, of: fn(TrafficSummary) -> Option<f64>| Cell::optional(it.traffic.and_then(of));
     columns
-        .add("datagrams per node and s", "datagrams_per_s", |it| traffic(it.1, |it| Some(it.datagrams_per_second)))
-        .add("bytes per node and s", "bytes_per_s", |it| traffic(it.1, |it| Some(it.bytes_per_second)))
-        .add("datagrams per node and event", "datagrams_per_event", |it| traffic(it.1, |it| it.datagrams_per_event))
-        .add("bytes per node and event", "bytes_per_event", |it| traffic(it.1, |it| it.bytes_per_event))
+        .add("datagrams per node and s", "datagrams_per_s", |it| {
+            traffic(it.1, |it| Some(it.datagrams_per_second))
+        })
+        .add("bytes per node and s", "bytes_per_s", |it| {
+            traffic(it.1, |it| Some(it.bytes_per_second))
+        })
+        .add("datagrams per node and event", "datagrams_per_event", |it| {
+            traffic(it.1, |it| it.datagrams_per_event)
+        })
+        .add("bytes per node and event", "bytes_per_event", |it| {
+            traffic(it.1, |it| it.bytes_per_event)
+        })
         .add("crashes found", "crashes_found crashes", |(run, it, _)| {
-            Cell::maybe(detection::of(extras, run, it), |it| Cell::share(it.crashes_found(), it.crashes.len()))
+            Cell::maybe(detection::of(extras, run, it), |it| {
+                Cell::share(it.crashes_found(), it.crashes.len())
+            })
         })
         .add("false deaths", "false_deaths", |(run, it, _)| {
-            Cell::maybe(detection::of(extras, run, it), |it| Cell::whole(it.false_deaths_awake()))
+            Cell::maybe(detection::of(extras, run, it), |it| {
+                Cell::whole(it.false_deaths_awake())
+            })
         })
-        .add("in time", "in_time_percent", |(.., timely)| Cell::percent(timely.in_time, timely.due))
+        .add("in time", "in_time_percent", |(.., timely)| {
+            Cell::percent(timely.in_time, timely.due)
+        })
         .add("late", "late", |(.., timely)| Cell::whole(timely.late as usize))
         .sheet
 }
@@ -186,7 +213,10 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
     let sum = |of: fn(&RunMetrics) -> u64| metrics.iter().map(of).sum::<u64>();
-    let once = with_events.iter().filter(|metrics| metrics.delivery.exactly_once()).count();
+    let once = with_events
+        .iter()
+        .filter(|metrics| metrics.delivery.exactly_once())
+        .count();
 
     let mut lines = vec![format!(
         "Exactly once: in {once} of {} runs with events every event reached every node that was expected exactly once. \
@@ -204,7 +234,11 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
         if let (Some(first), Some(last)) = (sizes.first(), sizes.last()) {
             let time = |(_, places): &(u32, &[usize]), share: usize| {
                 or_none(median(&pooled(metrics, places, share)), |median| {
-                    if median.is_finite() { format!("{} ms", ms(median)) } else { NEVER.to_owned() }
+                    if median.is_finite() {
+                        format!("{} ms", ms(median))
+                    } else {
+                        NEVER.to_owned()
+                    }
                 })
             };
             let size = |(size, _): &(u32, &[usize])| *size;

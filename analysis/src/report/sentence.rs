@@ -36,26 +36,47 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     };
 
     if first.len() > 1 && smallest.all_know_ms().is_finite() {
-        let verb = if largest.all_know_ms().is_finite() { "and" } else { "but did not reach" };
+        let verb = if largest.all_know_ms().is_finite() {
+            "and"
+        } else {
+            "but did not reach"
+        };
         text.push_str(&format!(" reached {} {verb} {}", outcome(smallest), outcome(largest)));
     } else {
         text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
     }
 
     let is_faster = |other: &&&Group| supplement.compares() && other.all_know_ms() < largest.all_know_ms();
-    for other in others.first().filter(is_faster).into_iter().chain(others.last().filter(|it| !is_faster(it))) {
-        text.push_str(&format!("; under {} it {} {}", name(other), verb(other), outcome(other)));
+    for other in others
+        .first()
+        .filter(is_faster)
+        .into_iter()
+        .chain(others.last().filter(|it| !is_faster(it)))
+    {
+        text.push_str(&format!(
+            "; under {} it {} {}",
+            name(other),
+            verb(other),
+            outcome(other)
+        ));
     }
 
     let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
     let in_time = sum(|group| group.events.in_time);
     let due = sum(|group| group.events.due);
     if in_time < due {
-        text.push_str(&format!("; {} of {} deliveries were in time", count(in_time), count(due)));
+        text.push_str(&format!(
+            "; {} of {} deliveries were in time",
+            count(in_time),
+            count(due)
+        ));
     }
     let lost = sum(|group| group.lost_to_sleepers);
     if lost > 0 {
-        text.push_str(&format!("; nodes that slept never got {} of their deliveries", count(lost)));
+        text.push_str(&format!(
+            "; nodes that slept never got {} of their deliveries",
+            count(lost)
+        ));
     }
 
     text + "." + &incomplete(groups)
@@ -67,7 +88,11 @@ fn incomplete(groups: &[Group]) -> String {
     let part = |sizes: &&[Group]| {
         let unfinished: usize = sizes.iter().map(Group::unfinished).sum();
         let events: usize = sizes.iter().map(|group| group.events.curves.len()).sum();
-        let under = if settings.len() > 1 { format!(" under \"{}\"", sizes[0].label) } else { String::new() };
+        let under = if settings.len() > 1 {
+            format!(" under \"{}\"", sizes[0].label)
+        } else {
+            String::new()
+        };
         (unfinished > 0).then(|| format!("{unfinished} of {events} events{under}"))
     };
 
@@ -77,7 +102,11 @@ fn incomplete(groups: &[Group]) -> String {
         parts.push(format!("and events under {more} more settings"));
     }
 
-    if parts.is_empty() { String::new() } else { format!(" The spread was incomplete for {}.", parts.join(", ")) }
+    if parts.is_empty() {
+        String::new()
+    } else {
+        format!(" The spread was incomplete for {}.", parts.join(", "))
+    }
 }
 
 /// Returns the setting in quotes, with its program.
@@ -87,7 +116,11 @@ fn name(group: &Group) -> String {
 }
 
 fn verb(group: &Group) -> &'static str {
-    if group.all_know_ms().is_finite() { "reached" } else { "did not reach" }
+    if group.all_know_ms().is_finite() {
+        "reached"
+    } else {
+        "did not reach"
+    }
 }
 
 /// Describes the nodes that the median event had to reach and its time, followed by the time of the slowest event or
@@ -95,7 +128,11 @@ fn verb(group: &Group) -> &'static str {
 fn outcome(group: &Group) -> String {
     let size = group.key.size;
     let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
-    let nodes = if are_all_due { format!("all {size} nodes") } else { format!("all awake nodes of {size}") };
+    let nodes = if are_all_due {
+        format!("all {size} nodes")
+    } else {
+        format!("all awake nodes of {size}")
+    };
 
     if let Some(finished) = group.partly_finished() {
         let clusters = group.clusters.len();
@@ -109,7 +146,10 @@ fn outcome(group: &Group) -> String {
     }
 
     let name = if group.has_percentile() { "99 %" } else { "slowest" };
-    let tail =
-        if group.tail_ms().is_finite() { format!("{} ms", ms(group.tail_ms())) } else { "unfinished".to_owned() };
+    let tail = if group.tail_ms().is_finite() {
+        format!("{} ms", ms(group.tail_ms()))
+    } else {
+        "unfinished".to_owned()
+    };
     format!("{nodes} in {} ms ({name}: {tail})", ms(group.all_know_ms()))
 }

@@ -41,7 +41,10 @@ pub(crate) struct Cell {
 impl Cell {
     /// Creates a cell that shows `shown` on the page, and has `values` in the CSV file.
     pub(crate) fn new(shown: String, values: &[f64]) -> Self {
-        Self { shown, plain: values.iter().map(|value| Value::Number(plain(*value))).collect() }
+        Self {
+            shown,
+            plain: values.iter().map(|value| Value::Number(plain(*value))).collect(),
+        }
     }
 
     /// Creates a cell without a value, which the page shows as a dash.
@@ -56,7 +59,10 @@ impl Cell {
 
     /// Creates a cell of text, which may come from a user.
     pub(crate) fn text(text: &str) -> Self {
-        Self { shown: text.to_owned(), plain: vec![Value::Text(text.to_owned())] }
+        Self {
+            shown: text.to_owned(),
+            plain: vec![Value::Text(text.to_owned())],
+        }
     }
 
     /// Creates the cell of a small whole number.
@@ -91,7 +97,11 @@ impl Cell {
 
     /// Creates a cell such as "3 of 4", with both numbers in the CSV file. The cell has no value if `whole` is 0.
     pub(crate) fn share(part: usize, whole: usize) -> Self {
-        if whole == 0 { Self::none() } else { Self::new(format!("{part} of {whole}"), &[part as f64, whole as f64]) }
+        if whole == 0 {
+            Self::none()
+        } else {
+            Self::new(format!("{part} of {whole}"), &[part as f64, whole as f64])
+        }
     }
 
     /// Replaces the text on the page, and keeps the values in the CSV file.
@@ -148,10 +158,16 @@ pub(crate) struct Columns<T> {
 impl<T> Columns<T> {
     /// Starts a sheet with a row for each of `items`, and no columns yet.
     pub(crate) fn of(items: Vec<T>) -> Self {
-        let table = Table { head: Vec::new(), rows: vec![Vec::new(); items.len()] };
+        let table = Table {
+            head: Vec::new(),
+            rows: vec![Vec::new(); items.len()],
+        };
         let values = vec![Vec::new(); items.len()];
 
-        Self { items, sheet: Sheet { table, names: Vec::new(), values } }
+        Self {
+            items,
+            sheet: Sheet { table, names: Vec::new(), values },
+        }
     }
 
     /// Starts a sheet whose first column names a run of the experiment. `items` is called with the index of each run of
@@ -220,8 +236,17 @@ mod tests {
         assert_eq!(sheet.table.rows, [["=A1", "[0.333, ∞]"], ["b", "–"]]);
         assert_eq!(sheet.names, ["name", "low_ms", "high_ms", "bytes", "never"]);
 
-        let written: Vec<Vec<String>> =
-            sheet.values.iter().map(|row| row.iter().map(|value| value.written(Names::Escaped)).collect()).collect();
-        assert_eq!(written, [["'=A1", "0.333333333", "inf", "12345678901", ""], ["b", "", "", "12345678901", ""]]);
+        let written: Vec<Vec<String>> = sheet
+            .values
+            .iter()
+            .map(|row| row.iter().map(|value| value.written(Names::Escaped)).collect())
+            .collect();
+        assert_eq!(
+            written,
+            [
+                ["'=A1", "0.333333333", "inf", "12345678901", ""],
+                ["b", "", "", "12345678901", ""]
+            ]
+        );
     }
 }

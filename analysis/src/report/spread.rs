@@ -21,7 +21,10 @@ use crate::study::{SettingStudy, Study, by_size};
 
 /// Returns the curves of all events of the runs whose indices are `places`.
 fn curves(study: &Study, places: &[usize]) -> Vec<Curve> {
-    places.iter().flat_map(|place| study.metrics[*place].curves.iter().cloned()).collect()
+    places
+        .iter()
+        .flat_map(|place| study.metrics[*place].curves.iter().cloned())
+        .collect()
 }
 
 /// Draws several series of curves in one figure. `common` describes what the series share, and `each` is the word for
@@ -32,7 +35,10 @@ fn overlay(
     each: &'static str,
     series: &[(String, RGBColor, Vec<Curve>)],
 ) -> Result<Block, PlotError> {
-    let series = series.iter().map(|(name, color, curves)| (name.clone(), *color, curves.as_slice())).collect();
+    let series = series
+        .iter()
+        .map(|(name, color, curves)| (name.clone(), *color, curves.as_slice()))
+        .collect();
     Overlay { name, common, each, series }.figure().map(Block::Figure)
 }
 
@@ -49,13 +55,25 @@ pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
 
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         let series = sizes.iter().enumerate().map(|(rank, (size, places))| {
-            (format!("N = {size}"), sequential(rank, sizes.len()), curves(study, places))
+            (
+                format!("N = {size}"),
+                sequential(rank, sizes.len()),
+                curves(study, places),
+            )
         });
         let series: Vec<_> = series.collect();
-        page.blocks.push(overlay(format!("spread-{}", setting.slug), format!("setting: {label}"), "size", &series)?);
+        page.blocks.push(overlay(
+            format!("spread-{}", setting.slug),
+            format!("setting: {label}"),
+            "size",
+            &series,
+        )?);
 
         for ((size, places), (_, _, curves)) in sizes.iter().zip(&series) {
-            let name = format!("run-{:02}-n{size}-{}", study.experiment.runs[places[0]].index, setting.slug);
+            let name = format!(
+                "run-{:02}-n{size}-{}",
+                study.experiment.runs[places[0]].index, setting.slug
+            );
             page.figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
         }
     }
@@ -86,18 +104,33 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         plan.application.join(" ")
     ));
 
-    let of_notes = |run: &Run| run.events.iter().map(|event| Curve::of_notes(experiment, run, event)).collect();
+    let of_notes = |run: &Run| {
+        run.events
+            .iter()
+            .map(|event| Curve::of_notes(experiment, run, event))
+            .collect()
+    };
     let notes: Vec<Vec<Curve>> = experiment.runs.iter().map(of_notes).collect();
     let time = |curves: &[Curve], share: f64| {
-        Cell::optional(median(&curves.iter().map(|curve| curve.time_to(share)).collect::<Vec<f64>>()))
+        Cell::optional(median(
+            &curves.iter().map(|curve| curve.time_to(share)).collect::<Vec<f64>>(),
+        ))
     };
 
     let sheet = Columns::of_runs(study, &|run| vec![run])
         .add("notes", "notes", |run| Cell::whole(experiment.runs[*run].notes.len()))
-        .add("agents t50 ms", "agents_t50_ms", |run| time(&study.metrics[*run].curves, 0.5))
-        .add("agents t100 ms", "agents_t100_ms", |run| time(&study.metrics[*run].curves, 1.0))
-        .add("applications t50 ms", "applications_t50_ms", |run| time(&notes[*run], 0.5))
-        .add("applications t100 ms", "applications_t100_ms", |run| time(&notes[*run], 1.0))
+        .add("agents t50 ms", "agents_t50_ms", |run| {
+            time(&study.metrics[*run].curves, 0.5)
+        })
+        .add("agents t100 ms", "agents_t100_ms", |run| {
+            time(&study.metrics[*run].curves, 1.0)
+        })
+        .add("applications t50 ms", "applications_t50_ms", |run| {
+            time(&notes[*run], 0.5)
+        })
+        .add("applications t100 ms", "applications_t100_ms", |run| {
+            time(&notes[*run], 1.0)
+        })
         .sheet;
     page.table("applications", sheet);
 
@@ -124,25 +157,47 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
 /// Splits the settings into parts of at most as many settings as a figure has colours. Returns each part with the
 /// suffix for the file name of its figure: none for the first part, then `-2`, `-3` and so on.
 pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStudy])> {
-    let suffix = |part: usize| if part == 0 { String::new() } else { format!("-{}", part + 1) };
-    study.settings.chunks(QUALITATIVE.len()).enumerate().map(move |(part, settings)| (suffix(part), settings))
+    let suffix = |part: usize| {
+        if part == 0 {
+            String::new()
+        } else {
+            format!("-{}", part + 1)
+        }
+    };
+    study
+        .settings
+        .chunks(QUALITATIVE.len())
+        .enumerate()
+        .map(move |(part, settings)| (suffix(part), settings))
 }
 
 /// Adds figures of each size with the settings side by side.
 fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
     let size = |place: &usize| study.experiment.runs[*place].key.size;
     for (suffix, settings) in parts(study) {
-        let sizes: BTreeSet<u32> = settings.iter().flat_map(|setting| setting.runs.iter().map(size)).collect();
+        let sizes: BTreeSet<u32> = settings
+            .iter()
+            .flat_map(|setting| setting.runs.iter().map(size))
+            .collect();
         for nodes in sizes {
             // Ranks are assigned before filtering, so that a setting keeps its colour in the figure of a size at which
             // another setting has no run.
             let series = settings.iter().enumerate().filter_map(|(rank, setting)| {
                 let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
-                Some((setting_label(study, &setting.name), qualitative(rank), curves(study, places)))
+                Some((
+                    setting_label(study, &setting.name),
+                    qualitative(rank),
+                    curves(study, places),
+                ))
             });
 
             let name = format!("settings-n{nodes}{suffix}");
-            page.blocks.push(overlay(name, format!("N = {nodes}"), "setting", &series.collect::<Vec<_>>())?);
+            page.blocks.push(overlay(
+                name,
+                format!("N = {nodes}"),
+                "setting",
+                &series.collect::<Vec<_>>(),
+            )?);
         }
     }
 
@@ -152,19 +207,24 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
 /// Adds the section on which kinds of message brought the events to the nodes, and over how many hops. It covers only
 /// the settings that ran Hearsay.
 pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
-    let settings: Vec<_> = study.settings.iter().filter(|setting| extras.program(&setting.name).is_none()).collect();
+    let settings: Vec<_> = study
+        .settings
+        .iter()
+        .filter(|setting| extras.program(&setting.name).is_none())
+        .collect();
     let is_hearsay = |run: usize| extras.program(&study.experiment.runs[run].key.setting).is_none();
     if settings.is_empty() {
         return Ok(());
     }
 
     page.heading(2, "How events travelled");
-    let mut columns =
-        Columns::of_runs(study, &|run| is_hearsay(run).then_some(&study.metrics[run].paths).into_iter().collect()).add(
-            "first deliveries",
-            "first_deliveries",
-            |it| Cell::count(it.total()),
-        );
+    let mut columns = Columns::of_runs(study, &|run| {
+        is_hearsay(run)
+            .then_some(&study.metrics[run].paths)
+            .into_iter()
+            .collect()
+    })
+    .add("first deliveries", "first_deliveries", |it| Cell::count(it.total()));
     for (via, name) in VIAS {
         columns = columns.add(name, &format!("{}_percent", slug(name).replace('-', "_")), |it| {
             Cell::percent(it.via.get(&via).copied().unwrap_or(0), it.total())
@@ -172,7 +232,9 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
     }
     let sheet = columns
         .add("hops, mean", "hops_mean", |it| Cell::optional(it.hops_mean()))
-        .add("hops, most", "hops_most", |it| Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize)))
+        .add("hops, most", "hops_most", |it| {
+            Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize))
+        })
         .sheet;
     page.table("paths", sheet);
 
@@ -180,8 +242,14 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
         let sizes = by_size(&study.experiment, &setting.runs).map(|(size, places)| {
             let mut sum = Paths::default();
             for paths in places.iter().map(|place| &study.metrics[*place].paths) {
-                paths.via.iter().for_each(|(via, count)| *sum.via.entry(*via).or_default() += count);
-                paths.hops.iter().for_each(|(hops, count)| *sum.hops.entry(*hops).or_default() += count);
+                paths
+                    .via
+                    .iter()
+                    .for_each(|(via, count)| *sum.via.entry(*via).or_default() += count);
+                paths
+                    .hops
+                    .iter()
+                    .for_each(|(hops, count)| *sum.hops.entry(*hops).or_default() += count);
             }
             (size, sum)
         });

@@ -67,7 +67,10 @@ pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
         out.push_str(&format!("warning: {warning}\n"));
     }
     if warnings.len() > WARNINGS_SHOWN {
-        out.push_str(&format!("warning: the report has {} more\n", warnings.len() - WARNINGS_SHOWN));
+        out.push_str(&format!(
+            "warning: the report has {} more\n",
+            warnings.len() - WARNINGS_SHOWN
+        ));
     }
 
     out
@@ -78,7 +81,13 @@ pub(crate) fn columns(table: &Table) -> String {
     let wide = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..table.head.len())
         .map(|place| {
-            table.rows.iter().map(|row| wide(&row[place])).chain([wide(&table.head[place])]).max().unwrap_or(0)
+            table
+                .rows
+                .iter()
+                .map(|row| wide(&row[place]))
+                .chain([wide(&table.head[place])])
+                .max()
+                .unwrap_or(0)
         })
         .collect();
 
@@ -88,7 +97,11 @@ pub(crate) fn columns(table: &Table) -> String {
             .enumerate()
             .map(|(place, cell)| {
                 let pad = " ".repeat(widths[place] - wide(cell));
-                if table.numeric(place) { format!("{pad}{cell}") } else { format!("{cell}{pad}") }
+                if table.numeric(place) {
+                    format!("{pad}{cell}")
+                } else {
+                    format!("{cell}{pad}")
+                }
             })
             .collect();
         format!("{}\n", cells.join("  ").trim_end())

@@ -44,7 +44,10 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
             experiment.runs.len()
         ));
     } else if experiment.runs.len() < planned {
-        warnings.push(format!("The log has {} runs, the plan has {planned}.", experiment.runs.len()));
+        warnings.push(format!(
+            "The log has {} runs, the plan has {planned}.",
+            experiment.runs.len()
+        ));
     }
 
     if let Err(Absent::Unusable(reason)) = &supplement.simulated {
@@ -72,8 +75,11 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
     let mut warnings = Vec::new();
     for (fault, exposure) in supplement.exposure[first].iter().enumerate() {
         let sum = |of: fn(&Exposure) -> usize| group.runs.iter().map(|run| of(&supplement.exposure[*run][fault])).sum();
-        let others =
-            supplement.exposure[first].iter().filter(|other| other.first_alike == fault).count().saturating_sub(1);
+        let others = supplement.exposure[first]
+            .iter()
+            .filter(|other| other.first_alike == fault)
+            .count()
+            .saturating_sub(1);
 
         let (met, like): (usize, String) = match (sum(|it| it.met), sum(|it| it.met_alike)) {
             // Faults that count together share one warning, which is given for the first of them.
@@ -84,7 +90,11 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
         };
 
         // A fault that never happened has a warning of its own.
-        if group.runs.iter().any(|run| study.metrics[*run].faults.faults[fault].happened) {
+        if group
+            .runs
+            .iter()
+            .any(|run| study.metrics[*run].faults.faults[fault].happened)
+        {
             let remedy = match study.experiment.runs[first].action(fault as u32) {
                 Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => r#""at""#,
                 Some(Action::Crash(_)) => r#""at", "restart" or "repeat""#,
@@ -115,7 +125,9 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     let name = run_label(study, run);
 
     if !run.begun {
-        warnings.push(format!("Run {name} never began: its cluster was not complete when the log ends."));
+        warnings.push(format!(
+            "Run {name} never began: its cluster was not complete when the log ends."
+        ));
     } else {
         match run.outcome {
             Outcome::Complete => {}
@@ -123,7 +135,9 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
                 warnings.push(format!("Run {name} was broken off; what it recorded is analysed."));
             }
             Outcome::Unfinished => {
-                warnings.push(format!("Run {name} has no end in the log; what it recorded is analysed."));
+                warnings.push(format!(
+                    "Run {name} has no end in the log; what it recorded is analysed."
+                ));
             }
         }
     }
@@ -163,7 +177,11 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
         ));
     }
 
-    warnings.extend(run.warnings.iter().map(|text| format!("Run {name}, from the master: {text}")));
+    warnings.extend(
+        run.warnings
+            .iter()
+            .map(|text| format!("Run {name}, from the master: {text}")),
+    );
     warnings
 }
 
@@ -198,7 +216,11 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
         ));
     }
 
-    if let Some(loss) = metrics.faults.loss.filter(|loss| loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX)) {
+    if let Some(loss) = metrics
+        .faults
+        .loss
+        .filter(|loss| loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX))
+    {
         warnings.push(format!(
             "Run {name}: {} datagrams were lost where {:.0} were expected. Chance does not explain that.",
             count(loss.dropped),
@@ -215,12 +237,24 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
 
 /// Returns the text of the warning about an overloaded machine.
 fn of_overload(overload: Overload) -> String {
-    let reads = overload.read_ms.map(|ms| format!("the program took {} ms to respond to a read", significant(ms)));
-    let timers = overload.timer_late_ms.map(|ms| format!("the timers of delays were {} ms late", significant(ms)));
+    let reads = overload
+        .read_ms
+        .map(|ms| format!("the program took {} ms to respond to a read", significant(ms)));
+    let timers = overload
+        .timer_late_ms
+        .map(|ms| format!("the timers of delays were {} ms late", significant(ms)));
     let causes: Vec<String> = reads.into_iter().chain(timers).collect();
 
-    let slow_program = if overload.read_ms.is_some() { ", or the program is slow" } else { "" };
-    let hops = if overload.hops == 1 { "one hop".to_owned() } else { format!("about {} hops", overload.hops) };
+    let slow_program = if overload.read_ms.is_some() {
+        ", or the program is slow"
+    } else {
+        ""
+    };
+    let hops = if overload.hops == 1 {
+        "one hop".to_owned()
+    } else {
+        format!("about {} hops", overload.hops)
+    };
     format!(
         "the machine was overloaded{slow_program}. On average {}. Over {hops} that is a large part of the median \
          event's {} ms. Repeat the run on a quiet machine, or with fewer nodes.",
@@ -232,8 +266,15 @@ fn of_overload(overload: Overload) -> String {
 /// Returns warnings if the reflector, which injects faults in the network, lost frames by itself or let packets bypass
 /// the faults.
 fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
-    let counter =
-        |name| extras.reflected.get(&run.index)?.counters.get(name).filter(|it| **it > 0).map(|it| count(*it));
+    let counter = |name| {
+        extras
+            .reflected
+            .get(&run.index)?
+            .counters
+            .get(name)
+            .filter(|it| **it > 0)
+            .map(|it| count(*it))
+    };
     let faults = run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
     let has_faults = (0..faults).any(|fault| extras.plan.place(&run.key.setting, fault) == Place::Network);
 

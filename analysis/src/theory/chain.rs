@@ -56,7 +56,11 @@ impl Chain {
 
         let mut hit = 0;
         if self.direction != Direction::Pull {
-            let pushes = binomial(informed * u64::from(self.fanout), arrive * uninformed as f64 / (n - 1.0), rng);
+            let pushes = binomial(
+                informed * u64::from(self.fanout),
+                arrive * uninformed as f64 / (n - 1.0),
+                rng,
+            );
             hit = occupied(pushes, uninformed, rng);
         }
 
@@ -88,7 +92,9 @@ impl Chain {
 }
 
 fn binomial(trials: u64, probability: f64, rng: &mut impl Rng) -> u64 {
-    Binomial::new(trials, probability.clamp(0.0, 1.0)).expect("a probability was clamped to 0..=1").sample(rng)
+    Binomial::new(trials, probability.clamp(0.0, 1.0))
+        .expect("a probability was clamped to 0..=1")
+        .sample(rng)
 }
 
 /// Throws `balls` into `bins` at random, and returns the number of distinct bins that were hit. The balls are thrown
@@ -100,7 +106,9 @@ fn occupied(balls: u64, bins: u64, rng: &mut impl Rng) -> u64 {
     }
 
     let mut hit = vec![false; size];
-    (0..balls).filter(|_| !std::mem::replace(&mut hit[below(rng, size)], true)).count() as u64
+    (0..balls)
+        .filter(|_| !std::mem::replace(&mut hit[below(rng, size)], true))
+        .count() as u64
 }
 
 #[cfg(test)]
@@ -138,20 +146,33 @@ mod tests {
 
         for (direction, fanout, nodes, q, reference) in table {
             let mean = mean_rounds(direction, fanout, nodes, q, 1000);
-            assert!((mean - reference).abs() < 0.25, "{direction:?} k={fanout} N={nodes} q={q}: {mean}, {reference}");
+            assert!(
+                (mean - reference).abs() < 0.25,
+                "{direction:?} k={fanout} N={nodes} q={q}: {mean}, {reference}"
+            );
         }
     }
 
     #[test]
     fn two_nodes_need_one_round_of_push_and_a_share_already_reached_needs_none() {
-        let chain = Chain { nodes: 2, fanout: 1, loss: 0.0, direction: Direction::Push };
+        let chain = Chain {
+            nodes: 2,
+            fanout: 1,
+            loss: 0.0,
+            direction: Direction::Push,
+        };
         assert_eq!(chain.rounds_to(1.0, &mut rng(1, "")), Some(1));
         assert_eq!(chain.rounds_to(0.5, &mut rng(1, "")), Some(0));
     }
 
     #[test]
     fn nothing_spreads_when_every_datagram_is_lost() {
-        let chain = Chain { nodes: 10, fanout: 3, loss: 1.0, direction: Direction::PushPull };
+        let chain = Chain {
+            nodes: 10,
+            fanout: 3,
+            loss: 1.0,
+            direction: Direction::PushPull,
+        };
         assert_eq!(chain.round(1, &mut rng(1, "")), 1);
     }
 }

@@ -27,7 +27,9 @@ use phases::{How, Model, Probes};
 /// Returns a sentence for the report that says why the model does not cover this setting.
 pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     if let Some(removed) = event_log::compat::manifest::removed(plan) {
-        return Err(format!("No prediction is drawn: {removed} was removed (see docs/compatibility.md)."));
+        return Err(format!(
+            "No prediction is drawn: {removed} was removed (see docs/compatibility.md)."
+        ));
     }
 
     let config: Config = plan.protocol.config()?;
@@ -94,7 +96,9 @@ const NEGLIGIBLE: f64 = 0.01;
 /// not cover, if the network has any other behaviour.
 fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
     if network.duplicate.value() > 0.0 || !network.reorder.get().is_zero() || network.mtu.is_some() {
-        return Err(format!("the model covers latency and loss, but not the rest of \"{network}\""));
+        return Err(format!(
+            "the model covers latency and loss, but not the rest of \"{network}\""
+        ));
     }
 
     model.loss = network.loss.value();
@@ -111,7 +115,15 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
             let half = |time: Duration| Span::new(time / 2).expect("half of what is at most a day");
             let mean = half(min.get() + max.get());
             let jitter = half(max.get() - min.get());
-            (max.get(), Some(Delay { mean, jitter, distribution: Distribution::Uniform, direction }))
+            (
+                max.get(),
+                Some(Delay {
+                    mean,
+                    jitter,
+                    distribution: Distribution::Uniform,
+                    direction,
+                }),
+            )
         }
         // The distribution has no upper bound, so this takes the value below which 99.9 % of the latencies lie.
         Latency::Lognormal(Lognormal { floor, median, sigma }) => {
@@ -129,7 +141,10 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
     if delay.is_some() {
         return Ok(());
     }
-    Err(format!("the model covers constant, uniform and negligible latencies, but not \"{}\"", network.latency))
+    Err(format!(
+        "the model covers constant, uniform and negligible latencies, but not \"{}\"",
+        network.latency
+    ))
 }
 
 #[cfg(test)]
@@ -150,21 +165,32 @@ mod tests {
 
         let uniform = of("latency = { uniform = { min = \"10ms\", max = \"30ms\" } }\nloss = 0.1").expect("known");
         let delay = uniform.delay.expect("20 ms are a tenth of a round");
-        assert_eq!((uniform.loss, delay.mean, delay.jitter), (0.1, Span::from_millis(20), Span::from_millis(10)));
+        assert_eq!(
+            (uniform.loss, delay.mean, delay.jitter),
+            (0.1, Span::from_millis(20), Span::from_millis(10))
+        );
 
         assert_eq!(of("latency = \"1ms\"").expect("next to none").delay, None);
         assert_eq!(
-            of("latency = { lognormal = { median = \"100us\", sigma = 0.7 } }").expect("next to none").delay,
+            of("latency = { lognormal = { median = \"100us\", sigma = 0.7 } }")
+                .expect("next to none")
+                .delay,
             None
         );
 
         for (network, part) in [
-            ("latency = { lognormal = { median = \"20ms\", sigma = 0.7 } }", "lognormal"),
+            (
+                "latency = { lognormal = { median = \"20ms\", sigma = 0.7 } }",
+                "lognormal",
+            ),
             ("latency = { regions = { between = [[\"1ms\"]] } }", "by 1 regions"),
             ("duplicate = 0.1", "come twice"),
         ] {
             let words = of(network).expect_err(network);
-            assert!(words.starts_with("No prediction is drawn") && words.contains(part), "{words}");
+            assert!(
+                words.starts_with("No prediction is drawn") && words.contains(part),
+                "{words}"
+            );
         }
     }
 
@@ -178,7 +204,10 @@ mod tests {
     #[test]
     fn synchronous_rounds_are_not_what_the_model_of_random_phases_predicts() {
         let words = of("preset = \"lab\"").expect_err("all begin together");
-        assert!(words.contains("random phases") && words.contains("synchronous_rounds"), "{words}");
+        assert!(
+            words.contains("random phases") && words.contains("synchronous_rounds"),
+            "{words}"
+        );
         assert!(of("preset = \"lab\"\nsynchronous_rounds = false").is_ok());
         assert!(of("idle_calls = true\nsynchronous_rounds = true").is_err());
         assert!(of("idle_calls = true").is_ok());

@@ -143,7 +143,9 @@ impl Model {
     pub fn spread(&self, calls: &[u32], rng: &mut impl Rng) -> Vec<f64> {
         // The event can start at time 0 without a warm-up, because uniform phases are the same as rounds that are
         // already running.
-        self.cluster(calls, &[(0.0, 0)], rng).pop().expect("one event, one curve")
+        self.cluster(calls, &[(0.0, 0)], rng)
+            .pop()
+            .expect("one event, one curve")
     }
 
     /// Simulates events in one cluster. Each start is a time (milliseconds) and a node. Returns for each event the
@@ -207,7 +209,11 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
     let mut high = 1e3;
     for _ in 0..200 {
         let middle = f64::midpoint(low, high);
-        if radius(middle) > 1.0 { low = middle } else { high = middle }
+        if radius(middle) > 1.0 {
+            low = middle
+        } else {
+            high = middle
+        }
     }
     Some(f64::midpoint(low, high))
 }
@@ -222,7 +228,11 @@ mod tests {
 
     /// Returns probes with the given period, whose Ping is not repeated within a period.
     fn every(period_ms: f64) -> Probes {
-        Probes { period_ms, retry_ms: period_ms, margin_ms: period_ms }
+        Probes {
+            period_ms,
+            retry_ms: period_ms,
+            margin_ms: period_ms,
+        }
     }
 
     #[test]
@@ -262,7 +272,9 @@ mod tests {
         let model = Model::plain(100.0, 1);
         let half = |nodes: usize| {
             let mut rng = rng(5, &format!("phases/{nodes}"));
-            let times: Vec<f64> = (0..runs).map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1]).collect();
+            let times: Vec<f64> = (0..runs)
+                .map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1])
+                .collect();
             median(&times).expect("runs")
         };
 
@@ -295,7 +307,10 @@ mod tests {
     #[test]
     fn probes_help_as_much_as_they_are_frequent() {
         let half = |period_ms: Option<f64>| {
-            let model = Model { probes: period_ms.map(every), ..Model::plain(100.0, 1) };
+            let model = Model {
+                probes: period_ms.map(every),
+                ..Model::plain(100.0, 1)
+            };
             let mut rng = rng(9, "probes");
             let times: Vec<f64> = (0..200).map(|_| model.spread(&[1; 64], &mut rng)[31]).collect();
             median(&times).expect("runs")
@@ -328,11 +343,17 @@ mod tests {
     /// (N − k)/(N − 1), so the mean length is Σ_k Π_{j ≤ k} (N − j)/(N − 1).
     #[test]
     fn a_node_tells_an_event_as_often_as_the_limit_says() {
-        let model = Model { how: How::Push, multiplier: Some(1), ..Model::plain(100.0, 1) };
+        let model = Model {
+            how: How::Push,
+            multiplier: Some(1),
+            ..Model::plain(100.0, 1)
+        };
         let mut rng = rng(11, "limit");
         // N has one digit, so λ·⌈log10(N + 1)⌉ is 1.
         let runs = size(1_000, 4_000);
-        let informed: Vec<f64> = (0..runs).map(|_| model.spread(&[1; 9], &mut rng).len() as f64).collect();
+        let informed: Vec<f64> = (0..runs)
+            .map(|_| model.spread(&[1; 9], &mut rng).len() as f64)
+            .collect();
 
         let mut mean = 0.0;
         let mut product = 1.0;
@@ -347,7 +368,12 @@ mod tests {
 
     #[test]
     fn anti_entropy_finds_whom_the_telling_missed() {
-        let model = Model { how: How::Push, multiplier: Some(1), probes: Some(every(500.0)), ..Model::plain(100.0, 1) };
+        let model = Model {
+            how: How::Push,
+            multiplier: Some(1),
+            probes: Some(every(500.0)),
+            ..Model::plain(100.0, 1)
+        };
         let mut rng = rng(12, "sync");
         let mut all = |model: &Model| (0..50).filter(|_| model.spread(&[1; 32], &mut rng).len() == 32).count();
 
@@ -360,7 +386,11 @@ mod tests {
     /// uniform times.
     #[test]
     fn what_opens_an_exchange_tells_at_once() {
-        let model = Model { how: How::Push, sync_ms: Some(1e6), ..Model::plain(100.0, 1) };
+        let model = Model {
+            how: How::Push,
+            sync_ms: Some(1e6),
+            ..Model::plain(100.0, 1)
+        };
         let mut rng = rng(17, "open");
         let mut both = || {
             let curves = model.cluster(&[1, 1], &[(0.0, 0), (0.0, 1)], &mut rng);
@@ -381,7 +411,12 @@ mod tests {
     fn a_ping_is_repeated_until_it_is_answered() {
         let half = |loss, retry_ms| {
             let probes = Probes { period_ms: 1e3, retry_ms, margin_ms: retry_ms };
-            let model = Model { how: How::Push, probes: Some(probes), loss, ..Model::plain(1e6, 1) };
+            let model = Model {
+                how: How::Push,
+                probes: Some(probes),
+                loss,
+                ..Model::plain(1e6, 1)
+            };
             let mut rng = rng(18, "retry");
             let times: Vec<f64> = (0..2_000).map(|_| model.spread(&[1, 1], &mut rng)[1]).collect();
             crate::stats::mean_sd(&times).expect("runs").0
@@ -392,7 +427,10 @@ mod tests {
         let single = half(0.5, 1e4);
         // Four standard errors: 4·236/√2000.
         assert!((none - 1e3 / 3.0).abs() < 21.0, "{none}");
-        assert!(repeated - none < 60.0 && single - none > 200.0, "{none} {repeated} {single}");
+        assert!(
+            repeated - none < 60.0 && single - none > 200.0,
+            "{none} {repeated} {single}"
+        );
     }
 
     /// Forwarding alone reaches the share r that solves 1 − r = e^(−k·r): 0.980 for k = 4, and 0.941 for k = 4 with
@@ -400,7 +438,12 @@ mod tests {
     #[test]
     fn forwarding_reaches_the_share_of_a_branching_process_at_once() {
         for (loss, share) in [(0.0, 0.980), (0.25, 0.941)] {
-            let model = Model { how: How::Eager, loss, idle_calls: false, ..Model::plain(1e6, 4) };
+            let model = Model {
+                how: How::Eager,
+                loss,
+                idle_calls: false,
+                ..Model::plain(1e6, 4)
+            };
             let mut rng = rng(13, "eager");
             let at_once = |times: Vec<f64>| times.partition_point(|time| *time <= 1.0) as f64 / 500.0;
             let shares: Vec<f64> = (0..60).map(|_| at_once(model.spread(&[4; 500], &mut rng))).collect();
@@ -447,7 +490,11 @@ mod tests {
         };
 
         let none = half(&Model::plain(100.0, 1));
-        let silent = half(&Model { probes: Some(every(100.0)), probes_carry: false, ..Model::plain(100.0, 1) });
+        let silent = half(&Model {
+            probes: Some(every(100.0)),
+            probes_carry: false,
+            ..Model::plain(100.0, 1)
+        });
         assert!((silent / none - 1.0).abs() < 0.05, "{none} {silent}");
     }
 }

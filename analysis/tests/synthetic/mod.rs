@@ -97,7 +97,10 @@ impl Script {
             if line.record.number == 0 {
                 writer.restart(&line.node);
             }
-            assert!(writer.write(line).expect("the disk has room"), "a record was written twice: {line:?}");
+            assert!(
+                writer.write(line).expect("the disk has room"),
+                "a record was written twice: {line:?}"
+            );
         }
         writer.flush().expect("the disk has room");
     }
@@ -129,19 +132,40 @@ pub fn simulate(plan: &Plan) -> Script {
         while nodes.len() < key.size as usize {
             let index = next_index;
             next_index += 1;
-            script.master(run, now, RecordBody::NodeAdded { name: node_name(index), addr: addr(index) });
-            let started =
-                RecordBody::NodeStarted { addr: addr(index), version: "0.1.0".into(), receive_buffer_bytes: 425_984 };
+            script.master(
+                run,
+                now,
+                RecordBody::NodeAdded { name: node_name(index), addr: addr(index) },
+            );
+            let started = RecordBody::NodeStarted {
+                addr: addr(index),
+                version: "0.1.0".into(),
+                receive_buffer_bytes: 425_984,
+            };
             script.node(run, index, now, started);
             let phase = unit(&mut rng);
-            nodes.push(Node { index, phase, datagrams: 0, counts: FaultCounts::default(), from: now });
+            nodes.push(Node {
+                index,
+                phase,
+                datagrams: 0,
+                counts: FaultCounts::default(),
+                from: now,
+            });
         }
 
         let took_ns = 900 * MS + u64::from(key.size) * 10 * MS;
         now += took_ns;
         script.master(run, now, RecordBody::Converged { size: key.size, took_ns, joined });
 
-        now = Cluster { plan, script: &mut script, rng: &mut rng, nodes: &mut nodes, run, key }.run(now);
+        now = Cluster {
+            plan,
+            script: &mut script,
+            rng: &mut rng,
+            nodes: &mut nodes,
+            run,
+            key,
+        }
+        .run(now);
     }
 
     script
@@ -169,7 +193,8 @@ impl Cluster<'_> {
         let run = self.run;
         let setting = self.plan.setting(&self.key.setting).expect("planned").clone();
         let faults = setting.faults.iter().map(ToString::to_string).collect();
-        self.script.master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
+        self.script
+            .master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
         self.snapshots(start);
 
         let mut loss = 0.0;
@@ -193,7 +218,11 @@ impl Cluster<'_> {
 
             for place in places {
                 let index = self.nodes[place].index;
-                let order = RecordBody::FaultOrdered { fault, text: spec.to_string(), target: node_name(index) };
+                let order = RecordBody::FaultOrdered {
+                    fault,
+                    text: spec.to_string(),
+                    target: node_name(index),
+                };
                 self.script.master(run, at, order);
 
                 match spec.action().expect("checked by the plan") {
@@ -208,11 +237,13 @@ impl Cluster<'_> {
                 }
 
                 if !matches!(spec.action(), Ok(Action::Crash(_) | Action::Leave)) {
-                    self.script.node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
+                    self.script
+                        .node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
                 }
                 if let Ok(Action::Sleep(spec)) = spec.action() {
                     let wake = at + MS + spec.duration.get().as_nanos() as u64;
-                    self.script.node(run, index, wake, RecordBody::FaultApplied { fault, active: false });
+                    self.script
+                        .node(run, index, wake, RecordBody::FaultApplied { fault, active: false });
                     self.nodes[place].counts.sleep_dropped += 40;
                 }
             }
@@ -224,15 +255,22 @@ impl Cluster<'_> {
         let quiet = self.plan.events.quiet.get().as_nanos() as u64;
         let mut t0 = start + 100 * MS;
         for index in 0..self.plan.events.count {
-            let present: Vec<bool> =
-                (0..self.nodes.len()).map(|p| gone.iter().all(|(place, at)| *place != p || *at > t0 + quiet)).collect();
+            let present: Vec<bool> = (0..self.nodes.len())
+                .map(|p| gone.iter().all(|(place, at)| *place != p || *at > t0 + quiet))
+                .collect();
             self.event(index, t0, &present, &naps, loss, delay);
             t0 += quiet + (50.0 + 50.0 * unit(self.rng)) as u64 * MS;
         }
 
         let end = naps.iter().map(|nap| nap.2 + 600 * MS).fold(t0, u64::max);
         self.traffic(start, end, loss, delay);
-        for place in gone.iter().map(|(place, _)| *place).collect::<std::collections::BTreeSet<_>>().into_iter().rev() {
+        for place in gone
+            .iter()
+            .map(|(place, _)| *place)
+            .collect::<std::collections::BTreeSet<_>>()
+            .into_iter()
+            .rev()
+        {
             self.nodes.remove(place);
         }
         self.snapshots(end);
@@ -256,7 +294,8 @@ impl Cluster<'_> {
         let away: Vec<usize> = leavers.iter().chain(killed).map(|(place, _)| *place).collect();
 
         for (place, at) in leavers {
-            self.script.node(run, self.nodes[*place].index, at + 2 * MS, RecordBody::NodeStopped);
+            self.script
+                .node(run, self.nodes[*place].index, at + 2 * MS, RecordBody::NodeStopped);
             self.spread_word(*place, *at, &away, &[(MemberState::Left, 5.0, 400.0)]);
         }
 
@@ -298,7 +337,10 @@ impl Cluster<'_> {
         while !able[origin] {
             origin = below(self.rng, count);
         }
-        let key = EventKey::new(addr(self.nodes[origin].index), u64::from(self.run) * 1000 + u64::from(index));
+        let key = EventKey::new(
+            addr(self.nodes[origin].index),
+            u64::from(self.run) * 1000 + u64::from(index),
+        );
         let start = RecordBody::EventStarted { event: key.clone(), index, payload_bytes: 64 };
         self.script.node(self.run, self.nodes[origin].index, t0, start);
 
@@ -353,10 +395,17 @@ impl Cluster<'_> {
         for (at, place, hops, from, via) in told {
             let from = addr(self.nodes[from].index);
             let what = RecordBody::EventReceived { event: key.clone(), hops, from, via };
-            self.script.node(self.run, self.nodes[place].index, t0 + (at * 1e6) as u64, what);
+            self.script
+                .node(self.run, self.nodes[place].index, t0 + (at * 1e6) as u64, what);
         }
-        let settled = RecordBody::EventCompleted { event: key, expected, informed, missing: Vec::new() };
-        self.script.master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, settled);
+        let settled = RecordBody::EventCompleted {
+            event: key,
+            expected,
+            informed,
+            missing: Vec::new(),
+        };
+        self.script
+            .master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, settled);
     }
 
     /// Adds the datagrams between `start` and `end` to each node's counters, with their losses and delays.
@@ -399,7 +448,8 @@ impl Cluster<'_> {
                 resident_bytes: Some(2_400_000 + u64::from(node.index) * 1000),
             };
             self.script.node(self.run, node.index, at, traffic);
-            self.script.node(self.run, node.index, at, RecordBody::Faults(node.counts));
+            self.script
+                .node(self.run, node.index, at, RecordBody::Faults(node.counts));
         }
     }
 }

@@ -78,7 +78,11 @@ impl Sweep {
 
         for node in 0..size {
             script.restart(node);
-            script.master(run, START, RecordBody::NodeAdded { name: node_name(node), addr: addr(node) });
+            script.master(
+                run,
+                START,
+                RecordBody::NodeAdded { name: node_name(node), addr: addr(node) },
+            );
         }
         script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
         (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
@@ -88,13 +92,26 @@ impl Sweep {
 
         for index in 0..self.plan.plan.events.count {
             let event = EventKey::new(addr(0), index.into());
-            script.node(run, 0, t0(index), RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 });
+            script.node(
+                run,
+                0,
+                t0(index),
+                RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 },
+            );
             for node in 1..size {
-                let what = RecordBody::EventReceived { event: event.clone(), hops: 1, from: addr(0), via: Via::Push };
+                let what = RecordBody::EventReceived {
+                    event: event.clone(),
+                    hops: 1,
+                    from: addr(0),
+                    via: Via::Push,
+                };
                 script.node(run, node, t0(index) + ms(index, node) * MS, what);
             }
 
-            let missing: Vec<String> = (1..size).filter(|node| ms(index, *node) > 1_500).map(node_name).collect();
+            let missing: Vec<String> = (1..size)
+                .filter(|node| ms(index, *node) > 1_500)
+                .map(node_name)
+                .collect();
             let informed = size - missing.len() as u32;
             script.master(
                 run,
@@ -113,18 +130,35 @@ impl Sweep {
     pub fn of_medians(medians: &[u64]) -> Self {
         let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
         for (run, median) in (0..).zip(medians) {
-            sweep.cluster(run, |event, node| if node < 3 { 1 } else { median + 20 * u64::from(event) - 20 }, |_| {});
+            sweep.cluster(
+                run,
+                |event, node| {
+                    if node < 3 {
+                        1
+                    } else {
+                        median + 20 * u64::from(event) - 20
+                    }
+                },
+                |_| {},
+            );
         }
         sweep
     }
 
     /// Writes the log as `records.jsonl`, and returns the result folder.
     pub fn write(&self) -> PathBuf {
-        let manifest = Manifest { backend: self.backend, ..manifest(self.plan.plan.clone()) };
+        let manifest = Manifest {
+            backend: self.backend,
+            ..manifest(self.plan.plan.clone())
+        };
         let mut manifest = ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part);
         manifest.node_program.clone_from(&self.node_program);
 
-        let lines = self.script.lines.iter().map(|line| serde_json::to_string(line).expect("JSON") + "\n");
+        let lines = self
+            .script
+            .lines
+            .iter()
+            .map(|line| serde_json::to_string(line).expect("JSON") + "\n");
         let text = serde_json::to_string(&manifest).expect("JSON") + "\n" + &lines.collect::<String>();
         fs::write(self.folder.path().join("records.jsonl"), text).expect("written");
         self.folder.path().to_owned()
@@ -147,11 +181,17 @@ impl Sweep {
 /// Runs `gossip-analysis`. Returns its exit code, and its standard output and standard error with runs of spaces
 /// collapsed.
 pub fn run(arguments: &[&Path]) -> (i32, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis")).args(arguments).output().expect("it starts");
+    let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"))
+        .args(arguments)
+        .output()
+        .expect("it starts");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
     (
         output.status.code().expect("a code"),
-        text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
+        text.split(' ')
+            .filter(|word| !word.is_empty())
+            .collect::<Vec<_>>()
+            .join(" "),
     )
 }
 

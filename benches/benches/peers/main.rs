@@ -56,10 +56,17 @@ fn peers(criterion: &mut Criterion) {
 
         let chosen = members_of_updates(size);
         group.throughput(Throughput::Elements(chosen.len() as u64));
-        let known =
-            datagram(sender, &Message::Gossip { answer: false }, chosen.iter().map(|&index| update(index, 0))).0;
+        let known = datagram(
+            sender,
+            &Message::Gossip { answer: false },
+            chosen.iter().map(|&index| update(index, 0)),
+        )
+        .0;
         group.bench_function(BenchmarkId::new("known updates: gossip-core", size), |bencher| {
-            bencher.iter(|| ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) }).is_ok());
+            bencher.iter(|| {
+                ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) })
+                    .is_ok()
+            });
         });
 
         let known = foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), 0));
@@ -108,8 +115,12 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
 /// Does the same as `our_fresh_updates` for foca. foca's incarnations have 16 bits, so the node is replaced before they
 /// overflow.
 fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
-    let incarnation =
-        |foca: &Peer| foca.iter_members().find(|it| *it.id() == v4(chosen[0])).expect("a member").incarnation();
+    let incarnation = |foca: &Peer| {
+        foca.iter_members()
+            .find(|it| *it.id() == v4(chosen[0]))
+            .expect("a member")
+            .incarnation()
+    };
 
     let mut foca = settled_foca(size, Sink);
     let mut took = Duration::ZERO;
@@ -123,7 +134,11 @@ fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
         let fresh = |step| foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), known + step));
         let datagrams: Vec<_> = (1..=count).map(fresh).collect();
 
-        took += timed(|| datagrams.iter().for_each(|bytes| _ = black_box(foca.handle_data(bytes, Sink))));
+        took += timed(|| {
+            datagrams
+                .iter()
+                .for_each(|bytes| _ = black_box(foca.handle_data(bytes, Sink)))
+        });
         assert_eq!(incarnation(&foca), known + count, "the updates were fresh");
     }
 
@@ -146,7 +161,10 @@ fn v4(index: u32) -> SocketAddrV4 {
 }
 
 fn alive(members: impl IntoIterator<Item = u32>, incarnation: u16) -> Vec<Member<SocketAddrV4>> {
-    members.into_iter().map(|index| Member::new(v4(index), incarnation, State::Alive)).collect()
+    members
+        .into_iter()
+        .map(|index| Member::new(v4(index), incarnation, State::Alive))
+        .collect()
 }
 
 /// Creates a foca node in a cluster of `size` members, all of which it knows.
@@ -154,7 +172,8 @@ fn settled_foca(size: u32, runtime: impl Runtime<SocketAddrV4>) -> Peer {
     let config = foca::Config::new_lan(NonZeroU32::new(size).expect("a size above 0"));
     let rng = rand::SeedableRng::seed_from_u64(1);
     let mut foca = Foca::new(v4(0), config, rng, Binary);
-    foca.apply_many(alive(1..size, 0).into_iter(), false, runtime).expect("fresh members");
+    foca.apply_many(alive(1..size, 0).into_iter(), false, runtime)
+        .expect("fresh members");
     assert_eq!(foca.num_members(), size as usize - 1);
     foca
 }

@@ -34,10 +34,26 @@ pub(crate) fn table() {
         let mut ours = Ours::new(size);
         let mut theirs = Theirs::new(size);
         let rows = [
-            ("probe tick", Ours::answered_probe as fn(&mut Ours) -> _, Theirs::answered_probe as fn(&mut Theirs) -> _),
-            ("failed probe: helpers asked", Ours::helpers_asked, Theirs::helpers_asked),
-            ("failed probe: period ends, suspicion raised", Ours::failed_probe, Theirs::failed_probe),
-            ("gossip round to 3, backlog full", Ours::gossip_round, Theirs::gossip_round),
+            (
+                "probe tick",
+                Ours::answered_probe as fn(&mut Ours) -> _,
+                Theirs::answered_probe as fn(&mut Theirs) -> _,
+            ),
+            (
+                "failed probe: helpers asked",
+                Ours::helpers_asked,
+                Theirs::helpers_asked,
+            ),
+            (
+                "failed probe: period ends, suspicion raised",
+                Ours::failed_probe,
+                Theirs::failed_probe,
+            ),
+            (
+                "gossip round to 3, backlog full",
+                Ours::gossip_round,
+                Theirs::gossip_round,
+            ),
         ];
 
         for (name, of_ours, of_theirs) in rows {
@@ -53,7 +69,10 @@ pub(crate) fn table() {
     let joins = join_datagrams();
     let ours = median((0..20).map(|_| join_storm(&joins)).collect());
     let foca = median((0..5).map(|_| foca_join_storm()).collect());
-    println!("| 10,000 | so many fresh members applied | {ours} | | {foca} | {:.1} |\n", foca as f64 / ours as f64);
+    println!(
+        "| 10,000 | so many fresh members applied | {ours} | | {foca} | {:.1} |\n",
+        foca as f64 / ours as f64
+    );
 }
 
 pub(crate) fn timed(work: impl FnOnce()) -> Duration {
@@ -84,7 +103,12 @@ impl Ours {
         let mut node = settled_node(size);
         let now = node.poll_timeout().expect("a living node has timers");
         drain(&mut node, now);
-        let mut ours = Self { node, now, incarnations: vec![0; size as usize], buffer: [0; 1400] };
+        let mut ours = Self {
+            node,
+            now,
+            incarnations: vec![0; size as usize],
+            buffer: [0; 1400],
+        };
 
         // The pings of the set-up went unanswered. Answered probes bring the node's health score back to 0.
         while ours.node.health_score() > 0 {
@@ -100,7 +124,11 @@ impl Ours {
 
     /// Advances to the next timer, and returns the time that the node takes to handle it.
     fn tick(&mut self) -> Duration {
-        self.now = self.node.poll_timeout().expect("a living node has timers").max(self.now);
+        self.now = self
+            .node
+            .poll_timeout()
+            .expect("a living node has timers")
+            .max(self.now);
         let Self { node, now, .. } = self;
         timed(|| _ = black_box(node.handle(*now, Input::Timeout)))
     }
@@ -130,7 +158,9 @@ impl Ours {
         let mut bytes = [0; 64];
         let encoder = Encoder::new(&mut bytes, ClusterTag::default(), self.sender(), message);
         let len = encoder.expect("it fits").finish();
-        self.node.handle(self.now, Input::Datagram { from, bytes: &bytes[..len] }).expect("valid");
+        self.node
+            .handle(self.now, Input::Datagram { from, bytes: &bytes[..len] })
+            .expect("valid");
     }
 
     /// Gives the node an update with a higher incarnation for every member in `members`.
@@ -140,9 +170,13 @@ impl Ours {
             self.incarnations[*index as usize] += 1;
         }
 
-        let updates = members.iter().map(|&index| update(index, self.incarnations[index as usize]));
+        let updates = members
+            .iter()
+            .map(|&index| update(index, self.incarnations[index as usize]));
         let bytes = datagram(self.sender(), &Message::Gossip { answer: false }, updates).0;
-        self.node.handle(self.now, Input::Datagram { from: address(1), bytes: &bytes }).expect("valid");
+        self.node
+            .handle(self.now, Input::Datagram { from: address(1), bytes: &bytes })
+            .expect("valid");
         drain(&mut self.node, self.now);
     }
 
@@ -182,7 +216,11 @@ impl Ours {
     fn end_of_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().suspicions;
-            self.now = self.node.poll_timeout().expect("a living node has timers").max(self.now);
+            self.now = self
+                .node
+                .poll_timeout()
+                .expect("a living node has timers")
+                .max(self.now);
             let Self { node, now, .. } = self;
             let took = timed(|| _ = black_box(node.handle(*now, Input::Timeout)));
             if self.node.counters().suspicions == before {
@@ -287,7 +325,12 @@ impl Theirs {
 
     /// Removes and returns the first pending timer that `wanted` accepts.
     fn take(&mut self, wanted: impl Fn(&Timer<SocketAddrV4>) -> bool) -> Timer<SocketAddrV4> {
-        let found = self.host.timers.iter().position(wanted).expect("foca asked for this timer");
+        let found = self
+            .host
+            .timers
+            .iter()
+            .position(wanted)
+            .expect("foca asked for this timer");
         self.host.timers.swap_remove(found)
     }
 
@@ -338,7 +381,9 @@ impl Theirs {
         let took = self.next_period();
 
         // The suspicion's timer is dropped and the suspicion refuted, so that it does not affect the next repetition.
-        self.host.timers.retain(|timer| !matches!(timer, Timer::ChangeSuspectToDown { .. }));
+        self.host
+            .timers
+            .retain(|timer| !matches!(timer, Timer::ChangeSuspectToDown { .. }));
         self.hear(core::iter::once(to.ip().to_bits() - v4(0).ip().to_bits()));
         took
     }
@@ -382,7 +427,8 @@ fn join_storm(datagrams: &[Vec<u8>]) -> Duration {
 
     let took = timed(|| {
         for bytes in datagrams {
-            node.handle(start, Input::Datagram { from: address(1), bytes }).expect("valid");
+            node.handle(start, Input::Datagram { from: address(1), bytes })
+                .expect("valid");
             while node.poll_event().is_some() {}
         }
     });
@@ -399,5 +445,9 @@ fn foca_join_storm() -> Duration {
         .map(|first| foca_datagram_from(v4(1), FocaMessage::Gossip, &alive(first..10_000.min(first + 126), 0)))
         .collect();
 
-    timed(|| datagrams.iter().for_each(|bytes| foca.handle_data(bytes, &mut host).expect("valid")))
+    timed(|| {
+        datagrams
+            .iter()
+            .for_each(|bytes| foca.handle_data(bytes, &mut host).expect("valid"))
+    })
 }

@@ -84,7 +84,12 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
     for index in 0..size {
         members.push(M::start(index).await?);
     }
-    until(&members, slowly, async |member| Ok(member.count().await? == size * KEYS)).await?;
+    until(
+        &members,
+        slowly,
+        async |member| Ok(member.count().await? == size * KEYS),
+    )
+    .await?;
 
     sleep(Duration::from_secs(10)).await;
     let before = bytes_sent(&members).await?;
@@ -100,24 +105,37 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
         let value = format!("change {change}");
         let start = Instant::now();
         members[owner].set("service/007", &value).await?;
-        until(&members, Duration::from_millis(1), async |member| member.has(owner, "service/007", &value).await)
-            .await?;
+        until(&members, Duration::from_millis(1), async |member| {
+            member.has(owner, "service/007", &value).await
+        })
+        .await?;
         times.push(start.elapsed());
     }
     times.sort();
 
     members.push(M::start(size).await?);
-    let catch_up = until(&members[size..], slowly, async |late| Ok(late.count().await? == (size + 1) * KEYS)).await?;
+    let catch_up = until(&members[size..], slowly, async |late| {
+        Ok(late.count().await? == (size + 1) * KEYS)
+    })
+    .await?;
 
     for member in members {
         member.stop().await?;
     }
-    Ok(Figures { median: times[CHANGES / 2], slowest: times[CHANGES - 1], idle_bytes, catch_up })
+    Ok(Figures {
+        median: times[CHANGES / 2],
+        slowest: times[CHANGES - 1],
+        idle_bytes,
+        catch_up,
+    })
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let size = std::env::args().nth(1).map_or(Ok(100), |text| text.parse()).context("MEMBERS is a number")?;
+    let size = std::env::args()
+        .nth(1)
+        .map_or(Ok(100), |text| text.parse())
+        .context("MEMBERS is a number")?;
     ensure!((2..=1000).contains(&size), "MEMBERS is 2 to 1000");
 
     let ours = measure::<ours::Ours>(size).await?;
@@ -136,6 +154,9 @@ async fn main() -> anyhow::Result<()> {
     let traffic = row("idle, bytes per member and second", |it| it.idle_bytes);
     row("a latecomer has all keys, ms", |it| it.catch_up.as_secs_f64() * 1e3);
 
-    ensure!(time >= 10.0 && traffic >= 10.0, "time or idle traffic is more than a tenth of chitchat's");
+    ensure!(
+        time >= 10.0 && traffic >= 10.0,
+        "time or idle traffic is more than a tenth of chitchat's"
+    );
     Ok(())
 }

@@ -8,9 +8,14 @@ pub(crate) struct Ours(Agent);
 
 impl Member for Ours {
     async fn start(index: usize) -> anyhow::Result<Self> {
-        let builder = Agent::builder().name(format!("n{index}")).bind(address(index)).join(address(0));
+        let builder = Agent::builder()
+            .name(format!("n{index}"))
+            .bind(address(index))
+            .join(address(0));
         let (agent, _) = builder.start().await?;
-        agent.update_state(keys(index).map(|(key, value)| (key, Some(value)))).await?;
+        agent
+            .update_state(keys(index).map(|(key, value)| (key, Some(value))))
+            .await?;
         Ok(Self(agent))
     }
 
@@ -19,7 +24,11 @@ impl Member for Ours {
     }
 
     async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
-        Ok(self.0.get_state(&address(owner).to_string(), key).await?.is_some_and(|held| held == value))
+        Ok(self
+            .0
+            .get_state(&address(owner).to_string(), key)
+            .await?
+            .is_some_and(|held| held == value))
     }
 
     async fn count(&self) -> anyhow::Result<usize> {

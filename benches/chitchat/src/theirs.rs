@@ -38,22 +38,35 @@ impl Member for Theirs {
         };
 
         let sent = Arc::default();
-        let handle = spawn_chitchat(config, keys(index).collect(), &Counting(UdpTransport, Arc::clone(&sent))).await?;
+        let handle = spawn_chitchat(
+            config,
+            keys(index).collect(),
+            &Counting(UdpTransport, Arc::clone(&sent)),
+        )
+        .await?;
         Ok(Self { handle, sent })
     }
 
     async fn set(&self, key: &str, value: &str) -> anyhow::Result<()> {
-        self.handle.with_chitchat(|chitchat| chitchat.self_node_state().set(key, value)).await;
+        self.handle
+            .with_chitchat(|chitchat| chitchat.self_node_state().set(key, value))
+            .await;
         Ok(())
     }
 
     async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
         let owner = id(owner);
-        Ok(self.handle.with_chitchat(|it| it.node_state(&owner).and_then(|state| state.get(key)) == Some(value)).await)
+        Ok(self
+            .handle
+            .with_chitchat(|it| it.node_state(&owner).and_then(|state| state.get(key)) == Some(value))
+            .await)
     }
 
     async fn count(&self) -> anyhow::Result<usize> {
-        Ok(self.handle.with_chitchat(|it| it.node_states().values().map(|state| state.num_key_values()).sum()).await)
+        Ok(self
+            .handle
+            .with_chitchat(|it| it.node_states().values().map(|state| state.num_key_values()).sum())
+            .await)
     }
 
     async fn bytes_sent(&self) -> anyhow::Result<u64> {

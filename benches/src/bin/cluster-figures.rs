@@ -16,8 +16,15 @@ use gossip_core::{Config, Fanout, Strategy};
 const PAYLOAD: [u8; 64] = [7; 64];
 
 fn main() {
-    let arguments: Vec<u32> = std::env::args().skip(1).map(|size| size.parse().expect("a number of nodes")).collect();
-    let sizes = if arguments.is_empty() { vec![64, 256, 1024] } else { arguments };
+    let arguments: Vec<u32> = std::env::args()
+        .skip(1)
+        .map(|size| size.parse().expect("a number of nodes"))
+        .collect();
+    let sizes = if arguments.is_empty() {
+        vec![64, 256, 1024]
+    } else {
+        arguments
+    };
 
     println!(
         "| N | all know all after | bytes per node to there | idle B/s | event at all after | crash known: first / all | false deaths |"
@@ -34,13 +41,17 @@ fn main() {
         let idle = cluster.stats().bytes as f64 / 60.0 / f64::from(size);
 
         let event = cluster.start_event(0, &PAYLOAD);
-        let spread =
-            cluster.run_until(Duration::from_secs(60), |cluster| cluster.observer().delivered(event) == size - 1);
+        let spread = cluster.run_until(Duration::from_secs(60), |cluster| {
+            cluster.observer().delivered(event) == size - 1
+        });
 
         cluster.crash(size - 1);
-        let first = cluster.run_until(Duration::from_secs(120), |cluster| !cluster.observer().deaths.is_empty());
-        let rest =
-            cluster.run_until(Duration::from_secs(60), |cluster| cluster.observer().deaths.len() as u32 == size - 1);
+        let first = cluster.run_until(Duration::from_secs(120), |cluster| {
+            !cluster.observer().deaths.is_empty()
+        });
+        let rest = cluster.run_until(Duration::from_secs(60), |cluster| {
+            cluster.observer().deaths.len() as u32 == size - 1
+        });
         let all = first.zip(rest).map(|(first, rest)| first + rest);
 
         println!(
@@ -72,12 +83,17 @@ fn main() {
         let mut slowest = Some(Duration::ZERO);
         for origin in 0..20 {
             let event = cluster.start_event(origin % size, &PAYLOAD);
-            let took =
-                cluster.run_until(Duration::from_secs(60), |cluster| cluster.observer().delivered(event) == size - 1);
+            let took = cluster.run_until(Duration::from_secs(60), |cluster| {
+                cluster.observer().delivered(event) == size - 1
+            });
             slowest = slowest.zip(took).map(|(slowest, took)| slowest.max(took));
         }
 
-        println!("| {size} | {rate:.1} | {suspicions} | {} | {} |", cluster.observer().false_deaths(), show(slowest));
+        println!(
+            "| {size} | {rate:.1} | {suspicions} | {} | {} |",
+            cluster.observer().false_deaths(),
+            show(slowest)
+        );
     }
 
     events_under_loss(&sizes);
@@ -97,7 +113,9 @@ fn crashes() {
                 cluster.run_for(Duration::from_millis(5_000 + seed * 37 % 1_000));
                 cluster.crash(size - 1);
                 let all = |cluster: &Watched| cluster.observer().deaths_of(size - 1).count() as u32 == size - 1;
-                cluster.run_until(Duration::from_secs(120), all).expect("all detect the crash")
+                cluster
+                    .run_until(Duration::from_secs(120), all)
+                    .expect("all detect the crash")
             })
             .collect();
 
@@ -117,7 +135,11 @@ fn events_under_loss(sizes: &[u32]) {
     );
     println!("|---:|---|---:|---:|---:|---:|---:|---:|");
 
-    let rounds = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(3), ..Config::lan() };
+    let rounds = Config {
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(3),
+        ..Config::lan()
+    };
     for &size in sizes.iter().filter(|&&size| size <= 256) {
         for (name, config) in [("push-pull 3", &rounds), ("eager ln N + 1, the preset", &Config::lan())] {
             for percent in [0_u32, 10, 25, 50] {
@@ -139,10 +161,17 @@ fn events_under_loss(sizes: &[u32]) {
                 }
                 cluster.run_for(Duration::from_secs(20));
 
-                let missing: u32 = events.iter().map(|&(_, id)| size - 1 - cluster.observer().delivered(id)).sum();
+                let missing: u32 = events
+                    .iter()
+                    .map(|&(_, id)| size - 1 - cluster.observer().delivered(id))
+                    .sum();
                 let repeated: u32 = events.iter().map(|&(_, id)| cluster.observer().repeated(id)).sum();
-                let took =
-                    |&(start, id)| cluster.observer().last_delivery(id).map_or(Duration::ZERO, |last| last - start);
+                let took = |&(start, id)| {
+                    cluster
+                        .observer()
+                        .last_delivery(id)
+                        .map_or(Duration::ZERO, |last| last - start)
+                };
                 let mut times: Vec<_> = events.iter().map(took).collect();
                 times.sort_unstable();
 
@@ -165,15 +194,55 @@ fn strategies(sizes: &[u32]) {
 
     let lan = Config::lan();
     let configs = [
-        ("push 3", Config { strategy: Strategy::Push, fanout: Fanout::Fixed(3), ..lan.clone() }),
+        (
+            "push 3",
+            Config {
+                strategy: Strategy::Push,
+                fanout: Fanout::Fixed(3),
+                ..lan.clone()
+            },
+        ),
         (
             "push-pull 1, idle calls",
-            Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..lan.clone() },
+            Config {
+                strategy: Strategy::PushPull,
+                fanout: Fanout::Fixed(1),
+                idle_calls: true,
+                ..lan.clone()
+            },
         ),
-        ("push-pull 3", Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(3), ..lan.clone() }),
-        ("eager 3", Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(3), ..lan.clone() }),
-        ("eager 4", Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..lan.clone() }),
-        ("eager 6", Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(6), ..lan.clone() }),
+        (
+            "push-pull 3",
+            Config {
+                strategy: Strategy::PushPull,
+                fanout: Fanout::Fixed(3),
+                ..lan.clone()
+            },
+        ),
+        (
+            "eager 3",
+            Config {
+                strategy: Strategy::Eager,
+                fanout: Fanout::Fixed(3),
+                ..lan.clone()
+            },
+        ),
+        (
+            "eager 4",
+            Config {
+                strategy: Strategy::Eager,
+                fanout: Fanout::Fixed(4),
+                ..lan.clone()
+            },
+        ),
+        (
+            "eager 6",
+            Config {
+                strategy: Strategy::Eager,
+                fanout: Fanout::Fixed(6),
+                ..lan.clone()
+            },
+        ),
         ("eager ln N + 1, the preset", lan),
     ];
 
@@ -189,7 +258,9 @@ fn strategies(sizes: &[u32]) {
             for origin in 0..20 {
                 let event = cluster.start_event(origin % size, &PAYLOAD);
                 let at = |cluster: &mut Watched, goal| {
-                    cluster.run_until(Duration::from_secs(5), |cluster| cluster.observer().delivered(event) >= goal)
+                    cluster.run_until(Duration::from_secs(5), |cluster| {
+                        cluster.observer().delivered(event) >= goal
+                    })
                 };
                 let first = at(&mut cluster, (size * 99).div_ceil(100) - 1);
                 let rest = at(&mut cluster, size - 1);
@@ -205,7 +276,11 @@ fn strategies(sizes: &[u32]) {
             };
 
             let bytes = cluster.stats().bytes / 20 / u64::from(size);
-            println!("| {size} | {name} | {} | {} | {bytes} |", median(&mut most), median(&mut all));
+            println!(
+                "| {size} | {name} | {} | {} | {bytes} |",
+                median(&mut most),
+                median(&mut all)
+            );
         }
     }
 }

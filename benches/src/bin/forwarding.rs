@@ -42,7 +42,9 @@ fn main() {
         _ => {
             println!("| nodes | baseline: median, 90 %, 99 % | on tokio | agents | ratios of the medians |");
             println!("|---:|---:|---:|---:|---:|");
-            let sizes = words.iter().map(|word| word.parse().expect("usage: forwarding [NODES]..."));
+            let sizes = words
+                .iter()
+                .map(|word| word.parse().expect("usage: forwarding [NODES]..."));
             let sizes = Some(sizes.collect::<Vec<_>>()).filter(|sizes| !sizes.is_empty());
             sizes.unwrap_or_else(|| vec![50, 150]).into_iter().for_each(compare);
         }
@@ -63,9 +65,16 @@ fn compare(size: usize) {
 
     let times = clusters.map(milliseconds);
     let quantile = |times: &[f64], percent: usize| times[EVENTS * percent / 100 - 1];
-    let cell = |times: &Vec<f64>| [50, 90, 99].map(|percent| format!("{:.2}", quantile(times, percent))).join(", ");
+    let cell = |times: &Vec<f64>| {
+        [50, 90, 99]
+            .map(|percent| format!("{:.2}", quantile(times, percent)))
+            .join(", ")
+    };
     let [tokio, agents] = [1, 2].map(|kind| quantile(&times[kind], 50) / quantile(&times[0], 50));
-    println!("| {size} | {} ms | {tokio:.2}, {agents:.2} |", times.each_ref().map(cell).join(" ms | "));
+    println!(
+        "| {size} | {} ms | {tokio:.2}, {agents:.2} |",
+        times.each_ref().map(cell).join(" ms | ")
+    );
 }
 
 /// A node's child process, with the lines of its standard output.
@@ -76,7 +85,12 @@ struct Process(Child, Lines<BufReader<ChildStdout>>);
 
 impl Process {
     fn write(&mut self, line: &str) {
-        self.0.stdin.as_mut().expect("a pipe").write_all(format!("{line}\n").as_bytes()).expect("the node runs");
+        self.0
+            .stdin
+            .as_mut()
+            .expect("a pipe")
+            .write_all(format!("{line}\n").as_bytes())
+            .expect("the node runs");
     }
 
     fn read(&mut self) -> String {
@@ -88,7 +102,12 @@ impl Process {
 fn start(kind: &str, size: usize) -> Vec<Process> {
     let start = |_| {
         let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
-        let mut child = command.arg(kind).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a node starts");
+        let mut child = command
+            .arg(kind)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("a node starts");
         let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
         Process(child, lines)
     };
@@ -106,7 +125,11 @@ fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
     for mut node in nodes {
         drop(node.0.stdin.take());
         for ((first, last), time) in spans.iter_mut().zip(node.read().split(' ')) {
-            let time: u64 = time.parse().ok().filter(|&time| time > 0).expect("each node has each event");
+            let time: u64 = time
+                .parse()
+                .ok()
+                .filter(|&time| time > 0)
+                .expect("each node has each event");
             (*first, *last) = (time.min(*first), time.max(*last));
         }
         node.0.wait().expect("the node ends");
@@ -132,15 +155,27 @@ fn note(times: &Times, event: u8) -> bool {
 fn exchange_addresses(own: SocketAddr) -> Vec<SocketAddr> {
     println!("{own}");
     let line = stdin().lines().next().and_then(Result::ok).expect("the addresses");
-    line.split(' ').map(|address| address.parse().expect("an address")).collect()
+    line.split(' ')
+        .map(|address| address.parse().expect("an address"))
+        .collect()
 }
 
 /// Reports that the node is ready, calls `start` for each event number on standard input, and prints the receive times
 /// when the input ends.
 fn obey(times: &Times, mut start: impl FnMut(u8)) {
     println!();
-    stdin().lines().map_while(Result::ok).for_each(|line| start(line.parse().expect("the number of an event")));
-    println!("{}", times.lock().expect("no thread panics").map(|time| time.to_string()).join(" "));
+    stdin()
+        .lines()
+        .map_while(Result::ok)
+        .for_each(|line| start(line.parse().expect("the number of an event")));
+    println!(
+        "{}",
+        times
+            .lock()
+            .expect("no thread panics")
+            .map(|time| time.to_string())
+            .join(" ")
+    );
 }
 
 /// Returns a socket, and a function that forwards a datagram as an agent does: to the node's successor on a ring, and
@@ -211,14 +246,20 @@ async fn baseline_on_tokio() {
     let shared = Arc::clone(&times);
     let mut datagram = [0; PAYLOAD_LEN];
     tokio::spawn(async move {
-        while receiver.async_io(Interest::READABLE, |socket| socket.recv(&mut datagram)).await.is_ok() {
+        while receiver
+            .async_io(Interest::READABLE, |socket| socket.recv(&mut datagram))
+            .await
+            .is_ok()
+        {
             if note(&shared, datagram[0]) {
                 forward(&datagram);
             }
         }
     });
 
-    tokio::task::spawn_blocking(move || start_events(&times, &socket)).await.expect("no thread panics");
+    tokio::task::spawn_blocking(move || start_events(&times, &socket))
+        .await
+        .expect("no thread panics");
 }
 
 /// Runs a node that is a real agent. An event counts as received when the application has read it.
@@ -258,5 +299,7 @@ async fn agent() {
             agent.with(start).await.flatten().expect("the agent takes an event")
         });
     };
-    tokio::task::spawn_blocking(move || obey(&all, start)).await.expect("no thread panics");
+    tokio::task::spawn_blocking(move || obey(&all, start))
+        .await
+        .expect("no thread panics");
 }

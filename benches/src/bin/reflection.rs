@@ -42,7 +42,10 @@ fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
         ("SyncMore", Message::SyncMore { bits, buckets, first, datagrams: 255 }),
         ("SyncWant", Message::SyncWant { identities: &[] }),
         ("App", Message::App { payload: b"" }),
-        ("Response", Message::Response(Response { sequence: 1, part: Part::Received })),
+        (
+            "Response",
+            Message::Response(Response { sequence: 1, part: Part::Received }),
+        ),
         // Both carry a `Join`: `Relay` for member 1, and `Relayed` from member 1.
         ("Relay", Message::Extension { kind: 132, body: RELAY }),
         ("Relayed", Message::Extension { kind: 133, body: RELAY }),
@@ -63,14 +66,22 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let sender = Sender { incarnation: 0, digest: 0 };
     if has_left {
         let gone = Claim { incarnation: 0, state: MemberState::Left };
-        let update = Update { addr: victim, claim: gone, accuser: None, metadata: None };
+        let update = Update {
+            addr: victim,
+            claim: gone,
+            accuser: None,
+            metadata: None,
+        };
         let (bytes, _) = datagram(sender, &Message::Leave, [Item::Update(update)]);
-        node.handle(now, Input::Datagram { from: victim, bytes: &bytes }).expect("a valid datagram");
+        node.handle(now, Input::Datagram { from: victim, bytes: &bytes })
+            .expect("a valid datagram");
     }
 
-    node.handle(now, Input::Command(Command::event(&[7; 1_000]))).expect("it fits");
+    node.handle(now, Input::Command(Command::event(&[7; 1_000])))
+        .expect("it fits");
     if let Some(bytes) = forged {
-        node.handle(now, Input::Datagram { from: victim, bytes }).expect("a valid datagram");
+        node.handle(now, Input::Datagram { from: victim, bytes })
+            .expect("a valid datagram");
     }
 
     let end = now + Duration::from_secs(60);

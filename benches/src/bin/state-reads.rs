@@ -42,8 +42,18 @@ async fn cluster(size: u16) -> Vec<Agent> {
     let mut agents = Vec::new();
     let address = |number: u16| SocketAddr::from(([10, 0, 0, 1], 1 + number));
     for number in 0..size {
-        let builder = Agent::builder().transport(network.bind(address(number)).expect("it is free")).join(address(0));
-        agents.push(builder.name(format!("n{number}")).state("key", "value").start().await.expect("it starts").0);
+        let builder = Agent::builder()
+            .transport(network.bind(address(number)).expect("it is free"))
+            .join(address(0));
+        agents.push(
+            builder
+                .name(format!("n{number}"))
+                .state("key", "value")
+                .start()
+                .await
+                .expect("it starts")
+                .0,
+        );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 

@@ -78,7 +78,10 @@ impl Request {
     /// Returns the whole request, whose last bytes are the body.
     pub fn to_bytes(&self) -> Vec<u8> {
         let Self { line, host, headers, body } = self;
-        let head = format!("{line} HTTP/1.0\r\nHost: {host}\r\n{headers}Content-Length: {}\r\n\r\n", body.len());
+        let head = format!(
+            "{line} HTTP/1.0\r\nHost: {host}\r\n{headers}Content-Length: {}\r\n\r\n",
+            body.len()
+        );
         [head.as_bytes(), body].concat()
     }
 
@@ -111,7 +114,9 @@ impl Request {
     pub async fn send_async(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> Response {
         let (response, mut reader) = self.open_async(stream).await;
         let mut body = Vec::new();
-        let end = timeout(TIMEOUT, reader.read_to_end(&mut body)).await.expect("the response ends");
+        let end = timeout(TIMEOUT, reader.read_to_end(&mut body))
+            .await
+            .expect("the response ends");
         response.with_body(body, end)
     }
 
@@ -138,7 +143,9 @@ impl Response {
     /// Returns the value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
-        headers.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+        headers
+            .find(|(found, _)| found.eq_ignore_ascii_case(name))
+            .map(|(_, value)| value)
     }
 
     /// Returns the body, which must be JSON.
@@ -152,7 +159,11 @@ impl Response {
 
     fn from_head(head: String) -> Self {
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Self { status: status.unwrap_or_else(|| panic!("no status in {head:?}")), head, body: String::new() }
+        Self {
+            status: status.unwrap_or_else(|| panic!("no status in {head:?}")),
+            head,
+            body: String::new(),
+        }
     }
 
     /// Adds the body, given the result `end` of reading it.
@@ -161,8 +172,14 @@ impl Response {
     /// may not have read all of it.
     fn with_body(self, body: Vec<u8>, end: std::io::Result<usize>) -> Self {
         if let Err(error) = end {
-            assert!(self.status >= 400 && error.kind() == std::io::ErrorKind::ConnectionReset, "{error}: {self:?}");
+            assert!(
+                self.status >= 400 && error.kind() == std::io::ErrorKind::ConnectionReset,
+                "{error}: {self:?}"
+            );
         }
-        Self { body: String::from_utf8(body).expect("the body is text"), ..self }
+        Self {
+            body: String::from_utf8(body).expect("the body is text"),
+            ..self
+        }
     }
 }

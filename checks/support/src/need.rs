@@ -23,45 +23,71 @@ pub const APT: Need = Need {
 /// The Chromium browser.
 pub const CHROMIUM: Need = Need { what: "chromium", probe: "command -v chromium" };
 /// A `curl` that has the option `--json`.
-pub const CURL: Need = Need { what: "curl 7.82 or later", probe: "curl --help all | grep -e --json" };
+pub const CURL: Need = Need {
+    what: "curl 7.82 or later",
+    probe: "curl --help all | grep -e --json",
+};
 /// The command `docker`, with or without a running Docker engine.
-pub const DOCKER_CLIENT: Need = Need { what: "the command docker", probe: "docker context ls" };
+pub const DOCKER_CLIENT: Need = Need {
+    what: "the command docker",
+    probe: "docker context ls",
+};
 /// A Docker engine that the current user may use.
 pub const DOCKER_ENGINE: Need = Need { what: "a Docker engine", probe: "docker version" };
 /// `git`, and a repository around the package.
-pub const GIT_CHECKOUT: Need = Need { what: "git and a checkout", probe: "git rev-parse HEAD" };
+pub const GIT_CHECKOUT: Need = Need {
+    what: "git and a checkout",
+    probe: "git rev-parse HEAD",
+};
 /// A kernel with IPv6.
 pub const IPV6: Need = Need { what: "IPv6", probe: "test -e /proc/net/if_inet6" };
 /// The Python 3 interpreter.
 pub const PYTHON: Need = Need { what: "python3", probe: "python3 --version" };
 /// HashiCorp's program `serf`.
-pub const SERF: Need = Need { what: "serf (apt-get install serf)", probe: "command -v serf" };
+pub const SERF: Need = Need {
+    what: "serf (apt-get install serf)",
+    probe: "command -v serf",
+};
 /// Serf's client for Python.
-pub const SERFCLIENT: Need =
-    Need { what: "python3 with serfclient (pip install serfclient)", probe: "python3 -c 'import serfclient'" };
+pub const SERFCLIENT: Need = Need {
+    what: "python3 with serfclient (pip install serfclient)",
+    probe: "python3 -c 'import serfclient'",
+};
 
 /// The user root, who in a container may still lack the rights below.
 pub const ROOT: Need = Need { what: "root", probe: r#"[ "$(id -u)" = 0 ]"# };
 /// The right to mount file systems.
-pub const MOUNTS: Need = Need { what: "the right to mount (root)", probe: "unshare --mount mount -t tmpfs tmpfs /tmp" };
+pub const MOUNTS: Need = Need {
+    what: "the right to mount (root)",
+    probe: "unshare --mount mount -t tmpfs tmpfs /tmp",
+};
 /// `ip`, and the right to create network namespaces with veth and macvlan interfaces.
 pub const INTERFACES: Need = Need {
     what: "ip (iproute2) and the right to create veth and macvlan interfaces (root)",
     probe: "unshare --net sh -c 'ip link add name v1 type veth peer name v2 && ip link add link v1 type macvlan'",
 };
 /// `ip`, and the right to create a network namespace inside a user namespace, which most systems allow without root.
-pub const USER_NAMESPACES: Need =
-    Need { what: "ip (iproute2) and user namespaces", probe: "unshare --map-root-user --net ip link set lo up" };
+pub const USER_NAMESPACES: Need = Need {
+    what: "ip (iproute2) and user namespaces",
+    probe: "unshare --map-root-user --net ip link set lo up",
+};
 /// The right to create namespaces for processes and mounts.
-pub const PID_NAMESPACES: Need =
-    Need { what: "PID namespaces (root)", probe: "unshare --mount --pid --fork --mount-proc true" };
+pub const PID_NAMESPACES: Need = Need {
+    what: "PID namespaces (root)",
+    probe: "unshare --mount --pid --fork --mount-proc true",
+};
 /// The right to shift the clocks of a process.
-pub const TIME_NAMESPACES: Need =
-    Need { what: "time namespaces (root)", probe: "unshare --time --boottime 1000 --fork true" };
+pub const TIME_NAMESPACES: Need = Need {
+    what: "time namespaces (root)",
+    probe: "unshare --time --boottime 1000 --fork true",
+};
 
 impl Need {
     fn is_met(self) -> bool {
-        let probe = Command::new("sh").args(["-c", self.probe]).stdin(Stdio::null()).output();
+        let probe = Command::new("sh")
+            .args(["-c", self.probe])
+            .stdin(Stdio::null())
+            .output();
         probe.expect("sh starts").status.success()
     }
 }
@@ -70,7 +96,11 @@ impl Need {
 #[must_use = "the test must leave out what it cannot do"]
 #[track_caller]
 pub fn require(needs: &[Need]) -> bool {
-    let unmet: Vec<&str> = needs.iter().filter(|need| !need.is_met()).map(|need| need.what).collect();
+    let unmet: Vec<&str> = needs
+        .iter()
+        .filter(|need| !need.is_met())
+        .map(|need| need.what)
+        .collect();
     require_that(unmet.is_empty(), &unmet.join("; "))
 }
 
@@ -89,7 +119,9 @@ pub fn require_that(is_met: bool, what: &str) -> bool {
 
         // This bypasses `eprintln!`, whose output the test harness hides if the test passes. The leading newline is
         // there because the harness may be in the middle of a line.
-        std::io::stderr().write_all(format!("\nSKIPPED: {notice}\n").as_bytes()).expect("standard error is open");
+        std::io::stderr()
+            .write_all(format!("\nSKIPPED: {notice}\n").as_bytes())
+            .expect("standard error is open");
     }
 
     is_met
@@ -114,14 +146,28 @@ mod tests {
 
         let run = |strict| {
             let mut child = Command::new(std::env::current_exe().unwrap());
-            let output = child.arg(name).env(CHILD, "1").env("HEARSAY_CI_STRICT", strict).output().unwrap();
-            (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+            let output = child
+                .arg(name)
+                .env(CHILD, "1")
+                .env("HEARSAY_CI_STRICT", strict)
+                .output()
+                .unwrap();
+            (
+                output.status.success(),
+                String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+            )
         };
 
         let (has_passed, text) = run("0");
-        assert!(has_passed && text.contains(&format!("\nSKIPPED: {name} needs a moon; a star\n")), "{text}");
+        assert!(
+            has_passed && text.contains(&format!("\nSKIPPED: {name} needs a moon; a star\n")),
+            "{text}"
+        );
 
         let (has_passed, text) = run("1");
-        assert!(!has_passed && text.contains("needs a moon; a star, and HEARSAY_CI_STRICT=1"), "{text}");
+        assert!(
+            !has_passed && text.contains("needs a moon; a star, and HEARSAY_CI_STRICT=1"),
+            "{text}"
+        );
     }
 }

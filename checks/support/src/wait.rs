@@ -73,7 +73,11 @@ pub async fn within_async<T: Debug>(
 /// The pause grows with the time waited, because an observation may be as expensive as starting a process.
 #[track_caller]
 fn next_pause(waited: Duration, timeout: Duration, what: &str, seen: &dyn Debug) -> Duration {
-    assert!(waited < timeout, "not within {timeout:?}: {what}; last seen: {:.3000}", format!("{seen:?}"));
+    assert!(
+        waited < timeout,
+        "not within {timeout:?}: {what}; last seen: {:.3000}",
+        format!("{seen:?}")
+    );
     (waited / 10).clamp(Duration::from_millis(5), Duration::from_millis(100))
 }
 
@@ -84,7 +88,10 @@ mod tests {
     #[test]
     fn the_first_accepted_result_is_returned() {
         let mut numbers = 1..;
-        assert_eq!(until_seen("three", || numbers.next(), |&number| number >= Some(3)), Some(3));
+        assert_eq!(
+            until_seen("three", || numbers.next(), |&number| number >= Some(3)),
+            Some(3)
+        );
     }
 
     #[test]
@@ -96,6 +103,12 @@ mod tests {
     #[tokio::test]
     #[should_panic(expected = "not within 20ms: an answer; the observation hangs")]
     async fn an_observation_that_hangs_is_a_timeout() {
-        within_async(Duration::from_millis(20), "an answer", std::future::pending::<()>, |()| true).await;
+        within_async(
+            Duration::from_millis(20),
+            "an answer",
+            std::future::pending::<()>,
+            |()| true,
+        )
+        .await;
     }
 }

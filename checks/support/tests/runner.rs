@@ -12,12 +12,17 @@ use test_support::{require, require_that, until};
 
 /// Returns whether this machine has Python 3.11 or later and a Git checkout, which the runner needs.
 fn can_run() -> bool {
-    let probe = Command::new("python3").args(["-c", "import sys; sys.exit(sys.version_info < (3, 11))"]).status();
+    let probe = Command::new("python3")
+        .args(["-c", "import sys; sys.exit(sys.version_info < (3, 11))"])
+        .status();
     require_that(probe.is_ok_and(|status| status.success()), "Python 3.11") && require(&[GIT_CHECKOUT])
 }
 
 fn repository() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("../..")
+        .canonicalize()
+        .unwrap()
 }
 
 fn write_script(path: &Path, text: &str) {
@@ -29,7 +34,10 @@ fn write_script(path: &Path, text: &str) {
 /// Runs `command`, and returns its exit code and its standard output followed by its standard error.
 fn run(command: &mut Command) -> (i32, String) {
     let output = command.stdin(Stdio::null()).output().unwrap();
-    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    (
+        output.status.code().unwrap(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
 }
 
 /// Returns the rows of the runner's final table, each as the name of a check and the first word of its result.
@@ -59,7 +67,9 @@ impl Tree {
 
         let commit = "git init -q && git add . && git -c user.name=test -c user.email=test@localhost commit -qm checks";
         let mut git = Command::new("sh");
-        git.args(["-c", commit]).current_dir(tree.0.path().join("source")).env("GIT_CONFIG_GLOBAL", "/dev/null");
+        git.args(["-c", commit])
+            .current_dir(tree.0.path().join("source"))
+            .env("GIT_CONFIG_GLOBAL", "/dev/null");
         assert_eq!(run(&mut git).0, 0);
 
         tree
@@ -75,8 +85,14 @@ impl Tree {
     fn long(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(repository().join(".ci/long"));
         let folder = self.0.path();
-        command.arg("--repository").arg(folder.join("source")).args(arguments).current_dir(folder);
-        command.env("TMPDIR", folder.join("tmp")).env("CARGO_TARGET_DIR", folder.join("target"));
+        command
+            .arg("--repository")
+            .arg(folder.join("source"))
+            .args(arguments)
+            .current_dir(folder);
+        command
+            .env("TMPDIR", folder.join("tmp"))
+            .env("CARGO_TARGET_DIR", folder.join("target"));
         command.env_remove("HEARSAY_CI_STRICT");
         command
     }
@@ -92,10 +108,21 @@ fn the_table_tells_passed_failed_and_skipped_apart() {
         return;
     }
 
-    let tree = Tree::new(&[("a/bad", "exit 3"), ("a/good", ""), ("b/partly", "echo 'SKIPPED: needs a tape drive'")]);
+    let tree = Tree::new(&[
+        ("a/bad", "exit 3"),
+        ("a/good", ""),
+        ("b/partly", "echo 'SKIPPED: needs a tape drive'"),
+    ]);
     let (code, output) = run(&mut tree.long(&[]));
-    assert_eq!(table(&output), ["a/bad failed", "a/good passed", "b/partly skipped"], "{output}");
-    assert!(code == 1 && output.contains("1 passed, 1 failed, 1 skipped"), "{output}");
+    assert_eq!(
+        table(&output),
+        ["a/bad failed", "a/good passed", "b/partly skipped"],
+        "{output}"
+    );
+    assert!(
+        code == 1 && output.contains("1 passed, 1 failed, 1 skipped"),
+        "{output}"
+    );
 
     assert_eq!(run(&mut tree.long(&["a/good", "b"])).0, 0);
     assert_eq!(run(tree.long(&["b"]).env("HEARSAY_CI_STRICT", "1")).0, 1);
@@ -114,8 +141,19 @@ fn jobs_run_side_by_side_and_count_for_a_later_run() {
     let tree = Tree::new(&[("a/one", &meet("two")), ("a/two", &meet("one")), ("b/bad", "exit 3")]);
 
     let (code, output) = run(&mut tree.long(&["--jobs", "2"]));
-    assert_eq!(table(&output), ["a/one passed", "a/two passed", "b/bad failed"], "{output}");
-    assert_eq!((code, run(&mut tree.long(&["--resume", "a"])).0, tree.read("ran").lines().count()), (1, 0, 3));
+    assert_eq!(
+        table(&output),
+        ["a/one passed", "a/two passed", "b/bad failed"],
+        "{output}"
+    );
+    assert_eq!(
+        (
+            code,
+            run(&mut tree.long(&["--resume", "a"])).0,
+            tree.read("ran").lines().count()
+        ),
+        (1, 0, 3)
+    );
     assert_eq!(run(&mut tree.long(&["--jobs", "0"])).0, 2);
 }
 
@@ -133,7 +171,11 @@ fn a_failure_or_skip_counts_although_the_script_goes_on() {
     ]);
 
     let (code, output) = run(&mut tree.long(&[]));
-    assert_eq!(table(&output), ["a/background failed", "a/quiet skipped", "a/substitution failed"], "{output}");
+    assert_eq!(
+        table(&output),
+        ["a/background failed", "a/quiet skipped", "a/substitution failed"],
+        "{output}"
+    );
     assert_eq!(code, 1);
 }
 
@@ -145,19 +187,31 @@ fn a_mistake_in_a_check_or_an_option_is_named_before_anything_runs() {
 
     for (mistake, message) in [
         ("echo '# need: isolated' >>x.sh", "x.sh has the unknown field '# need:'"),
-        ("echo '#Programs: hearsay' >>x.sh", "x.sh has the unknown field '#Programs:'"),
+        (
+            "echo '#Programs: hearsay' >>x.sh",
+            "x.sh has the unknown field '#Programs:'",
+        ),
         ("chmod -x x.sh", "x.sh has the header of a check, but is not executable"),
         ("cp x.sh x.py", "are both called a/x"),
         (r"sed -i 's/$/\r/' x.sh", "x.sh has a byte order mark or CRLF"),
-        (r"sed -i '1s/^/\xef\xbb\xbf/' x.sh", "x.sh has a byte order mark or CRLF"),
-        (r"sed -i '2s/$/\xe9/' x.sh && cp x.sh x.sh~", "no check uses the program 'hersay', only: hearsay"),
+        (
+            r"sed -i '1s/^/\xef\xbb\xbf/' x.sh",
+            "x.sh has a byte order mark or CRLF",
+        ),
+        (
+            r"sed -i '2s/$/\xe9/' x.sh && cp x.sh x.sh~",
+            "no check uses the program 'hersay', only: hearsay",
+        ),
     ] {
         let tree = Tree::new(&[("a/x", "# programs: hearsay")]);
         let folder = tree.0.path().join("source/checks/a");
         assert_eq!(run(Command::new("sh").args(["-c", mistake]).current_dir(folder)).0, 0);
 
         let (code, output) = run(&mut tree.long(&["--program", "hersay=/bin/sh", "source/checks/a/x.sh"]));
-        assert!(code == 2 && output.contains(message) && tree.read("ran").is_empty(), "{mistake}: {output}");
+        assert!(
+            code == 2 && output.contains(message) && tree.read("ran").is_empty(),
+            "{mistake}: {output}"
+        );
     }
 }
 
@@ -170,7 +224,11 @@ fn a_check_does_not_pass_without_its_program_or_with_an_unknown_need() {
     let tree = Tree::new(&[("a/need", "# needs: dokcer"), ("a/program", "# programs: unknown")]);
     let (code, output) = run(&mut tree.long(&[]));
     // The result `not` is the first word of "not run".
-    assert_eq!(table(&output), ["programs/unknown failed", "a/need failed", "a/program not"], "{output}");
+    assert_eq!(
+        table(&output),
+        ["programs/unknown failed", "a/need failed", "a/program not"],
+        "{output}"
+    );
     assert_eq!((code, tree.read("ran")), (1, String::new()));
 }
 
@@ -180,7 +238,10 @@ fn a_run_resumes_only_after_whole_checks_of_the_same_sources() {
         return;
     }
 
-    let tree = Tree::new(&[("a/first", ""), ("a/second", "[ -e mended ] || { touch mended; exit 1; }")]);
+    let tree = Tree::new(&[
+        ("a/first", ""),
+        ("a/second", "[ -e mended ] || { touch mended; exit 1; }"),
+    ]);
     // Runs the runner, and returns the names of the checks that it ran.
     let ran = |arguments: &[&str]| {
         fs::write(tree.0.path().join("ran"), "").unwrap();
@@ -205,7 +266,10 @@ fn a_process_that_is_left_behind_fails_its_check_and_is_ended() {
 
     let tree = Tree::new(&[("a/untidy", "(cd / && exec env -i setsid sleep 600) &\necho $! >pid")]);
     let (code, output) = run(&mut tree.long(&[]));
-    assert!(code == 1 && output.contains("left behind: process sleep 600"), "{output}");
+    assert!(
+        code == 1 && output.contains("left behind: process sleep 600"),
+        "{output}"
+    );
     assert!(!is_running(&tree.read("pid")));
 }
 
@@ -215,8 +279,11 @@ fn a_running_check_is_left_alone_and_one_of_a_killed_runner_is_cleaned_up() {
         return;
     }
 
-    let tree =
-        Tree::new(&[("a/first", ""), ("a/slow", "[ -e pid ] || { echo $$ >pid; exec sleep 600; }"), ("b/c", "")]);
+    let tree = Tree::new(&[
+        ("a/first", ""),
+        ("a/slow", "[ -e pid ] || { echo $$ >pid; exec sleep 600; }"),
+        ("b/c", ""),
+    ]);
     let mut runner = tree.long(&["a"]).stdout(Stdio::null()).spawn().unwrap();
     until("the slow check runs", || tree.read("pid").ends_with('\n'));
 
@@ -241,8 +308,14 @@ fn each_script_path_of_a_released_manual_leads_to_its_checks() {
     let copy = TempDir::new().unwrap();
     let repository = repository();
     let forward = copy.path().join("checks/lib/forward");
-    write_script(&forward, &fs::read_to_string(repository.join("checks/lib/forward")).unwrap());
-    write_script(&copy.path().join(".ci/long"), "exec \"$REPOSITORY/.ci/long\" --list \"$@\"");
+    write_script(
+        &forward,
+        &fs::read_to_string(repository.join("checks/lib/forward")).unwrap(),
+    );
+    write_script(
+        &copy.path().join(".ci/long"),
+        "exec \"$REPOSITORY/.ci/long\" --list \"$@\"",
+    );
 
     for (line, check) in [
         (".ci/acceptance /bin/true", "agent/clients"),
@@ -257,26 +330,44 @@ fn each_script_path_of_a_released_manual_leads_to_its_checks() {
         (".ci/services/redis.sh /bin/true", "integrations/valkey"),
         ("docs/control/acceptance.sh demo", "control/acceptance"),
         ("docs/control/crash.sh", "control/crash"),
-        ("docs/control/compare-batches.sh /bin/true 1500 3", "benches/control/batches"),
+        (
+            "docs/control/compare-batches.sh /bin/true 1500 3",
+            "benches/control/batches",
+        ),
         ("home/check.sh", "provider/sites"),
-        ("home/check.sh mosquitto clients kills grpc limits openapi installed systemd browser", "home/clock"),
-        ("home/check.sh roles deletion secured messages sites kubernetes benchmark scale", "benches/home/scale"),
+        (
+            "home/check.sh mosquitto clients kills grpc limits openapi installed systemd browser",
+            "home/clock",
+        ),
+        (
+            "home/check.sh roles deletion secured messages sites kubernetes benchmark scale",
+            "benches/home/scale",
+        ),
         ("packaging/setup-test.sh /bin/true", "package/setup"),
     ] {
         let words: Vec<&str> = line.split(' ').collect();
-        assert_eq!(repository.join(words[0]).canonicalize().unwrap(), repository.join("checks/lib/forward"));
+        assert_eq!(
+            repository.join(words[0]).canonicalize().unwrap(),
+            repository.join("checks/lib/forward")
+        );
 
         let link = copy.path().join(words[0]);
         fs::create_dir_all(link.parent().unwrap()).unwrap();
         // The link exists already if its script occurs several times in the list.
         symlink(&forward, &link).ok();
         let (code, output) = run(Command::new(link).args(&words[1..]).env("REPOSITORY", &repository));
-        assert!(code == 0 && output.lines().any(|row| row.starts_with(check)), "{line}: {output}");
+        assert!(
+            code == 0 && output.lines().any(|row| row.starts_with(check)),
+            "{line}: {output}"
+        );
     }
 
-    for path in
-        [".ci/updates/crash.sh", "docs/control/compare.sh", "docs/control/compare-updates.sh", "page/browser.py"]
-    {
+    for path in [
+        ".ci/updates/crash.sh",
+        "docs/control/compare.sh",
+        "docs/control/compare-updates.sh",
+        "page/browser.py",
+    ] {
         let (code, output) = run(Command::new(repository.join(path)).arg("--help"));
         assert!(code == 0 && output.contains("usage:"), "{path}: {output}");
     }

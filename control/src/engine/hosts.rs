@@ -28,7 +28,15 @@ const FACTS_MAX: usize = 768 * 1024;
 impl Engine {
     /// Enrols a machine as a host, or as the replacement of the host with that name, whose labels it keeps.
     pub(super) fn enrol(&mut self, now: Now, new: Enrolment) -> Result<Answer, Refusal> {
-        let Enrolment { host: name, cluster, machine, key_hash, last_order, used_order, replaces } = new;
+        let Enrolment {
+            host: name,
+            cluster,
+            machine,
+            key_hash,
+            last_order,
+            used_order,
+            replaces,
+        } = new;
 
         let invalid = |detail| refuse(Problem::Invalid, detail);
         text::check_name("the host", &name).map_err(invalid)?;
@@ -116,12 +124,22 @@ impl Engine {
 
         let old = &mut self.find_host(name)?.row.labels;
         let set = labels.iter().filter(|&(label, value)| old.get(label) != Some(value));
-        let removed = old.keys().filter(|&label| !labels.contains_key(label)).map(|label| format!("removed {label}"));
-        let changes: Vec<String> = set.map(|(label, value)| format!("{label}={value}")).chain(removed).collect();
+        let removed = old
+            .keys()
+            .filter(|&label| !labels.contains_key(label))
+            .map(|label| format!("removed {label}"));
+        let changes: Vec<String> = set
+            .map(|(label, value)| format!("{label}={value}"))
+            .chain(removed)
+            .collect();
 
         *old = labels;
         self.save_host(name);
-        let detail = if changes.is_empty() { "unchanged".to_owned() } else { changes.join(", ") };
+        let detail = if changes.is_empty() {
+            "unchanged".to_owned()
+        } else {
+            changes.join(", ")
+        };
         self.record(now, who, What::HostLabelled, None, Some(name), detail);
         Ok(Answer::Done)
     }
@@ -153,7 +171,10 @@ impl Engine {
         }
 
         // The author of an open job may have no rights in the new cluster.
-        let mut tasks = self.jobs.values().flat_map(|job| job.open_tasks(|task| task.host == name));
+        let mut tasks = self
+            .jobs
+            .values()
+            .flat_map(|job| job.open_tasks(|task| task.host == name));
         if let Some(Place { job, .. }) = tasks.next() {
             return Err(refuse(
                 Problem::Conflict,
@@ -171,8 +192,12 @@ impl Engine {
     }
 
     pub(super) fn find_host(&mut self, name: &str) -> Result<&mut Host, Refusal> {
-        let missing =
-            || refuse(Problem::Missing, format!("there is no host {name}: `hearsay host ls` lists the hosts"));
+        let missing = || {
+            refuse(
+                Problem::Missing,
+                format!("there is no host {name}: `hearsay host ls` lists the hosts"),
+            )
+        };
         self.hosts.get_mut(name).ok_or_else(missing)
     }
 
@@ -183,7 +208,10 @@ impl Engine {
             self.timers.stop(&Timer::Dead(name.to_owned()));
             self.save(Change::RemoveHost(name.to_owned()));
             if host.session.is_some() {
-                self.effects.push_back(Effect::Close { host: name.to_owned(), reason: format!("{name} {reason}") });
+                self.effects.push_back(Effect::Close {
+                    host: name.to_owned(),
+                    reason: format!("{name} {reason}"),
+                });
             }
         }
     }
@@ -193,14 +221,20 @@ impl Engine {
     /// A task whose order number is in `spared` continues.
     pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, spared: &BTreeSet<u64>, reason: &str) {
         let is_lost = |task: &Task| task.host == name && task.order_number.is_none_or(|order| !spared.contains(&order));
-        let places: Vec<Place> = self.jobs.range(..=last).flat_map(|(_, job)| job.open_tasks(is_lost)).collect();
+        let places: Vec<Place> = self
+            .jobs
+            .range(..=last)
+            .flat_map(|(_, job)| job.open_tasks(is_lost))
+            .collect();
         for place in places {
             self.give_up(now, place, reason.to_owned());
         }
     }
 
     pub(super) fn on_facts(&mut self, now: Now, name: &str, json: String) {
-        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return };
+        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else {
+            return;
+        };
 
         host.row.seen_at = now.wall;
         if text::check("facts", &json, FACTS_MAX).is_ok() {
@@ -210,7 +244,9 @@ impl Engine {
     }
 
     pub(super) fn on_membership(&mut self, now: Now, name: &str, is_alive: bool) {
-        let Some(host) = self.hosts.get_mut(name).filter(|host| host.is_dead == is_alive) else { return };
+        let Some(host) = self.hosts.get_mut(name).filter(|host| host.is_dead == is_alive) else {
+            return;
+        };
 
         host.is_dead = !is_alive;
         self.watch(now, name);
@@ -236,7 +272,12 @@ impl Engine {
         let Some(host) = self.hosts.get(name) else { return };
         let restarts =
             |place: &Place| matches!(self.jobs[&place.job].stages[place.stage].row.action, Action::Reboot(_));
-        let running: BTreeSet<Place> = host.running.values().copied().filter(|place| !restarts(place)).collect();
+        let running: BTreeSet<Place> = host
+            .running
+            .values()
+            .copied()
+            .filter(|place| !restarts(place))
+            .collect();
         for place in running {
             self.lose(now, place, format!("{name} is dead"));
         }
@@ -266,6 +307,13 @@ impl Host {
     pub(super) fn new(now: Now, row: host::Host) -> Self {
         let due = BTreeSet::new();
         let running = BTreeMap::new();
-        Self { row, session: None, lost_at: now.steady, is_dead: false, due, running }
+        Self {
+            row,
+            session: None,
+            lost_at: now.steady,
+            is_dead: false,
+            due,
+            running,
+        }
     }
 }

@@ -37,7 +37,9 @@ impl Engine {
     /// Returns the steady time since which a host has had no session, or `None` while it has one. For an unknown host
     /// the time is zero.
     pub(crate) fn absent_since(&self, name: &str) -> Option<Duration> {
-        self.hosts.get(name).map_or(Some(Duration::ZERO), |host| host.session.is_none().then_some(host.lost_at))
+        self.hosts.get(name).map_or(Some(Duration::ZERO), |host| {
+            host.session.is_none().then_some(host.lost_at)
+        })
     }
 
     pub(crate) fn is_open(&self, id: JobId) -> bool {
@@ -46,12 +48,20 @@ impl Engine {
 
     /// Returns whether a host has a due or running task of a job.
     pub(crate) fn is_working(&self, name: &str, job: JobId) -> bool {
-        self.hosts.get(name).is_some_and(|host| host.due.iter().chain(host.running.values()).any(|it| it.job == job))
+        self.hosts
+            .get(name)
+            .is_some_and(|host| host.due.iter().chain(host.running.values()).any(|it| it.job == job))
     }
 
     /// Returns the step that a task runs, or `None` if its action is not a step or its job is not in memory.
     pub(crate) fn step_of(&self, task: &Task) -> Option<&Step> {
-        self.jobs.get(&task.job)?.stages.iter().find(|stage| stage.row.number == task.stage)?.step.as_ref()
+        self.jobs
+            .get(&task.job)?
+            .stages
+            .iter()
+            .find(|stage| stage.row.number == task.stage)?
+            .step
+            .as_ref()
     }
 
     /// Makes a job fail: no further task starts, and its active tasks are cancelled. Tasks that are
@@ -60,7 +70,11 @@ impl Engine {
     /// A restart forgets the reason and any undelivered cancellations, so the caller must halt the job again after a
     /// restart.
     pub(crate) fn halt(&mut self, now: Now, id: JobId, reason: &str) {
-        let Some(job) = self.jobs.get_mut(&id).filter(|job| job.row.state.is_open() && !job.is_cancelled()) else {
+        let Some(job) = self
+            .jobs
+            .get_mut(&id)
+            .filter(|job| job.row.state.is_open() && !job.is_cancelled())
+        else {
             return;
         };
 

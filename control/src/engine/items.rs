@@ -25,7 +25,12 @@ impl Engine {
 
         let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
         let row = new_job(now, author.to_owned(), name, None, false);
-        self.create(now, row, vec![(stage, vec![host.to_owned()])], JobOptions { stages, ..JobOptions::default() });
+        self.create(
+            now,
+            row,
+            vec![(stage, vec![host.to_owned()])],
+            JobOptions { stages, ..JobOptions::default() },
+        );
 
         self.settle(now);
         self.last_job
@@ -75,9 +80,16 @@ impl Engine {
     /// If the host dies now, the item is lost and may run again, rather than succeeding without its output. If only the
     /// session ends, the agent repeats the result.
     pub(super) fn hold_result(&mut self, name: &str, result: &TaskResult, saved: u64) -> bool {
-        let Some(host) = self.hosts.get_mut(name).filter(|_| result.log_bytes > saved) else { return false };
-        let is_item = host.running.get(&result.order).is_some_and(|place| self.items.contains(&place.job));
-        let Some(session) = host.session.as_mut().filter(|_| is_item) else { return false };
+        let Some(host) = self.hosts.get_mut(name).filter(|_| result.log_bytes > saved) else {
+            return false;
+        };
+        let is_item = host
+            .running
+            .get(&result.order)
+            .is_some_and(|place| self.items.contains(&place.job));
+        let Some(session) = host.session.as_mut().filter(|_| is_item) else {
+            return false;
+        };
 
         session.held.insert(result.order, result.clone());
         true
@@ -85,7 +97,9 @@ impl Engine {
 
     /// Processes a result that was held back, if its output is now complete.
     pub(super) fn release_result(&mut self, now: Now, name: &str, order: u64, saved: u64) {
-        let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
+        let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else {
+            return;
+        };
         if session.held.get(&order).is_some_and(|result| result.log_bytes <= saved)
             && let Some(result) = session.held.remove(&order)
         {
@@ -97,8 +111,12 @@ impl Engine {
     pub(super) fn release_overdue_result(&mut self, now: Now, place: Place) -> bool {
         let Task { host, order_number, .. } = self.task(place).clone();
         let session = self.hosts.get_mut(&host).and_then(|host| host.session.as_mut());
-        let result = session.zip(order_number).and_then(|(session, order)| session.held.remove(&order));
+        let result = session
+            .zip(order_number)
+            .and_then(|(session, order)| session.held.remove(&order));
 
-        result.inspect(|result| self.on_result(now, &host, result, 0, None)).is_some()
+        result
+            .inspect(|result| self.on_result(now, &host, result, 0, None))
+            .is_some()
     }
 }

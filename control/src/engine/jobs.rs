@@ -13,7 +13,15 @@ use crate::model::time::Now;
 impl Job {
     /// Creates the in-memory state of a job, positioned at its first open stage.
     pub(super) fn new(row: job::Job, stages: Vec<Stage>, options: JobOptions) -> Self {
-        let mut job = Self { row, stages, at: 0, is_stopped: false, halted: None, options, dropped: BTreeMap::new() };
+        let mut job = Self {
+            row,
+            stages,
+            at: 0,
+            is_stopped: false,
+            halted: None,
+            options,
+            dropped: BTreeMap::new(),
+        };
 
         // This never skips a stage that has stopped its job, because such a stage stays RUNNING until the job ends.
         while job.stages.get(job.at).is_some_and(|stage| !stage.row.state.is_open()) {
@@ -27,7 +35,11 @@ impl Job {
     /// the later stages.
     fn leave_stage(&mut self) {
         let stage = &self.stages[self.at];
-        for task in stage.tasks.iter().filter(|task| self.options.keep_going && task.state != State::Successful) {
+        for task in stage
+            .tasks
+            .iter()
+            .filter(|task| self.options.keep_going && task.state != State::Successful)
+        {
             self.dropped.entry(task.host.clone()).or_insert(stage.row.number);
         }
         self.at += 1;
@@ -46,7 +58,12 @@ impl Job {
 
         let count = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
         match self.stages.get(self.at) {
-            Some(stage) => format!("stage {} failed on {} of {} hosts", self.at + 1, count(stage), stage.tasks.len()),
+            Some(stage) => format!(
+                "stage {} failed on {} of {} hosts",
+                self.at + 1,
+                count(stage),
+                stage.tasks.len()
+            ),
             None => {
                 let hosts: BTreeSet<&str> = self.hosts().collect();
                 format!("{} of {} hosts failed", self.dropped.len(), hosts.len())
@@ -56,19 +73,29 @@ impl Job {
 
     /// Returns the host of each of the job's tasks. A host that is in several stages appears several times.
     pub(super) fn hosts(&self) -> impl Iterator<Item = &str> {
-        self.stages.iter().flat_map(|stage| &stage.tasks).map(|task| task.host.as_str())
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.tasks)
+            .map(|task| task.host.as_str())
     }
 
     fn places(&self) -> impl Iterator<Item = (Place, &Task)> {
         let job = self.row.id;
         self.stages.iter().enumerate().flat_map(move |(stage, entry)| {
-            entry.tasks.iter().enumerate().map(move |(task, row)| (Place { job, stage, task }, row))
+            entry
+                .tasks
+                .iter()
+                .enumerate()
+                .map(move |(task, row)| (Place { job, stage, task }, row))
         })
     }
 
     /// Returns the places of the open tasks for which `fits` holds.
     pub(super) fn open_tasks(&self, fits: impl Fn(&Task) -> bool) -> Vec<Place> {
-        self.places().filter(|(_, task)| task.state.is_open() && fits(task)).map(|(place, _)| place).collect()
+        self.places()
+            .filter(|(_, task)| task.state.is_open() && fits(task))
+            .map(|(place, _)| place)
+            .collect()
     }
 }
 
@@ -79,7 +106,16 @@ impl Stage {
         let active = count(|task| task.state.is_open() && task.start_by.is_some());
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
         let skipped = count(|task| task.state == State::Canceled && task.start_by.is_none());
-        Self { step: row.action.view().into_step(), row, tasks, next: 0, open, active, failed, skipped }
+        Self {
+            step: row.action.view().into_step(),
+            row,
+            tasks,
+            next: 0,
+            open,
+            active,
+            failed,
+            skipped,
+        }
     }
 
     /// Returns whether a started task of this stage keeps its full time limit even if it is cancelled.
@@ -91,7 +127,11 @@ impl Stage {
     /// limit, and skipped tasks do not count.
     fn stops_job(&self, keep_going: bool) -> bool {
         let tolerate = self.row.tolerate as usize;
-        if keep_going { tolerate > 0 && self.failed - self.skipped > tolerate } else { self.failed > tolerate }
+        if keep_going {
+            tolerate > 0 && self.failed - self.skipped > tolerate
+        } else {
+            self.failed > tolerate
+        }
     }
 
     /// Returns the final state of a stage that has not stopped its job.
@@ -149,7 +189,11 @@ impl Engine {
         while let Some(job) = self.jobs.get_mut(&id) {
             let is_cancelled = job.is_cancelled();
             let Some(stage) = job.stages.get_mut(job.at) else {
-                let state = if job.dropped.is_empty() { State::Successful } else { State::Failed };
+                let state = if job.dropped.is_empty() {
+                    State::Successful
+                } else {
+                    State::Failed
+                };
                 return self.end_job(now, id, state);
             };
             if is_cancelled {
@@ -198,7 +242,8 @@ impl Engine {
         }
 
         let before = |host| self.exclusive.get(host)?.range(..job.row.id).next_back();
-        job.hosts().find_map(|host| Some(format!("waits for job {} on {host}", before(host)?)))
+        job.hosts()
+            .find_map(|host| Some(format!("waits for job {} on {host}", before(host)?)))
     }
 
     /// Cancels the tasks and stages of a job that have not had their turn, and ends the job once none of its tasks is
@@ -243,7 +288,9 @@ impl Engine {
 
         if job.row.exclusive {
             for host in job.hosts() {
-                let Some(queue) = self.exclusive.get_mut(host) else { continue };
+                let Some(queue) = self.exclusive.get_mut(host) else {
+                    continue;
+                };
                 queue.remove(&id);
                 // The next exclusive job on this host may be able to start now.
                 self.touched.extend(queue.range(id..).next());
@@ -274,7 +321,10 @@ impl Engine {
             return Err(if id <= self.last_job {
                 refuse(Problem::Conflict, format!("job {id} has ended"))
             } else {
-                refuse(Problem::Missing, format!("there is no job {id}: `hearsay job ls` lists the jobs"))
+                refuse(
+                    Problem::Missing,
+                    format!("there is no job {id}: `hearsay job ls` lists the jobs"),
+                )
             });
         };
         if job.row.cancelled_at.is_some() {

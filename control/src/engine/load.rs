@@ -26,7 +26,10 @@ impl Engine {
     #[must_use]
     pub fn load_with(now: Now, saved: Saved, mut options: BTreeMap<JobId, JobOptions>) -> Self {
         let Saved { hosts, jobs, last_job, last_event } = saved;
-        let hosts = hosts.into_iter().map(|row| (row.name.clone(), Host::new(now, row))).collect();
+        let hosts = hosts
+            .into_iter()
+            .map(|row| (row.name.clone(), Host::new(now, row)))
+            .collect();
         let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
 
         for job in jobs {
@@ -93,7 +96,10 @@ impl Engine {
     pub(super) fn place_of(&self, task: &Task) -> Option<Place> {
         let stages = &self.jobs.get(&task.job)?.stages;
         let stage = stages.iter().position(|stage| stage.row.number == task.stage)?;
-        let index = stages[stage].tasks.binary_search_by(|row| row.host.cmp(&task.host)).ok()?;
+        let index = stages[stage]
+            .tasks
+            .binary_search_by(|row| row.host.cmp(&task.host))
+            .ok()?;
         Some(Place { job: task.job, stage, task: index })
     }
 }

@@ -283,7 +283,15 @@ impl Engine {
         self.last_event += 1;
         let who = who.to_owned();
         let host = host.map(str::to_owned);
-        self.save(Change::Event(Event { id: self.last_event, at: now.wall, who, what, job, host, detail }));
+        self.save(Change::Event(Event {
+            id: self.last_event,
+            at: now.wall,
+            who,
+            what,
+            job,
+            host,
+            detail,
+        }));
     }
 
     fn task(&self, place: Place) -> &Task {

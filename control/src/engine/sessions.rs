@@ -24,11 +24,19 @@ const TEXT_MAX: usize = 1024;
 impl Engine {
     /// Decides whether an agent may open a session.
     pub(super) fn check_hello(&mut self, name: &str, key_hash: &str, hello: &Hello) -> Result<Answer, Refusal> {
-        let Hello { version, last_order, ref open_orders, ref gossip_address } = *hello;
+        let Hello {
+            version,
+            last_order,
+            ref open_orders,
+            ref gossip_address,
+        } = *hello;
 
         let host = self.find_host(name)?;
         if host.row.key_hash != key_hash {
-            return Err(refuse(Problem::Conflict, format!("{name} was enrolled again and has a new key")));
+            return Err(refuse(
+                Problem::Conflict,
+                format!("{name} was enrolled again and has a new key"),
+            ));
         }
 
         if version != VERSION {
@@ -44,7 +52,10 @@ impl Engine {
         if open_orders.len() > OPEN_TASKS_MAX {
             return Err(refuse(
                 Problem::Invalid,
-                format!("{name} names {} orders, and may name {OPEN_TASKS_MAX}", open_orders.len()),
+                format!(
+                    "{name} names {} orders, and may name {OPEN_TASKS_MAX}",
+                    open_orders.len()
+                ),
             ));
         }
         if last_order > ORDER_MAX || open_orders.iter().any(|&order| order > last_order) {
@@ -101,7 +112,13 @@ impl Engine {
         if is_old_database {
             // The host still has to report the result of an open order, so that outcome is not unknown.
             let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
-            self.fail_all(now, name, self.last_loaded.unwrap_or(self.last_job), &open_orders, &reason);
+            self.fail_all(
+                now,
+                name,
+                self.last_loaded.unwrap_or(self.last_job),
+                &open_orders,
+                &reason,
+            );
         }
 
         self.compare_running(now, name, last_order, &open_orders);
@@ -116,7 +133,11 @@ impl Engine {
     /// Reconciles the running tasks of a host with the orders that its agent has. An order that never arrived is sent
     /// again, unless its job was cancelled.
     fn compare_running(&mut self, now: Now, name: &str, last_order: u64, open_orders: &BTreeSet<u64>) {
-        let running = self.hosts.get(name).map(|host| host.running.clone()).unwrap_or_default();
+        let running = self
+            .hosts
+            .get(name)
+            .map(|host| host.running.clone())
+            .unwrap_or_default();
         for (order, place) in running {
             let is_cancelled = self.jobs[&place.job].is_cancelled();
             if open_orders.contains(&order) {
@@ -127,7 +148,12 @@ impl Engine {
                 let reason = format!("outcome unknown: {name} has lost order {order}");
                 self.end_task(now, place, State::Failed, Some(reason));
             } else if is_cancelled {
-                self.end_task(now, place, State::Canceled, Some(format!("cancelled before it reached {name}")));
+                self.end_task(
+                    now,
+                    place,
+                    State::Canceled,
+                    Some(format!("cancelled before it reached {name}")),
+                );
             } else {
                 self.send_order(place, order);
             }
@@ -143,7 +169,9 @@ impl Engine {
 
         for former in former {
             let Former { task, is_cancelled } = self.newest(former);
-            let Some(order) = task.order_number.filter(|order| orders.remove(order)) else { continue };
+            let Some(order) = task.order_number.filter(|order| orders.remove(order)) else {
+                continue;
+            };
             // In any other case the host has already reported the result, or it only seemed dead and its command may
             // continue.
             if is_cancelled || task.deadline.is_some_and(|deadline| deadline <= now.wall) {
@@ -152,8 +180,10 @@ impl Engine {
         }
 
         if let Some(first) = orders.first() {
-            let detail =
-                format!("{name} has orders that the database does not have: {}, from number {first} on", orders.len());
+            let detail = format!(
+                "{name} has orders that the database does not have: {}, from number {first} on",
+                orders.len()
+            );
             self.record(now, name, What::OrderUnknown, None, Some(name), detail);
         }
         for order in orders {
@@ -162,7 +192,9 @@ impl Engine {
     }
 
     pub(super) fn on_closed(&mut self, now: Now, name: &str) {
-        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return };
+        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else {
+            return;
+        };
         host.session = None;
         host.lost_at = now.steady;
 
@@ -179,7 +211,9 @@ impl Engine {
         }
 
         self.release_result(now, name, order, saved);
-        let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else { return };
+        let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else {
+            return;
+        };
         if session.incomplete.get(&order).is_some_and(|&length| length <= saved) {
             session.incomplete.remove(&order);
             self.send(name, ToHost::Forget(order));
@@ -204,7 +238,10 @@ impl Engine {
             });
 
             // The text of a successful survey is kept as the task's reason, from where the next stage gets it.
-            let is_survey = self.jobs[&place.job].stages[place.stage].step.as_ref().is_some_and(Step::is_survey);
+            let is_survey = self.jobs[&place.job].stages[place.stage]
+                .step
+                .as_ref()
+                .is_some_and(Step::is_survey);
             let (state, reason) = match result.outcome {
                 Outcome::Successful => (State::Successful, is_survey.then_some(end)),
                 Outcome::Failed => (State::Failed, Some(end)),
@@ -221,7 +258,14 @@ impl Engine {
                 if let Some(place) = self.place_of(&task) {
                     self.change_task(place, |row| row.clone_from(&task));
                 }
-                self.record(now, name, What::TaskLate, Some(task.job), Some(name), format!("{name} came back: {end}"));
+                self.record(
+                    now,
+                    name,
+                    What::TaskLate,
+                    Some(task.job),
+                    Some(name),
+                    format!("{name} came back: {end}"),
+                );
                 self.save(Change::Task(task));
             }
         } else {
@@ -242,7 +286,9 @@ impl Engine {
     /// Notes that an agent was heard from, and that `order` has reached it. Returns false, and does nothing, if the
     /// host has no session.
     fn hear(&mut self, now: Now, name: &str, order: Option<u64>) -> bool {
-        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else { return false };
+        let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else {
+            return false;
+        };
 
         host.row.seen_at = now.wall;
         if let Some(order) = order

@@ -47,8 +47,11 @@ impl Engine {
         text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
 
         let same = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
-        let known =
-            self.jobs.values().find(same).map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
+        let known = self
+            .jobs
+            .values()
+            .find(same)
+            .map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
 
         match known.or(former) {
             Some((id, known_hash)) if known_hash != *hash => Err(refuse(
@@ -70,7 +73,12 @@ impl Engine {
         exclusive: bool,
         stages: Vec<StageHosts>,
     ) -> JobId {
-        self.create(now, new_job(now, author.to_owned(), name, key, exclusive), stages, JobOptions::default());
+        self.create(
+            now,
+            new_job(now, author.to_owned(), name, key, exclusive),
+            stages,
+            JobOptions::default(),
+        );
         self.settle(now);
         self.last_job
     }
@@ -83,7 +91,9 @@ impl Engine {
         for host in hosts.rev() {
             jobs.extend(self.exclusive.get(host).and_then(BTreeSet::last).map(|job| (job, host)));
         }
-        jobs.into_iter().map(|(job, host)| format!("job {job} on {host}")).collect()
+        jobs.into_iter()
+            .map(|(job, host)| format!("job {job} on {host}"))
+            .collect()
     }
 
     /// Returns the hosts on which a job would run and what it would wait for, without starting it.
@@ -92,9 +102,15 @@ impl Engine {
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
 
         let jobs = self.queue(hosts.iter().flatten().filter(|_| exclusive)).into_iter();
-        let absent = hosts[0].iter().filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
+        let absent = hosts[0]
+            .iter()
+            .filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
         let absent = absent.map(|Host { row, .. }| {
-            format!("{}, which is not connected, last seen {}", row.name, clock(now, row.seen_at))
+            format!(
+                "{}, which is not connected, last seen {}",
+                row.name,
+                clock(now, row.seen_at)
+            )
         });
 
         let waits_for = jobs.chain(absent).collect();
@@ -105,18 +121,29 @@ impl Engine {
     fn resolve(&self, new: NewJob, options: &JobOptions) -> Result<(bool, Vec<StageHosts>), Refusal> {
         text::check("`name`", &new.name, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
         if new.stage.is_empty() {
-            return Err(refuse(Problem::Invalid, "the job has no stage: add one with `on` and an action"));
+            return Err(refuse(
+                Problem::Invalid,
+                "the job has no stage: add one with `on` and an action",
+            ));
         }
 
-        let exclusive = new.exclusive.unwrap_or_else(|| new.stage.iter().any(|stage| stage.action.is_exclusive()));
+        let exclusive = new
+            .exclusive
+            .unwrap_or_else(|| new.stage.iter().any(|stage| stage.action.is_exclusive()));
         let mut stages = Vec::new();
         let mut count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
             let at = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
             let options = options.stage(i);
-            stage.action.check().and_then(|()| options.check(&stage.action)).map_err(at)?;
+            stage
+                .action
+                .check()
+                .and_then(|()| options.check(&stage.action))
+                .map_err(at)?;
             if stage.timeout.is_zero() {
-                return Err(at("`timeout` is 0: leave it out, or give the action some time".to_owned()));
+                return Err(at(
+                    "`timeout` is 0: leave it out, or give the action some time".to_owned()
+                ));
             }
 
             let hosts = stage.on.choose(self.hosts.values().map(|host| &host.row)).map_err(at)?;
@@ -125,12 +152,28 @@ impl Engine {
             self.check_agents(&hosts, &stage.action, &options.host)?;
 
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
-            let share = |percent| u32::try_from(hosts.len() * percent as usize / 100).unwrap_or(u32::MAX).max(1);
+            let share = |percent| {
+                u32::try_from(hosts.len() * percent as usize / 100)
+                    .unwrap_or(u32::MAX)
+                    .max(1)
+            };
             let parallel = options.parallel_percent.map_or(parallel, share);
             let job = 0;
             let number = 0;
             let state = State::Pending;
-            stages.push((job::Stage { job, number, state, action, parallel, tolerate, wait, timeout }, hosts));
+            stages.push((
+                job::Stage {
+                    job,
+                    number,
+                    state,
+                    action,
+                    parallel,
+                    tolerate,
+                    wait,
+                    timeout,
+                },
+                hosts,
+            ));
         }
 
         Ok((exclusive, stages))
@@ -166,11 +209,16 @@ impl Engine {
         };
 
         let is_old = |name: &&str| {
-            let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
+            let facts = self
+                .hosts
+                .get(*name)
+                .and_then(|host| serde_json::from_str(&host.row.facts).ok());
             let puts = |facts: &serde_json::Value| is_one_file && facts["ssh_put"].is_u64();
             facts.is_some_and(|facts: serde_json::Value| facts[fact].as_u64().unwrap_or(0) < level && !puts(&facts))
         };
-        let Some(old) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else { return Ok(()) };
+        let Some(old) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else {
+            return Ok(());
+        };
 
         let detail = format!(
             "the agent is too old for `{what}` on {old}: upgrade it there, or exclude those hosts with `!NAME`. \
@@ -182,10 +230,15 @@ impl Engine {
     /// Refuses hosts that are reached only by SSH, because `what` needs an agent on the host itself.
     pub(crate) fn check_own_agents(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
         let is_by_ssh = |name: &&String| {
-            let facts = self.hosts.get(*name).and_then(|host| serde_json::from_str(&host.row.facts).ok());
+            let facts = self
+                .hosts
+                .get(*name)
+                .and_then(|host| serde_json::from_str(&host.row.facts).ok());
             facts.is_some_and(|facts: serde_json::Value| facts["ssh"].is_string())
         };
-        let Some(hosts) = list_hosts(hosts.iter().filter(is_by_ssh)) else { return Ok(()) };
+        let Some(hosts) = list_hosts(hosts.iter().filter(is_by_ssh)) else {
+            return Ok(());
+        };
 
         let detail = format!(
             "{what} needs an agent on the host itself, and there is only SSH to {hosts}: install it there, or exclude \
@@ -204,7 +257,11 @@ impl Engine {
     ) -> Result<Answer, Refusal> {
         let SavedJob { job: old, stages: old_stages, tasks } = old;
 
-        if let Some(step) = old_stages.iter().filter_map(|it| it.action.view().into_step()).find(Step::is_update) {
+        if let Some(step) = old_stages
+            .iter()
+            .filter_map(|it| it.action.view().into_step())
+            .find(Step::is_update)
+        {
             let owner = match step {
                 Step::Service(_) => "a service: repeat the `hearsay service` command",
                 _ => "an update or a patch: start a new one with `hearsay update` or `hearsay patch`",
@@ -219,12 +276,24 @@ impl Engine {
         }
 
         let mut stages: Vec<StageHosts> = Vec::new();
-        let mut options = JobOptions { keep_going: old_options.keep_going, stages: Vec::new() };
-        for (i, stage) in old_stages.into_iter().enumerate().skip_while(|(_, stage)| stage.state == State::Successful) {
-            let left = tasks.iter().filter(|task| task.stage == stage.number && task.state != State::Successful);
+        let mut options = JobOptions {
+            keep_going: old_options.keep_going,
+            stages: Vec::new(),
+        };
+        for (i, stage) in old_stages
+            .into_iter()
+            .enumerate()
+            .skip_while(|(_, stage)| stage.state == State::Successful)
+        {
+            let left = tasks
+                .iter()
+                .filter(|task| task.stage == stage.number && task.state != State::Successful);
             let hosts: BTreeSet<String> = left.map(|task| task.host.clone()).collect();
             if let Some(host) = hosts.iter().find(|&host| !self.hosts.contains_key(host)) {
-                return Err(refuse(Problem::Conflict, format!("{host} was removed: submit a new job without it")));
+                return Err(refuse(
+                    Problem::Conflict,
+                    format!("{host} was removed: submit a new job without it"),
+                ));
             }
             if !hosts.is_empty() {
                 let hosts: Vec<String> = hosts.into_iter().collect();

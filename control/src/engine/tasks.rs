@@ -21,11 +21,15 @@ pub(super) const GRACE: Duration = Duration::from_secs(60);
 impl Engine {
     /// Gives a task its turn. The task starts at once if its host has a session, and otherwise waits for one.
     pub(super) fn make_due(&mut self, now: Now, place: Place) {
-        let Some(job) = self.jobs.get_mut(&place.job) else { return };
+        let Some(job) = self.jobs.get_mut(&place.job) else {
+            return;
+        };
         let stage = &mut job.stages[place.stage];
         stage.active += 1;
         let task = &mut stage.tasks[place.task];
-        let Some(host) = self.hosts.get_mut(&task.host) else { return };
+        let Some(host) = self.hosts.get_mut(&task.host) else {
+            return;
+        };
 
         let usual = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
         let wait = stage.row.wait.unwrap_or(usual);
@@ -43,10 +47,14 @@ impl Engine {
 
     /// Starts a due task by sending its order to the host, which must have a session.
     pub(super) fn start(&mut self, now: Now, place: Place) {
-        let Some(job) = self.jobs.get_mut(&place.job) else { return };
+        let Some(job) = self.jobs.get_mut(&place.job) else {
+            return;
+        };
         let stage = &mut job.stages[place.stage];
         let task = &mut stage.tasks[place.task];
-        let Some(host) = self.hosts.get_mut(&task.host) else { return };
+        let Some(host) = self.hosts.get_mut(&task.host) else {
+            return;
+        };
 
         let number = host.row.next_order;
         host.row.next_order += 1;
@@ -62,7 +70,14 @@ impl Engine {
         self.timers.set(Timer::Task(place), now.steady + longest);
 
         self.save_host(&task.host);
-        self.record(now, "server", What::TaskStarted, Some(task.job), Some(&task.host), format!("order {number}"));
+        self.record(
+            now,
+            "server",
+            What::TaskStarted,
+            Some(task.job),
+            Some(&task.host),
+            format!("order {number}"),
+        );
         self.save(Change::Task(task));
         self.send_order(place, number);
     }
@@ -76,7 +91,9 @@ impl Engine {
         let variables = [("HEARSAY_INDEX", place.task), ("HEARSAY_COUNT", stage.tasks.len())];
         // If the previous stage was a survey, such as a Redis primary reporting how far its data goes, its result is
         // passed on in an environment variable.
-        let before = job.stages[..place.stage].last().filter(|it| it.step.as_ref().is_some_and(Step::is_survey));
+        let before = job.stages[..place.stage]
+            .last()
+            .filter(|it| it.step.as_ref().is_some_and(Step::is_survey));
         let survey = before.and_then(|it| Some((lineage::VARIABLE.to_owned(), it.tasks.first()?.reason.clone()?)));
 
         let order = Order {
@@ -127,7 +144,9 @@ impl Engine {
         };
 
         if !self.jobs[&place.job].stages[place.stage].is_uninterruptible() {
-            self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall.after(GRACE))));
+            self.change_task(place, |task| {
+                task.deadline = task.deadline.min(Some(now.wall.after(GRACE)))
+            });
             self.timers.bring_forward(&Timer::Task(place), now.steady + GRACE);
         }
 
@@ -149,13 +168,20 @@ impl Engine {
     /// Ends an open task without a report from its host. The task fails, unless its job was cancelled.
     pub(super) fn lose(&mut self, now: Now, place: Place, reason: String) {
         let is_cancelled = self.jobs[&place.job].row.cancelled_at.is_some();
-        self.end_task(now, place, if is_cancelled { State::Canceled } else { State::Failed }, Some(reason));
+        self.end_task(
+            now,
+            place,
+            if is_cancelled { State::Canceled } else { State::Failed },
+            Some(reason),
+        );
     }
 
     /// Ends a task in the given state, updates the counts of its stage, and saves it. Does nothing if the task has
     /// already ended.
     pub(super) fn end_task(&mut self, now: Now, place: Place, state: State, reason: Option<String>) {
-        let Some(job) = self.jobs.get_mut(&place.job) else { return };
+        let Some(job) = self.jobs.get_mut(&place.job) else {
+            return;
+        };
         let stage = &mut job.stages[place.stage];
         let task = &mut stage.tasks[place.task];
         if !task.state.is_open() {
@@ -181,10 +207,10 @@ impl Engine {
                 host.due.remove(&place);
                 task.order_number.map(|number| host.running.remove(&number));
             }
-            let detail = task
-                .reason
-                .as_ref()
-                .map_or_else(|| state.name().to_owned(), |reason| format!("{}: {reason}", state.name()));
+            let detail = task.reason.as_ref().map_or_else(
+                || state.name().to_owned(),
+                |reason| format!("{}: {reason}", state.name()),
+            );
             self.record(now, "server", What::TaskEnded, Some(task.job), Some(&task.host), detail);
         }
 
@@ -193,7 +219,10 @@ impl Engine {
 
     /// Changes the row of a task in memory, and returns a copy.
     pub(super) fn change_task(&mut self, place: Place, change: impl FnOnce(&mut Task)) -> Task {
-        let job = self.jobs.get_mut(&place.job).expect("a place is in a job that the engine has");
+        let job = self
+            .jobs
+            .get_mut(&place.job)
+            .expect("a place is in a job that the engine has");
         let task = &mut job.stages[place.stage].tasks[place.task];
         change(task);
         task.clone()

@@ -70,7 +70,15 @@ impl Start {
     /// Returns a request without an idempotency key.
     #[must_use]
     pub fn new(author: String, update: NewUpdate, ticket: Ticket) -> Self {
-        Self { author, update, ticket, key: None, former: None, sync_of: None, inherited: None }
+        Self {
+            author,
+            update,
+            ticket,
+            key: None,
+            former: None,
+            sync_of: None,
+            inherited: None,
+        }
     }
 }
 

@@ -38,7 +38,10 @@ impl Fleet {
                 let noted = (Some(text::clean(version, TEXT_MAX)), unchanged.contains(ticket));
                 self.change_host(id, host, |row| (row.previous, row.unchanged) = noted);
             }
-            if let Some(report) = report.as_ref().filter(|report| report.ticket == self.rollouts[&id].row.ticket) {
+            if let Some(report) = report
+                .as_ref()
+                .filter(|report| report.ticket == self.rollouts[&id].row.ticket)
+            {
                 self.on_report(id, host, report.clone());
             }
         }
@@ -48,11 +51,17 @@ impl Fleet {
         // healthy.
         let unknown = |row: &HostComponent| {
             let reason = Some("the agent does not report its components".to_owned());
-            Component { state: Health::Unknown, reason, ..row.component.clone() }
+            Component {
+                state: Health::Unknown,
+                reason,
+                ..row.component.clone()
+            }
         };
         let components = components.unwrap_or_else(|| known.values().map(unknown).collect());
-        let valid =
-            components.into_iter().filter(|it| release::check_folder_name(&it.name).is_ok()).take(COMPONENTS_MAX);
+        let valid = components
+            .into_iter()
+            .filter(|it| release::check_folder_name(&it.name).is_ok())
+            .take(COMPONENTS_MAX);
         let reported: BTreeMap<String, Component> = valid.map(|it| (it.name.clone(), it)).collect();
 
         for (name, row) in &known {
@@ -68,7 +77,10 @@ impl Fleet {
             // A component that an update has left inconsistent keeps that state, and takes only the version.
             let row = match known.get(&name).filter(|row| row.update.is_some()) {
                 Some(row) => HostComponent {
-                    component: Component { version: component.version, ..row.component.clone() },
+                    component: Component {
+                        version: component.version,
+                        ..row.component.clone()
+                    },
                     ..row.clone()
                 },
                 None => HostComponent::new(host.to_owned(), component, None),
@@ -86,7 +98,12 @@ impl Fleet {
         }
 
         let version = known.map_or(&release.version, |row| &row.component.version).clone();
-        let component = Component::new(release.name.clone(), version, Health::Inconsistent, Some(reason.to_owned()));
+        let component = Component::new(
+            release.name.clone(),
+            version,
+            Health::Inconsistent,
+            Some(reason.to_owned()),
+        );
         self.set_component(now, HostComponent::new(host.to_owned(), component, Some(id)));
     }
 
@@ -95,8 +112,14 @@ impl Fleet {
     /// `restored` is the update whose restore has succeeded, if that is the cause. A restore clears only the mark of
     /// its own update.
     pub(super) fn mark_consistent(&mut self, now: Now, host: &str, name: &str, restored: Option<JobId>) {
-        let Some(row) = self.components.get_mut(host).and_then(|rows| rows.get_mut(name)) else { return };
-        if row.update.take_if(|id| restored.is_none_or(|restored| restored == *id)).is_some() {
+        let Some(row) = self.components.get_mut(host).and_then(|rows| rows.get_mut(name)) else {
+            return;
+        };
+        if row
+            .update
+            .take_if(|id| restored.is_none_or(|restored| restored == *id))
+            .is_some()
+        {
             self.changes.push_back(Change::Component(row.clone()));
             self.on_facts(now, host);
         }
@@ -104,18 +127,24 @@ impl Fleet {
 
     pub(super) fn forget_components(&mut self, host: &str) {
         for name in self.components.remove(host).unwrap_or_default().into_keys() {
-            self.changes.push_back(Change::RemoveComponent { host: host.to_owned(), name });
+            self.changes
+                .push_back(Change::RemoveComponent { host: host.to_owned(), name });
         }
     }
 
     fn remove_component(&mut self, host: &str, name: &str) {
         self.components.get_mut(host).and_then(|rows| rows.remove(name));
-        self.changes.push_back(Change::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
+        self.changes
+            .push_back(Change::RemoveComponent { host: host.to_owned(), name: name.to_owned() });
     }
 
     /// Saves a component if it has changed, and records an event if its health has changed.
     fn set_component(&mut self, now: Now, row: HostComponent) {
-        let old = self.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row.clone());
+        let old = self
+            .components
+            .entry(row.host.clone())
+            .or_default()
+            .insert(row.component.name.clone(), row.clone());
         if old.as_ref() == Some(&row) {
             return;
         }

@@ -79,13 +79,24 @@ impl Fleet {
     /// transaction.
     #[must_use]
     pub fn resume(now: Now, engine: Engine, saved: Saved) -> Self {
-        let Saved { updates, components, services, operations, batches, last_batch } = saved;
+        let Saved {
+            updates,
+            components,
+            services,
+            operations,
+            batches,
+            last_batch,
+        } = saved;
         let mut fleet = Self { engine, ..Self::default() };
         fleet.engine.begin_new_jobs();
 
         fleet.add_services(services, operations);
         for row in components {
-            fleet.components.entry(row.host.clone()).or_default().insert(row.component.name.clone(), row);
+            fleet
+                .components
+                .entry(row.host.clone())
+                .or_default()
+                .insert(row.component.name.clone(), row);
         }
         updates.into_iter().for_each(|update| fleet.add(update));
         fleet.settle(now);
@@ -138,7 +149,15 @@ impl Fleet {
         let id = self.engine.next_event();
         let who = who.to_owned();
         let what = what.to_owned();
-        self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host: None, detail }));
+        self.changes.push_back(Change::Event(Event {
+            id,
+            at: now.wall,
+            who,
+            what,
+            job,
+            host: None,
+            detail,
+        }));
         id
     }
 
@@ -151,16 +170,28 @@ impl Fleet {
     /// Like [`Engine::poll_timeout`], but also covers the timers of updates, services and batches.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let times = self.rollouts.values().filter_map(|rollout| rollout.wake_at).chain(self.services.poll_timeout());
-        times.chain(self.batches.poll_timeout()).chain(self.engine.poll_timeout()).min()
+        let times = self
+            .rollouts
+            .values()
+            .filter_map(|rollout| rollout.wake_at)
+            .chain(self.services.poll_timeout());
+        times
+            .chain(self.batches.poll_timeout())
+            .chain(self.engine.poll_timeout())
+            .min()
     }
 
     fn on_engine_input(&mut self, now: Now, input: engine::Input) {
         match &input {
-            engine::Input::Request { request: engine::Request::Open { host, hello, .. }, .. } => {
+            engine::Input::Request {
+                request: engine::Request::Open { host, hello, .. }, ..
+            } => {
                 // A host that knows an order which the database has not issued shows that the database is an old
                 // backup. This counts only if the engine accepts the new session.
-                let is_ahead = self.engine.host_row(host).is_some_and(|row| hello.last_order >= row.next_order);
+                let is_ahead = self
+                    .engine
+                    .host_row(host)
+                    .is_some_and(|row| hello.last_order >= row.next_order);
                 let (host, was_absent) = (host.clone(), self.engine.absent_since(host).is_some());
                 self.engine.handle(now, input);
                 if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
@@ -186,7 +217,10 @@ impl Fleet {
             Request::Start(start) => self.start(now, *start),
             Request::Cancel { who, update } => self.cancel(now, &who, update),
             Request::RollBack { who, update, later } => {
-                let later: Vec<_> = later.into_iter().map(|row| rollback::on_hosts_of(&update, row)).collect();
+                let later: Vec<_> = later
+                    .into_iter()
+                    .map(|row| rollback::on_hosts_of(&update, row))
+                    .collect();
                 self.roll_back(now, &who, *update, &later)
             }
             Request::RollBackHosts { who, update, later } => self.roll_back(now, &who, *update, &later),
@@ -202,13 +236,18 @@ impl Fleet {
     }
 
     fn next_change(&mut self) -> Option<Change> {
-        self.changes.pop_front().or_else(|| self.batches.poll_change().map(Change::Batch))
+        self.changes
+            .pop_front()
+            .or_else(|| self.batches.poll_change().map(Change::Batch))
     }
 
     /// Advances each update, service operation and batch that the current input has affected. This may give the engine
     /// more to save, which is then read in turn.
     fn settle(&mut self, now: Now) {
-        let due = self.rollouts.iter().filter(|(_, rollout)| rollout.wake_at.is_some_and(|at| at <= now.steady));
+        let due = self
+            .rollouts
+            .iter()
+            .filter(|(_, rollout)| rollout.wake_at.is_some_and(|at| at <= now.steady));
         self.touched.extend(due.map(|(&id, _)| id));
 
         loop {
@@ -227,7 +266,9 @@ impl Fleet {
     fn read_effects(&mut self, now: Now) {
         loop {
             self.read_for_services(now, self.seen);
-            let Some(effect) = self.engine.effect(self.seen) else { return };
+            let Some(effect) = self.engine.effect(self.seen) else {
+                return;
+            };
             self.seen += 1;
 
             let Effect::Save(change) = effect else { continue };
@@ -258,6 +299,7 @@ impl Fleet {
         let who = who.to_owned();
         let what = what.to_owned();
         let host = host.map(str::to_owned);
-        self.changes.push_back(Change::Event(Event { id, at: now.wall, who, what, job, host, detail }));
+        self.changes
+            .push_back(Change::Event(Event { id, at: now.wall, who, what, job, host, detail }));
     }
 }

@@ -58,7 +58,10 @@ impl Fleet {
             let name = &ours.name;
             let version = &ours.new;
             let remedy = format!("try again when their repositories agree, name {name}=VERSION, or patch them apart");
-            self.fail(id, format!("{host} would get {name} {version}, and {holder} {theirs}: {remedy}"));
+            self.fail(
+                id,
+                format!("{host} would get {name} {version}, and {holder} {theirs}: {remedy}"),
+            );
         }
 
         self.change_host(id, host, |row| row.packages = Some(own));

@@ -33,13 +33,22 @@ impl Fleet {
         let invalid = |detail| refuse(Problem::Invalid, detail);
         update.release.check().map_err(invalid)?;
 
-        let chosen = update.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
+        let chosen = update
+            .on
+            .choose(self.engine.host_rows())
+            .map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let is_absent = |host: &String| self.engine.absent_since(host).is_some();
         let present: Vec<String> = chosen.iter().filter(|host| !is_absent(host)).cloned().collect();
         if !update.skip_absent || present.is_empty() {
-            let remedy = if present.is_empty() { "" } else { ", or leave them out with --skip-absent (`skip_absent`)" };
+            let remedy = if present.is_empty() {
+                ""
+            } else {
+                ", or leave them out with --skip-absent (`skip_absent`)"
+            };
             let absent = chosen.iter().filter(|host| is_absent(host));
-            conflict(absent, |hosts| format!("not connected: {hosts}. Start the agent there{remedy}"))?;
+            conflict(absent, |hosts| {
+                format!("not connected: {hosts}. Start the agent there{remedy}")
+            })?;
         }
 
         self.check_hosts(&present, &update.release)?;
@@ -57,8 +66,14 @@ impl Fleet {
         let canaries = &present[..update.canary.min(count) as usize];
         let row = |host: &String| UpdateHost {
             host: host.clone(),
-            state: if is_absent(host) { HostState::Skipped } else { HostState::Untouched },
-            previous: self.component(host, &update.release.name).map(|component| component.version.clone()),
+            state: if is_absent(host) {
+                HostState::Skipped
+            } else {
+                HostState::Untouched
+            },
+            previous: self
+                .component(host, &update.release.name)
+                .map(|component| component.version.clone()),
             reason: is_absent(host).then(|| "not connected".to_owned()),
             canary: canaries.contains(host),
             unchanged: false,
@@ -72,7 +87,12 @@ impl Fleet {
 
         let hosts = chosen.iter().map(row).collect();
         let waits_for = self.engine.queue(present.iter());
-        Ok(Preview { release: update.release.clone(), parallel, hosts, waits_for })
+        Ok(Preview {
+            release: update.release.clone(),
+            parallel,
+            hosts,
+            waits_for,
+        })
     }
 
     /// Refuses the update if one of these connected hosts cannot take part in it.
@@ -91,7 +111,9 @@ impl Fleet {
         let fields = release.newer_fields().join("`, `");
         let has_options = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
         conflict(
-            hosts.iter().filter(|host| !fields.is_empty() && has_options(host) < Some(release::LEVEL)),
+            hosts
+                .iter()
+                .filter(|host| !fields.is_empty() && has_options(host) < Some(release::LEVEL)),
             |hosts| {
                 format!(
                     "the agent is too old for `{fields}` on {hosts}: upgrade it there, or exclude those with `!NAME`"
@@ -101,7 +123,11 @@ impl Fleet {
 
         for (id, rollout) in &self.rollouts {
             let noun = rollout.row.release.noun();
-            let doing = if rollout.row.state == State::Running { "running" } else { "still rolling back" };
+            let doing = if rollout.row.state == State::Running {
+                "running"
+            } else {
+                "still rolling back"
+            };
             conflict(hosts.iter().filter(|host| rollout.occupies(host)), |hosts| {
                 format!("{noun} {id} is {doing} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
             })?;
@@ -113,13 +139,22 @@ impl Fleet {
             Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
             _ => name == release.name,
         };
-        let rows = hosts.iter().filter_map(|host| self.components.get(host)).flat_map(BTreeMap::values);
-        let mut names = rows.filter(|it| it.component.state == Health::Inconsistent).map(|it| &it.component.name);
-        let Some(name) = names.find(|name| is_in_the_way(name) && !release.force) else { return Ok(()) };
+        let rows = hosts
+            .iter()
+            .filter_map(|host| self.components.get(host))
+            .flat_map(BTreeMap::values);
+        let mut names = rows
+            .filter(|it| it.component.state == Health::Inconsistent)
+            .map(|it| &it.component.name);
+        let Some(name) = names.find(|name| is_in_the_way(name) && !release.force) else {
+            return Ok(());
+        };
 
         let noun = if name == patch::NAME { "patch" } else { "update" };
-        let is_inconsistent =
-            |host: &&String| self.component(host, name).is_some_and(|it| it.state == Health::Inconsistent);
+        let is_inconsistent = |host: &&String| {
+            self.component(host, name)
+                .is_some_and(|it| it.state == Health::Inconsistent)
+        };
         conflict(hosts.iter().filter(is_inconsistent), |hosts| {
             format!(
                 "{name} is inconsistent on {hosts}: repeat `hearsay {noun} rollback`, or install over it with --force \
@@ -130,7 +165,15 @@ impl Fleet {
 
     /// Starts an update as one exclusive job, and returns the job's number.
     pub(super) fn start(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
-        let Start { author, update, ticket, key, former, sync_of, inherited } = start;
+        let Start {
+            author,
+            update,
+            ticket,
+            key,
+            former,
+            sync_of,
+            inherited,
+        } = start;
         if let Some(id) = self.engine.replay(&author, key.as_ref(), former)? {
             return Ok(id);
         }
@@ -151,15 +194,32 @@ impl Fleet {
         let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
         let stages = [
             stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, names(|_| true)),
-            stage(&Step::Install(target.clone()), parallel, install_time, names(|row| row.canary)),
-            stage(&Step::Install(target.clone()), parallel, install_time, names(|row| !row.canary)),
+            stage(
+                &Step::Install(target.clone()),
+                parallel,
+                install_time,
+                names(|row| row.canary),
+            ),
+            stage(
+                &Step::Install(target.clone()),
+                parallel,
+                install_time,
+                names(|row| !row.canary),
+            ),
             stage(&Step::Verify(target.clone()), 0, MARGIN, names(|_| true)),
         ];
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
 
         let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
         let id = self.engine.submit_steps(now, &author, name, key, true, stages);
-        self.record(now, &author, &format!("{}.started", release.noun()), Some(id), None, target.to_string());
+        self.record(
+            now,
+            &author,
+            &format!("{}.started", release.noun()),
+            Some(id),
+            None,
+            target.to_string(),
+        );
 
         let row = Update {
             id,
@@ -185,7 +245,10 @@ impl Fleet {
         let detail = match self.rollouts.get(&id).map(|rollout| rollout.row.state) {
             Some(State::Running) => return self.engine.cancel(now, who, id).map(|_| id),
             Some(_) => {
-                format!("{} {id} is rolling back, which cannot be cancelled", self.rollouts[&id].row.release.noun())
+                format!(
+                    "{} {id} is rolling back, which cannot be cancelled",
+                    self.rollouts[&id].row.release.noun()
+                )
             }
             None => format!("update {id} has ended: see `hearsay update show {id}`"),
         };
@@ -194,7 +257,12 @@ impl Fleet {
 
     pub(super) fn save_and_add(&mut self, saved: SavedUpdate) {
         self.changes.push_back(Change::Update(Box::new(saved.update.clone())));
-        self.changes.extend(saved.hosts.iter().map(|row| Change::UpdateHost(saved.update.id, row.clone())));
+        self.changes.extend(
+            saved
+                .hosts
+                .iter()
+                .map(|row| Change::UpdateHost(saved.update.id, row.clone())),
+        );
         self.add(saved);
     }
 }
@@ -208,7 +276,19 @@ pub(super) fn restore_time(release: &Release) -> Duration {
 pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
     let action = step.to_action();
     let state = job::State::Pending;
-    (job::Stage { job: 0, number: 0, state, action, parallel, tolerate: 0, wait: None, timeout }, hosts)
+    (
+        job::Stage {
+            job: 0,
+            number: 0,
+            state,
+            action,
+            parallel,
+            tolerate: 0,
+            wait: None,
+            timeout,
+        },
+        hosts,
+    )
 }
 
 /// Refuses an update if `hosts` is not empty. `detail` builds the message from the list of their names.

@@ -39,7 +39,10 @@ impl Fleet {
         let Some(rollout) = self.rollouts.get(&id) else { return };
 
         let is_busy = |member: &Member| member.is_restoring || self.engine.is_working(&member.row.host, id);
-        let owing = rollout.members.values().filter(|member| member.row.state == HostState::Owed);
+        let owing = rollout
+            .members
+            .values()
+            .filter(|member| member.row.state == HostState::Owed);
         let (busy, idle): (Vec<&Member>, Vec<&Member>) = owing.partition(|member| is_busy(member));
         let changing = busy.iter().filter(|member| !member.row.failed).count();
         let mut room = (rollout.row.parallel as usize).saturating_sub(changing);
@@ -62,7 +65,9 @@ impl Fleet {
         }
 
         for host in absent {
-            self.change_host(id, &host, |row| (row.deferred, row.reason) = (true, Some("not connected".to_owned())));
+            self.change_host(id, &host, |row| {
+                (row.deferred, row.reason) = (true, Some("not connected".to_owned()))
+            });
         }
         starting.into_iter().for_each(|host| self.start_restore(now, id, &host));
 
@@ -72,7 +77,9 @@ impl Fleet {
     }
 
     fn start_restore(&mut self, now: Now, id: JobId, host: &str) {
-        let Some(rollout) = self.rollouts.get_mut(&id) else { return };
+        let Some(rollout) = self.rollouts.get_mut(&id) else {
+            return;
+        };
         let row = &rollout.row;
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
         let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
@@ -87,7 +94,11 @@ impl Fleet {
             stages,
         );
 
-        rollout.members.get_mut(host).into_iter().for_each(|member| member.is_restoring = true);
+        rollout
+            .members
+            .get_mut(host)
+            .into_iter()
+            .for_each(|member| member.is_restoring = true);
         self.restores.insert(job, id);
         self.change_host(id, host, |row| {
             row.jobs.drain(..row.jobs.len().saturating_sub(JOBS_MAX - 1));
@@ -98,9 +109,15 @@ impl Fleet {
 
     /// Marks a host as restored, or schedules its next attempt. After too many failures the host becomes inconsistent.
     pub(super) fn on_restore_ended(&mut self, now: Now, task: &Task) {
-        let Some((id, host)) = self.restores.remove(&task.job).map(|id| (id, &task.host)) else { return };
-        let Some(rollout) = self.rollouts.get_mut(&id) else { return };
-        let Some(member) = rollout.members.get_mut(host) else { return };
+        let Some((id, host)) = self.restores.remove(&task.job).map(|id| (id, &task.host)) else {
+            return;
+        };
+        let Some(rollout) = self.rollouts.get_mut(&id) else {
+            return;
+        };
+        let Some(member) = rollout.members.get_mut(host) else {
+            return;
+        };
 
         member.is_restoring = false;
         self.touched.insert(id);
@@ -109,7 +126,11 @@ impl Fleet {
         }
 
         let is_later = task.exit_code == Some(LATER.into());
-        let reason = if is_later { Some("another step is changing the host".to_owned()) } else { task.reason.clone() };
+        let reason = if is_later {
+            Some("another step is changing the host".to_owned())
+        } else {
+            task.reason.clone()
+        };
         if task.state == job::State::Successful {
             let name = rollout.row.release.name.clone();
             self.change_host(id, host, |row| (row.state, row.reason) = (HostState::Restored, None));
@@ -122,7 +143,9 @@ impl Fleet {
         } else {
             (member.retry_at, member.postponed) = (now.steady + RETRY, 0);
             let failures = member.row.failed_restores + 1;
-            self.change_host(id, host, |row| (row.failed_restores, row.reason) = (failures, reason.clone()));
+            self.change_host(id, host, |row| {
+                (row.failed_restores, row.reason) = (failures, reason.clone())
+            });
             if failures >= FAILURES_MAX {
                 self.give_up(now, id, host, reason.unwrap_or_default());
             }
@@ -134,8 +157,13 @@ impl Fleet {
     pub(super) fn on_session(&mut self, _: Now, host: &str) {
         let is_connected = self.engine.absent_since(host).is_none();
         for id in self.updates_of(host) {
-            let member = self.rollouts.get_mut(&id).and_then(|rollout| rollout.members.get_mut(host));
-            let Some(member) = member.filter(|member| member.row.state == HostState::Owed) else { continue };
+            let member = self
+                .rollouts
+                .get_mut(&id)
+                .and_then(|rollout| rollout.members.get_mut(host));
+            let Some(member) = member.filter(|member| member.row.state == HostState::Owed) else {
+                continue;
+            };
 
             if is_connected && member.postponed > 0 {
                 member.retry_at = Duration::ZERO;

@@ -22,10 +22,16 @@ impl Fleet {
     ) -> Result<JobId, Refusal> {
         let id = saved.update.id;
         let noun = saved.update.release.noun();
-        let obstacle = match self.rollouts.get(&id).map_or(saved.update.state, |rollout| rollout.row.state) {
+        let obstacle = match self
+            .rollouts
+            .get(&id)
+            .map_or(saved.update.state, |rollout| rollout.row.state)
+        {
             // A repeated request succeeds, because the response to the first one may have been lost.
             State::RollingBack => return Ok(id),
-            State::Running => Some(format!("is running: `hearsay {noun} cancel {id}` stops it and rolls it back")),
+            State::Running => Some(format!(
+                "is running: `hearsay {noun} cancel {id}` stops it and rolls it back"
+            )),
             State::RolledBack if !saved.hosts.iter().any(has_leftovers) => Some("is rolled back already".to_owned()),
             _ if saved.update.release.no_rollback => {
                 Some("was started with `no_rollback`: install the old version with a new update".to_owned())
@@ -43,7 +49,9 @@ impl Fleet {
 
         let name = &saved.update.release.name;
         for row in saved.hosts.iter_mut().filter(|row| can_be_restored(row)) {
-            let is_followed = later.iter().any(|it| it.update.release.name == *name && it.host(&row.host).is_some());
+            let is_followed = later
+                .iter()
+                .any(|it| it.update.release.name == *name && it.host(&row.host).is_some());
             row.state = match self.engine.host_row(&row.host) {
                 None => HostState::Removed,
                 // The host has nothing to undo, and after the later update it may no longer have its record of this
@@ -55,7 +63,14 @@ impl Fleet {
         }
 
         let reason = format!("requested by {who}");
-        self.record(now, who, &format!("{noun}.rolling_back"), Some(id), None, reason.clone());
+        self.record(
+            now,
+            who,
+            &format!("{noun}.rolling_back"),
+            Some(id),
+            None,
+            reason.clone(),
+        );
         saved.update.reason.get_or_insert(reason);
         (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);
         self.save_and_add(saved);
@@ -71,9 +86,16 @@ impl Fleet {
             let is_pair = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
             let is_rival = is_pair(own, other.kind) || is_pair(other.kind, own);
 
-            let restored = saved.hosts.iter().filter(|row| is_rival && can_be_restored(row)).map(|row| &row.host);
+            let restored = saved
+                .hosts
+                .iter()
+                .filter(|row| is_rival && can_be_restored(row))
+                .map(|row| &row.host);
             let hosts = list_hosts(restored.filter(|host| rollout.occupies(host)))?;
-            Some(format!("shares packages with the open {} {id} on {hosts}: wait for its end", other.noun()))
+            Some(format!(
+                "shares packages with the open {} {id} on {hosts}: wait for its end",
+                other.noun()
+            ))
         })
     }
 }
@@ -94,7 +116,11 @@ impl SavedUpdate {
         };
 
         let has_package = |row: &UpdateHost| {
-            let mut planned = row.packages.iter().flatten().filter_map(|&index| later.update.packages.get(index));
+            let mut planned = row
+                .packages
+                .iter()
+                .flatten()
+                .filter_map(|&index| later.update.packages.get(index));
             matches!(own.kind, Kind::Apt | Kind::Dnf) && planned.any(|planned| planned.upgrade.name == own.name)
         };
         let is_in_the_way = |row: &UpdateHost| match state {
@@ -103,8 +129,15 @@ impl SavedUpdate {
             _ => has_changed(row) && (is_same || has_package(row)),
         };
 
-        let restored = self.hosts.iter().filter(|row| has_stayed && can_be_restored(row) && has_changed(row));
-        let hosts = list_hosts(restored.map(|row| &row.host).filter(|it| later.host(it).is_some_and(is_in_the_way)))?;
+        let restored = self
+            .hosts
+            .iter()
+            .filter(|row| has_stayed && can_be_restored(row) && has_changed(row));
+        let hosts = list_hosts(
+            restored
+                .map(|row| &row.host)
+                .filter(|it| later.host(it).is_some_and(is_in_the_way)),
+        )?;
 
         let noun = release.noun();
         let remedy = match state {
@@ -139,7 +172,10 @@ fn obstacle_to_repetition(saved: &SavedUpdate, later: &SavedUpdate) -> Option<St
     let incomplete = saved.hosts.iter().filter(|row| has_leftovers(row)).map(|row| &row.host);
     let hosts = list_hosts(incomplete.filter(|host| later.host(host).is_some()))?;
     let remedy = "install the old versions with `hearsay update`";
-    Some(format!("was followed by {} {id} on {hosts}, so its old packages are gone: {remedy}", release.noun()))
+    Some(format!(
+        "was followed by {} {id} on {hosts}, so its old packages are gone: {remedy}",
+        release.noun()
+    ))
 }
 
 /// Returns whether the update has changed this host, or may have.
@@ -154,7 +190,11 @@ fn has_changed(row: &UpdateHost) -> bool {
 /// Supplies host rows for a later update of which only the main row is known, as if it had treated all hosts of
 /// `earlier` alike.
 pub(super) fn on_hosts_of(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
-    let row = |row: &UpdateHost| UpdateHost { state: HostState::Updated, unchanged: update.unchanged, ..row.clone() };
+    let row = |row: &UpdateHost| UpdateHost {
+        state: HostState::Updated,
+        unchanged: update.unchanged,
+        ..row.clone()
+    };
     let hosts = earlier.hosts.iter().map(row).collect();
     SavedUpdate::new(update, hosts)
 }

@@ -27,7 +27,9 @@ pub fn installs(saved: &SavedUpdate, name: &str, version: &str) -> bool {
 /// component then has that shorter form.
 fn is_spelling_of(short: &str, full: &str) -> bool {
     let without_epoch = full.split_once(':').map_or(full, |(_, rest)| rest);
-    let without_release = without_epoch.rsplit_once('-').map_or(without_epoch, |(version, _)| version);
+    let without_release = without_epoch
+        .rsplit_once('-')
+        .map_or(without_epoch, |(version, _)| version);
     [full, without_epoch, without_release].contains(&short)
 }
 
@@ -53,24 +55,40 @@ impl Rollbacks<'_> {
         let is_same_build = |withdrawn: &&SavedUpdate| {
             let theirs = &withdrawn.update.release;
             let own = &source.update.release;
-            let has_other_file = theirs.artifact.as_ref().zip(own.artifact.as_ref()).is_some_and(|(a, b)| a != b);
+            let has_other_file = theirs
+                .artifact
+                .as_ref()
+                .zip(own.artifact.as_ref())
+                .is_some_and(|(a, b)| a != b);
             theirs.is_patch() || own.version != version || !(has_other_file || theirs.image != own.image)
         };
 
         let concerns_these_hosts = |withdrawn: &&SavedUpdate| {
-            let was_changed = |host: &String| withdrawn.host(host).is_some_and(|row| row.state != HostState::Untouched);
+            let was_changed = |host: &String| {
+                withdrawn
+                    .host(host)
+                    .is_some_and(|row| row.state != HostState::Untouched)
+            };
             (is_copy && source.update.id > withdrawn.update.id) || self.hosts.iter().any(was_changed)
         };
 
         let was_asked_for_again = |withdrawn: &&SavedUpdate| {
             with_version().any(|later| {
-                let is_later = withdrawn.update.ended_at.is_some_and(|end| later.update.created_at >= end);
+                let is_later = withdrawn
+                    .update
+                    .ended_at
+                    .is_some_and(|end| later.update.created_at >= end);
                 is_later && later.update.state == State::Successful && later.update.sync_of.is_none()
             })
         };
 
-        let withdrawn =
-            with_version().filter(|saved| is_withdrawn(saved)).filter(is_same_build).filter(concerns_these_hosts);
-        withdrawn.filter(|saved| !was_asked_for_again(saved)).map(|saved| saved.update.id).max()
+        let withdrawn = with_version()
+            .filter(|saved| is_withdrawn(saved))
+            .filter(is_same_build)
+            .filter(concerns_these_hosts);
+        withdrawn
+            .filter(|saved| !was_asked_for_again(saved))
+            .map(|saved| saved.update.id)
+            .max()
     }
 }

@@ -49,7 +49,10 @@ impl Rollout {
 
     /// Returns the hosts in one of these states.
     pub(super) fn hosts_in(&self, states: &[HostState]) -> Vec<String> {
-        let members = self.members.values().filter(|member| states.contains(&member.row.state));
+        let members = self
+            .members
+            .values()
+            .filter(|member| states.contains(&member.row.state));
         members.map(|member| member.row.host.clone()).collect()
     }
 }
@@ -62,13 +65,19 @@ impl Fleet {
         for host in hosts {
             let restore = host.jobs.last().copied().filter(|&job| self.engine.is_open(job));
             self.restores.extend(restore.map(|job| (job, row.id)));
-            let member = Member { row: host, is_restoring: restore.is_some(), retry_at: Duration::ZERO, postponed: 0 };
+            let member = Member {
+                row: host,
+                is_restoring: restore.is_some(),
+                retry_at: Duration::ZERO,
+                postponed: 0,
+            };
             members.insert(member.row.host.clone(), member);
         }
 
         let has_open_job = self.engine.is_open(row.id);
         self.touched.insert(row.id);
-        self.rollouts.insert(row.id, Rollout { row, members, has_open_job, wake_at: None });
+        self.rollouts
+            .insert(row.id, Rollout { row, members, has_open_job, wake_at: None });
     }
 
     /// Reacts to a change of the update's own job.
@@ -102,14 +111,24 @@ impl Fleet {
         let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
             && task.state == job::State::Successful;
         if has_prepared && self.rollouts[&task.job].members[&task.host].row.packages.is_none() {
-            self.fail(task.job, format!("{} has not reported its packages: try again", task.host));
+            self.fail(
+                task.job,
+                format!("{} has not reported its packages: try again", task.host),
+            );
         }
 
         if task.state == job::State::Failed {
             let host = &task.host;
             let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
-            self.fail(task.job, if names_host { reason.to_owned() } else { format!("{host}: {reason}") });
+            self.fail(
+                task.job,
+                if names_host {
+                    reason.to_owned()
+                } else {
+                    format!("{host}: {reason}")
+                },
+            );
         }
 
         if !task.state.is_open() {
@@ -124,7 +143,12 @@ impl Fleet {
     pub(super) fn on_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}");
         for id in self.updates_of(host) {
-            let unfinished = [HostState::Untouched, HostState::Touched, HostState::Updated, HostState::Owed];
+            let unfinished = [
+                HostState::Untouched,
+                HostState::Touched,
+                HostState::Updated,
+                HostState::Owed,
+            ];
             // Once an update rolls back, no further host is told to install, so its untouched hosts are left out.
             let is_running = self.rollouts[&id].row.state == State::Running;
             for host in self.rollouts[&id].hosts_in(&unfinished[usize::from(!is_running)..]) {
@@ -162,13 +186,25 @@ impl Fleet {
 
     /// Returns the open updates in which a host takes part.
     pub(super) fn updates_of(&self, host: &str) -> Vec<JobId> {
-        let takes_part = |it: &Rollout| it.members.get(host).is_some_and(|it| it.row.state != HostState::Skipped);
-        self.rollouts.iter().filter(|(_, rollout)| takes_part(rollout)).map(|(&id, _)| id).collect()
+        let takes_part = |it: &Rollout| {
+            it.members
+                .get(host)
+                .is_some_and(|it| it.row.state != HostState::Skipped)
+        };
+        self.rollouts
+            .iter()
+            .filter(|(_, rollout)| takes_part(rollout))
+            .map(|(&id, _)| id)
+            .collect()
     }
 
     /// Notes a failure of an update. Only the first failure becomes the update's reason.
     pub(super) fn fail(&mut self, id: JobId, reason: String) {
-        if self.rollouts.get(&id).is_some_and(|rollout| rollout.row.reason.is_none()) {
+        if self
+            .rollouts
+            .get(&id)
+            .is_some_and(|rollout| rollout.row.reason.is_none())
+        {
             self.change_update(id, |row| row.reason = Some(reason));
             self.touched.insert(id);
         }
@@ -204,7 +240,9 @@ impl Fleet {
         if rolls_back {
             self.change_update(id, |row| row.state = State::RollingBack);
             self.record(now, "server", &event, Some(id), None, reason);
-            changed.iter().for_each(|host| self.change_host(id, host, |row| row.state = HostState::Owed));
+            changed
+                .iter()
+                .for_each(|host| self.change_host(id, host, |row| row.state = HostState::Owed));
         }
         self.restore(now, id);
 
@@ -231,27 +269,48 @@ impl Fleet {
             row.succeeded_at = row.succeeded_at.or((state == State::Successful).then_some(now.wall));
         });
 
-        let Some(rollout) = self.rollouts.remove(&id) else { return };
+        let Some(rollout) = self.rollouts.remove(&id) else {
+            return;
+        };
         if state == State::Successful {
             for host in rollout.hosts_in(&[HostState::Updated]) {
                 self.mark_consistent(now, &host, &rollout.row.release.name, None);
             }
         }
 
-        let reason = rollout.row.reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason = rollout
+            .row
+            .reason
+            .map(|reason| format!(": {reason}"))
+            .unwrap_or_default();
         let event = format!("{}.ended", rollout.row.release.noun());
-        self.record(now, "server", &event, Some(id), None, format!("{}{reason}", state.name()));
+        self.record(
+            now,
+            "server",
+            &event,
+            Some(id),
+            None,
+            format!("{}{reason}", state.name()),
+        );
     }
 
     pub(super) fn change_update(&mut self, id: JobId, change: impl FnOnce(&mut Update)) {
-        let Some(rollout) = self.rollouts.get_mut(&id) else { return };
+        let Some(rollout) = self.rollouts.get_mut(&id) else {
+            return;
+        };
         change(&mut rollout.row);
         self.changes.push_back(Change::Update(Box::new(rollout.row.clone())));
     }
 
     /// Changes the row of one of an update's hosts, and saves the row if it has changed.
     pub(super) fn change_host(&mut self, id: JobId, host: &str, change: impl FnOnce(&mut UpdateHost)) {
-        let Some(member) = self.rollouts.get_mut(&id).and_then(|rollout| rollout.members.get_mut(host)) else { return };
+        let Some(member) = self
+            .rollouts
+            .get_mut(&id)
+            .and_then(|rollout| rollout.members.get_mut(host))
+        else {
+            return;
+        };
         let before = member.row.clone();
         change(&mut member.row);
         if member.row != before {

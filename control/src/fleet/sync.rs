@@ -81,14 +81,23 @@ pub fn plan_after_rollbacks(
 
     let rollbacks = Rollbacks { name, hosts, history };
     let forbidding = |host: &String| rollbacks.forbidding(installed.get(host)?, standing.get(host)?);
-    let forbidden: BTreeMap<&String, JobId> = hosts.iter().filter_map(|host| Some((host, forbidding(host)?))).collect();
-    let rolled_back = forbidden.iter().map(|(host, id)| (installed[*host].clone(), *id)).collect();
+    let forbidden: BTreeMap<&String, JobId> = hosts
+        .iter()
+        .filter_map(|host| Some((host, forbidding(host)?)))
+        .collect();
+    let rolled_back = forbidden
+        .iter()
+        .map(|(host, id)| (installed[*host].clone(), *id))
+        .collect();
 
     // A host that still has a rolled-back patch remains a candidate, and represents the release that was patched.
     let is_candidate = |host: &String, saved: &SavedUpdate| {
         !forbidden.contains_key(host) || saved.update.release.version != *installed[host]
     };
-    let candidates = standing.iter().filter(|(host, saved)| is_candidate(host, saved)).map(|(_, saved)| saved);
+    let candidates = standing
+        .iter()
+        .filter(|(host, saved)| is_candidate(host, saved))
+        .map(|(_, saved)| saved);
     let Some(latest) = candidates.max_by_key(|saved| origin(saved)) else {
         return Err(nothing_to_spread(name, &rolled_back));
     };
@@ -119,7 +128,10 @@ pub fn plan_after_rollbacks(
     };
 
     for host in hosts {
-        let own = standing.get(host).map(|saved| &saved.update.release).filter(|own| own.version == wanted.version);
+        let own = standing
+            .get(host)
+            .map(|saved| &saved.update.release)
+            .filter(|own| own.version == wanted.version);
         let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
         // A host keeps a rolled-back version, even where versions have no order, because going back is the job of a
         // rollback. Only a later release replaces that version.
@@ -139,7 +151,11 @@ pub fn plan_after_rollbacks(
         return Ok((plan, None));
     }
 
-    if let Some(new) = list_hosts(plan.lagging.iter().filter(|host| !is_complete && !installed.contains_key(host))) {
+    if let Some(new) = list_hosts(
+        plan.lagging
+            .iter()
+            .filter(|host| !is_complete && !installed.contains_key(host)),
+    ) {
         let detail = format!(
             "{name} has inherited options that only its hosts know, so {new} would lack them: install it there with \
              `hearsay update` and all options"
@@ -164,16 +180,29 @@ fn start_on(
     let inherits = wanted.inherit;
     // The host itself must refuse a downgrade, because it may have a newer package, container or module than the server
     // knows of.
-    let release = Release { force: false, no_downgrade: wanted.kind != Kind::Archive, ..wanted };
+    let release = Release {
+        force: false,
+        no_downgrade: wanted.kind != Kind::Archive,
+        ..wanted
+    };
 
     let on = Select::try_from(hosts.join(",")).map_err(|detail| refuse(Problem::Invalid, detail))?;
     let mut update = NewUpdate::new(release, on);
-    update.canary = source.hosts.iter().filter(|row| row.canary).count().try_into().unwrap_or(u32::MAX);
+    update.canary = source
+        .hosts
+        .iter()
+        .filter(|row| row.canary)
+        .count()
+        .try_into()
+        .unwrap_or(u32::MAX);
     update.parallel = Some(Parallel::Hosts(source.update.parallel));
 
     let mut start = Start::new(author, update, ticket);
     start.sync_of = Some(origin(source));
-    start.inherited = inherits.then(|| Inherited { is_complete: Some(is_complete), ..Inherited::default() });
+    start.inherited = inherits.then(|| Inherited {
+        is_complete: Some(is_complete),
+        ..Inherited::default()
+    });
     Ok(start)
 }
 
@@ -190,7 +219,9 @@ fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) 
 fn failing_among(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
     let own = components.iter().filter(|row| hosts.contains(&row.host));
     let failing = own.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
-    failing.map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default())).collect()
+    failing
+        .map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default()))
+        .collect()
 }
 
 /// Returns the refusal for hosts among which there is no release to spread.
@@ -212,13 +243,20 @@ fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refus
 #[must_use]
 pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate]) -> Inherited {
     let standing = hosts.iter().filter_map(|host| successes_on(updates, host).next());
-    let Some(latest) = standing.max_by_key(|saved| origin(saved)) else { return Inherited::default() };
+    let Some(latest) = standing.max_by_key(|saved| origin(saved)) else {
+        return Inherited::default();
+    };
 
     let (earlier, is_complete) = with_inherited(latest);
     let is_mixed =
         !release.arguments.is_empty() && !earlier.arguments.is_empty() && release.arguments != earlier.arguments;
     let Release { services, check, arguments, .. } = earlier;
-    Inherited { services, check, arguments, is_complete: Some(is_complete && !is_mixed) }
+    Inherited {
+        services,
+        check,
+        arguments,
+        is_complete: Some(is_complete && !is_mixed),
+    }
 }
 
 /// Returns the number of the update that introduced a release. For a sync, this is the update that the sync copied.
@@ -229,7 +267,9 @@ fn origin(saved: &SavedUpdate) -> JobId {
 /// Returns the successful updates of a host, the newest first.
 fn successes_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
     let is_updated = move |saved: &SavedUpdate| saved.host(host).is_some_and(|row| row.state == HostState::Updated);
-    updates.iter().filter(move |saved| saved.update.state == State::Successful && is_updated(saved))
+    updates
+        .iter()
+        .filter(move |saved| saved.update.state == State::Successful && is_updated(saved))
 }
 
 /// Returns the release of an update, including the options that it has inherited. The flag is false if the update's

@@ -14,13 +14,29 @@ const NOW: Now = Now { wall: Time(1000), steady: Duration::ZERO };
 fn with_a_job() -> Fleet {
     let mut fleet = Fleet::resume(NOW, Engine::default(), Saved::default());
     let [host, cluster, machine, key_hash] = ["h1", "web", "machine", "key"].map(str::to_owned);
-    let enrolment = Enrolment { host, cluster, machine, key_hash, last_order: 0, used_order: 0, replaces: false };
-    fleet.handle_input(NOW, engine::Input::Request { id: 1, request: engine::Request::Enrol(enrolment) });
+    let enrolment = Enrolment {
+        host,
+        cluster,
+        machine,
+        key_hash,
+        last_order: 0,
+        used_order: 0,
+        replaces: false,
+    };
+    fleet.handle_input(
+        NOW,
+        engine::Input::Request { id: 1, request: engine::Request::Enrol(enrolment) },
+    );
     fleet.drain().unwrap();
 
     let job = json!({ "keep_going": true, "stage": [{ "on": "h1", "exec": { "command": ["true"] } }] });
     let JobSpec { job, options, .. } = serde_json::from_value(job).unwrap();
-    let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
+    let submission = Submission {
+        author: "olga".to_owned(),
+        job,
+        key: None,
+        former: None,
+    };
     fleet.handle_input(NOW, Input::Call(2, Call::Submit(submission, options)));
     fleet
 }
@@ -31,12 +47,20 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
     let note = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
 
     let Decisions { saves, effects } = fleet.drain().unwrap();
-    let [Save::Engine(engine::Change::Job(_)), .., Save::Options(1, _), Save::Fleet(Change::Event(event))] = &saves[..]
+    let [
+        Save::Engine(engine::Change::Job(_)),
+        ..,
+        Save::Options(1, _),
+        Save::Fleet(Change::Event(event)),
+    ] = &saves[..]
     else {
         panic!("{saves:?}")
     };
     assert_eq!(event.id, note);
-    assert!(matches!(effects[..], [Effect::Answer { id: 2, answer: Ok(Answer::Job(1)) }]), "{effects:?}");
+    assert!(
+        matches!(effects[..], [Effect::Answer { id: 2, answer: Ok(Answer::Job(1)) }]),
+        "{effects:?}"
+    );
 
     let Decisions { saves, effects } = fleet.drain().unwrap();
     assert!(saves.is_empty() && effects.is_empty());
@@ -46,7 +70,10 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
 fn a_drain_takes_nothing_until_the_fleet_has_its_items() {
     let mut fleet = with_a_job();
     let batch = serde_json::from_value(json!({ "on": "h1", "command": ["echo", "{}"] })).unwrap();
-    let start = batches::Start { list: Some(("list".to_owned(), 1)), ..batches::Start::new("olga".to_owned(), batch) };
+    let start = batches::Start {
+        list: Some(("list".to_owned(), 1)),
+        ..batches::Start::new("olga".to_owned(), batch)
+    };
     fleet.handle_input(NOW, Input::Batch(3, batches::Request::Start(Box::new(start))));
 
     let wanted = fleet.drain().unwrap_err();
@@ -54,5 +81,11 @@ fn a_drain_takes_nothing_until_the_fleet_has_its_items() {
 
     fleet.handle_input(NOW, Input::Items(wanted, vec![(0, "a".to_owned())]));
     let effects = fleet.drain().unwrap().effects;
-    assert!(matches!(effects[..], [Effect::Answer { id: 2, .. }, Effect::Answer { id: 3, .. }]), "{effects:?}");
+    assert!(
+        matches!(
+            effects[..],
+            [Effect::Answer { id: 2, .. }, Effect::Answer { id: 3, .. }]
+        ),
+        "{effects:?}"
+    );
 }

@@ -79,7 +79,13 @@ impl<S: System> Task<S> {
         let work = order.and_then(|order| Work::from_json(&order.action).ok());
         let step = work.and_then(|work| work.action.view().into_step());
         let is_update = step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_)));
-        Self { state, is_exclusive: order.is_some_and(|order| order.exclusive), is_update, sent: 0, saved: 0 }
+        Self {
+            state,
+            is_exclusive: order.is_some_and(|order| order.exclusive),
+            is_update,
+            sent: 0,
+            saved: 0,
+        }
     }
 }
 
@@ -98,9 +104,21 @@ impl<S: System> Host<S> {
     /// Opens the orders in the agent's data folder. They all count as running until `work` has examined them.
     pub fn open(system: S, data: &Path) -> io::Result<Self> {
         let (orders, open) = Orders::open(system, data)?;
-        let task = |number| (number, Task::new(State::Running(None), orders.folder(number).read_order().ok().as_ref()));
+        let task = |number| {
+            (
+                number,
+                Task::new(State::Running(None), orders.folder(number).read_order().ok().as_ref()),
+            )
+        };
         let tasks = open.into_iter().map(task).collect();
-        Ok(Self { orders, tasks, session: None, messages: VecDeque::new(), last_log: 0, has_ended_update: false })
+        Ok(Self {
+            orders,
+            tasks,
+            session: None,
+            messages: VecDeque::new(),
+            last_log: 0,
+            has_ended_update: false,
+        })
     }
 
     /// Begins a session, whose first message is a `Hello`. `gossip_address` is the host's address in the gossip
@@ -142,7 +160,11 @@ impl<S: System> Host<S> {
         session.window = Some(welcome.log_window.into());
 
         // The facts go before the results, because the server must know the components when an update ends.
-        if self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Ended(_))) {
+        if self
+            .tasks
+            .values()
+            .any(|task| task.is_update && matches!(task.state, State::Ended(_)))
+        {
             self.tell_facts();
         }
 
@@ -213,7 +235,9 @@ impl<S: System> Host<S> {
     /// Returns whether a step of an update is running. Steps of a service's operation and searches for patches count
     /// too.
     pub fn is_updating(&self) -> bool {
-        self.tasks.values().any(|task| task.is_update && matches!(task.state, State::Running(_)))
+        self.tasks
+            .values()
+            .any(|task| task.is_update && matches!(task.state, State::Running(_)))
     }
 
     /// Returns whether a step of an update has ended since the last call. The same steps count as for `is_updating`.
@@ -224,13 +248,17 @@ impl<S: System> Host<S> {
     /// Sends the facts now, if the server has welcomed the session.
     pub fn tell_facts(&mut self) {
         if let Some(Session { window: Some(_), .. }) = self.session {
-            self.messages.push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
+            self.messages
+                .push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
         }
     }
 
     /// Returns the folders of the orders that have started and not ended.
     pub fn running(&self) -> impl Iterator<Item = PathBuf> {
-        let running = self.tasks.iter().filter(|(_, task)| matches!(task.state, State::Running(_)));
+        let running = self
+            .tasks
+            .iter()
+            .filter(|(_, task)| matches!(task.state, State::Running(_)));
         running.map(|(&number, _)| self.orders.folder(number).path().to_owned())
     }
 
@@ -254,13 +282,19 @@ impl<S: System> Host<S> {
 
     /// Returns the result of an order if its runner has just ended.
     fn find_end(&mut self, number: u64) -> Option<TaskResult> {
-        let Some(Task { state: State::Running(runner), .. }) = self.tasks.get_mut(&number) else { return None };
+        let Some(Task { state: State::Running(runner), .. }) = self.tasks.get_mut(&number) else {
+            return None;
+        };
         let folder = self.orders.folder(number);
 
         // The lock is checked before the result is read, because the runner may end between the two checks.
-        let found = folder
-            .is_locked()
-            .and_then(|is_locked| if is_locked { Ok(None) } else { end_of(&self.orders.system, &folder, number) });
+        let found = folder.is_locked().and_then(|is_locked| {
+            if is_locked {
+                Ok(None)
+            } else {
+                end_of(&self.orders.system, &folder, number)
+            }
+        });
 
         let result = found.unwrap_or_else(|error| {
             let reason = format!("cannot read the files of the order: {error}");
@@ -295,7 +329,9 @@ impl<S: System> Host<S> {
 
     /// Starts the runner of a waiting order, unless the order is exclusive and another exclusive order is running.
     fn start(&mut self, number: u64) {
-        let Some(Task { state: State::Waiting(_), is_exclusive, .. }) = self.tasks.get(&number) else { return };
+        let Some(Task { state: State::Waiting(_), is_exclusive, .. }) = self.tasks.get(&number) else {
+            return;
+        };
         let folder = self.orders.folder(number);
 
         let is_running = |task: &Task<S>| task.is_exclusive && matches!(task.state, State::Running(_));
@@ -304,7 +340,9 @@ impl<S: System> Host<S> {
             return;
         }
 
-        let Some(task) = self.tasks.get_mut(&number) else { return };
+        let Some(task) = self.tasks.get_mut(&number) else {
+            return;
+        };
         if let State::Waiting(file) = std::mem::replace(&mut task.state, State::Running(None)) {
             match self.orders.system.start_runner(folder.path(), file) {
                 Ok(runner) => task.state = State::Running(Some(runner)),
@@ -316,7 +354,9 @@ impl<S: System> Host<S> {
 
     /// Sends the logs in turn, one part of each at a time, until the window is full or no log has anything new.
     fn send_logs(&mut self) {
-        let Some(Session { window: Some(window), .. }) = self.session else { return };
+        let Some(Session { window: Some(window), .. }) = self.session else {
+            return;
+        };
         let on_their_way = |tasks: &BTreeMap<u64, Task<S>>| -> u64 {
             tasks.values().map(|task| task.sent.saturating_sub(task.saved)).sum()
         };
@@ -326,11 +366,21 @@ impl<S: System> Host<S> {
         while idle < self.tasks.len() {
             let room = window.saturating_sub(on_their_way(&self.tasks)).min(CHUNK);
             let next = self.tasks.range(self.last_log + 1..).chain(&self.tasks).next();
-            let Some(number) = next.map(|(&number, _)| number).filter(|_| room > 0) else { return };
+            let Some(number) = next.map(|(&number, _)| number).filter(|_| room > 0) else {
+                return;
+            };
             self.last_log = number;
 
-            let Some(task) = self.tasks.get_mut(&number) else { return };
-            match next_part(&self.orders.system, self.orders.folder(number).path(), number, task, room) {
+            let Some(task) = self.tasks.get_mut(&number) else {
+                return;
+            };
+            match next_part(
+                &self.orders.system,
+                self.orders.folder(number).path(),
+                number,
+                task,
+                room,
+            ) {
                 Some(log) => {
                     task.sent = log.offset + log.data.len() as u64;
                     self.messages.push_back(FromHost::Log(log));
@@ -383,7 +433,10 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
     }
 
     let undone = system.undo(folder.path());
-    let reason = undone.map_or_else(|error| format!("interrupted, and {error}"), |()| "interrupted".to_owned());
+    let reason = undone.map_or_else(
+        |error| format!("interrupted, and {error}"),
+        |()| "interrupted".to_owned(),
+    );
     let result = without_code(number, Outcome::Failed, &reason, system.log_length(folder.path())?);
     conclude(folder, result)
 }

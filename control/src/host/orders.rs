@@ -60,13 +60,23 @@ impl<S: System> Orders<S> {
         system.sync(data)?;
         system.sync(&path)?;
 
-        let mut numbers: Vec<u64> = system.list(&path)?.iter().filter_map(|name| name.parse().ok()).collect();
+        let mut numbers: Vec<u64> = system
+            .list(&path)?
+            .iter()
+            .filter_map(|name| name.parse().ok())
+            .collect();
         numbers.sort_unstable();
-        let orders = Self { system, path, last: numbers.last().copied().unwrap_or(0) };
+        let orders = Self {
+            system,
+            path,
+            last: numbers.last().copied().unwrap_or(0),
+        };
 
-        let (open, forgotten): (Vec<u64>, _) =
-            numbers.into_iter().partition(|&number| orders.folder(number).has_order());
-        open.iter().try_for_each(|&number| orders.folder(number).check_readable())?;
+        let (open, forgotten): (Vec<u64>, _) = numbers
+            .into_iter()
+            .partition(|&number| orders.folder(number).has_order());
+        open.iter()
+            .try_for_each(|&number| orders.folder(number).check_readable())?;
         forgotten.into_iter().try_for_each(|number| orders.sweep(number))?;
         Ok((orders, open))
     }
@@ -141,7 +151,10 @@ impl<S: System> Orders<S> {
         if number < self.last {
             return self.system.remove_folder(&folder);
         }
-        self.system.list(&folder)?.iter().try_for_each(|name| self.system.remove(&folder.join(name)))
+        self.system
+            .list(&folder)?
+            .iter()
+            .try_for_each(|name| self.system.remove(&folder.join(name)))
     }
 }
 
@@ -193,7 +206,8 @@ impl<'a, S: System> Folder<'a, S> {
         if self.is_cancelled() {
             return Ok(());
         }
-        self.system.rename(&self.path.join("cancel.new"), &self.path.join("cancel"))?;
+        self.system
+            .rename(&self.path.join("cancel.new"), &self.path.join("cancel"))?;
         self.system.wake_runner(&self.path);
         Ok(())
     }
@@ -232,5 +246,11 @@ impl<'a, S: System> Folder<'a, S> {
 /// Returns the result of an order that has no exit code.
 #[must_use]
 pub fn without_code(order: u64, outcome: Outcome, reason: &str, log_bytes: u64) -> TaskResult {
-    TaskResult { order, outcome, exit_code: 0, reason: text::clean(reason, REASON_MAX), log_bytes }
+    TaskResult {
+        order,
+        outcome,
+        exit_code: 0,
+        reason: text::clean(reason, REASON_MAX),
+        log_bytes,
+    }
 }

@@ -14,7 +14,13 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
     let failed = |reason| format!("health check failed: {reason}");
     let ready = await_ready(host, record, Side::New).await;
-    ready.map_err(|reason| if is_abandoned(host, record) { "cancelled".to_owned() } else { failed(reason) })?;
+    ready.map_err(|reason| {
+        if is_abandoned(host, record) {
+            "cancelled".to_owned()
+        } else {
+            failed(reason)
+        }
+    })?;
     host.say("health check passed");
 
     let end = host.now() + record.release.soak;

@@ -58,7 +58,9 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     records.sort_by_key(|record| std::cmp::Reverse(record.number));
 
     if records.iter().any(|record| record.ticket == *ticket) {
-        return Err("this update was prepared here before: start a new one".to_owned().into());
+        return Err("this update was prepared here before: start a new one"
+            .to_owned()
+            .into());
     }
     if let Some(record) = unfinished(&records).filter(|_| !release.force) {
         let title = record.release.title();
@@ -71,7 +73,11 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     let release = &succession::follow(host, current.map(|record| &record.release), release)?;
 
     let mut record = Record {
-        format: if release.newer_fields().is_empty() { FORMAT } else { FORMAT_WITH_OPTIONS },
+        format: if release.newer_fields().is_empty() {
+            FORMAT
+        } else {
+            FORMAT_WITH_OPTIONS
+        },
         ticket: ticket.clone(),
         number: records.first().map_or(1, |newest| newest.number + 1),
         phase: Phase::Prepared,
@@ -87,9 +93,15 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         succession::refuse_downgrade(release, previous)?;
         let health = host.check(&record, Side::Old).await;
         record.was_healthy = health.is_ok();
-        let health = health.map_or_else(|reason| format!("fails the health check: {reason}"), |()| "is healthy".into());
+        let health = health.map_or_else(
+            |reason| format!("fails the health check: {reason}"),
+            |()| "is healthy".into(),
+        );
         let installed = format!("{} {previous} is installed, and", release.name);
-        host.say(&format!("{} {health}", if release.is_patch() { "this host" } else { &installed }));
+        host.say(&format!(
+            "{} {health}",
+            if release.is_patch() { "this host" } else { &installed }
+        ));
     }
 
     host.write(&record).await?;
@@ -105,7 +117,9 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
 /// `others` holds the earlier records, the newest first.
 async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
     // The record before the last change is kept too, because undoing that change makes it current again.
-    let change = others.iter().find(|record| record.stands() && !record.findings.is_identical);
+    let change = others
+        .iter()
+        .find(|record| record.stands() && !record.findings.is_identical);
     let before = change.and_then(|change| others.iter().find(|it| it.stands() && it.number < change.number));
     let standing: Vec<&Record> = [current(others), change, before].into_iter().flatten().collect();
 
@@ -115,7 +129,10 @@ async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) ->
         }
     }
 
-    let kept: Vec<&Record> = [Some(new), current(others), change, unfinished(others)].into_iter().flatten().collect();
+    let kept: Vec<&Record> = [Some(new), current(others), change, unfinished(others)]
+        .into_iter()
+        .flatten()
+        .collect();
     host.prune(&kept).await
 }
 
@@ -127,7 +144,9 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let patience = host.now() + find(&host.records().await?, ticket)?.release.timeout;
     while !host.lock().await? {
         if host.is_cancelled() || host.now() >= patience {
-            return Err("another update is changing this host: nothing was installed".to_owned().into());
+            return Err("another update is changing this host: nothing was installed"
+                .to_owned()
+                .into());
         }
         host.sleep(LOCK_INTERVAL).await;
     }
@@ -135,7 +154,9 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let records = host.records().await?;
     let mut record = find(&records, ticket)?;
     if record.phase != Phase::Prepared || records.iter().any(|other| other.number > record.number) {
-        return Err("this update was rolled back or replaced here: nothing was installed".to_owned().into());
+        return Err("this update was rolled back or replaced here: nothing was installed"
+            .to_owned()
+            .into());
     }
 
     host.confirm(&record).await?;
@@ -154,7 +175,9 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
         host.say(&finding);
         host.keep(&record).await?;
-        health::settle(host, &record).await.map_err(|reason| format!("{reason}. {remedy}"))?;
+        health::settle(host, &record)
+            .await
+            .map_err(|reason| format!("{reason}. {remedy}"))?;
         return Ok(enter(host, &mut record, Phase::Installed).await?);
     }
 
@@ -180,9 +203,13 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
 /// Installs the new version, waits until it has stayed healthy, and makes it durable.
 async fn apply(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
-    host.install(record).await.map_err(|reason| format!("installation failed: {reason}"))?;
+    host.install(record)
+        .await
+        .map_err(|reason| format!("installation failed: {reason}"))?;
     health::settle(host, record).await?;
-    host.commit(record).await.map_err(|reason| format!("installation failed: {reason}"))?;
+    host.commit(record)
+        .await
+        .map_err(|reason| format!("installation failed: {reason}"))?;
     enter(host, record, Phase::Installed).await
 }
 
@@ -205,8 +232,14 @@ pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(),
         return Err("the new version is no longer installed".to_owned().into());
     }
 
-    host.check(&record, Side::New).await.map_err(|reason| format!("health check failed: {reason}"))?;
-    let title = if record.release.is_patch() { "this host".to_owned() } else { record.release.title() };
+    host.check(&record, Side::New)
+        .await
+        .map_err(|reason| format!("health check failed: {reason}"))?;
+    let title = if record.release.is_patch() {
+        "this host".to_owned()
+    } else {
+        record.release.title()
+    };
     host.say(&format!("{title} is healthy"));
     Ok(())
 }
@@ -222,11 +255,15 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
     let records = host.records().await?;
     let mut record = find(&records, ticket)?;
-    let later = records.iter().filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
+    let later = records
+        .iter()
+        .filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
     let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) = later.partition(|it| it.findings.is_identical);
     // A later update that changed nothing is a repetition, and normally does not block the restore. If this update is
     // already restored, however, the later one has found the old version and confirmed it, so it does block.
-    let newer = replacements.first().or(repetitions.first().filter(|_| record.phase == Phase::Restored));
+    let newer = replacements
+        .first()
+        .or(repetitions.first().filter(|_| record.phase == Phase::Restored));
     if let Some(newer) = newer.filter(|_| !record.findings.is_identical) {
         return Err(format!("the update to {} has replaced this one here", newer.release.title()).into());
     }
@@ -267,7 +304,9 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
         return Err(Failure::Later);
     }
 
-    let Some(mut record) = unfinished(&host.records().await?).cloned() else { return Ok(()) };
+    let Some(mut record) = unfinished(&host.records().await?).cloned() else {
+        return Ok(());
+    };
     if record.release.no_rollback {
         return Ok(enter(host, &mut record, Phase::Failed).await?);
     }
@@ -294,7 +333,9 @@ async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result
 async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
     enter(host, &mut record, Phase::Restoring).await?;
     host.say(&format!("rolling back {}", record.release.title()));
-    host.restore(&record).await.map_err(|reason| format!("restore failed: {reason}"))?;
+    host.restore(&record)
+        .await
+        .map_err(|reason| format!("restore failed: {reason}"))?;
 
     if record.was_healthy {
         let health = health::await_ready(host, &record, Side::Old).await;
@@ -328,5 +369,9 @@ async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) 
 
 fn find(records: &[Record], ticket: &Ticket) -> Result<Record, String> {
     let missing = || "this host has no record of the update: it was not prepared here, or its data was lost".to_owned();
-    records.iter().find(|record| record.ticket == *ticket).cloned().ok_or_else(missing)
+    records
+        .iter()
+        .find(|record| record.ticket == *ticket)
+        .cloned()
+        .ok_or_else(missing)
 }

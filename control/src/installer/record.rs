@@ -98,7 +98,10 @@ impl Record {
     /// old version, the new release applies to both.
     #[must_use]
     pub fn release_of(&self, side: Side) -> &Release {
-        self.old_release.as_ref().filter(|_| side == Side::Old).unwrap_or(&self.release)
+        self.old_release
+            .as_ref()
+            .filter(|_| side == Side::Old)
+            .unwrap_or(&self.release)
     }
 
     /// Returns whether a step is changing the component, or was interrupted while it did.
@@ -117,11 +120,17 @@ impl Record {
 /// Returns the record of the version that a component has, if an update installed it.
 #[must_use]
 pub fn current(records: &[Record]) -> Option<&Record> {
-    records.iter().filter(|record| record.stands()).max_by_key(|record| record.number)
+    records
+        .iter()
+        .filter(|record| record.stands())
+        .max_by_key(|record| record.number)
 }
 
 /// Returns the record of an installation or restore that has begun and not ended.
 #[must_use]
 pub fn unfinished(records: &[Record]) -> Option<&Record> {
-    records.iter().filter(|record| record.is_unfinished()).max_by_key(|record| record.number)
+    records
+        .iter()
+        .filter(|record| record.is_unfinished())
+        .max_by_key(|record| record.number)
 }

@@ -11,15 +11,25 @@ use crate::model::version::is_newer;
 ///
 /// Fails if the new release has another kind or another installation folder than the old one.
 pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &Release) -> Result<Release, String> {
-    let (mut new, Some(old)) = (new.clone(), old) else { return Ok(new.clone()) };
+    let (mut new, Some(old)) = (new.clone(), old) else {
+        return Ok(new.clone());
+    };
 
     let name = &old.name;
     if old.kind != new.kind {
-        return Err(format!("{name} has the kind {} here: keep that kind, or choose another name", old.kind.name()));
+        return Err(format!(
+            "{name} has the kind {} here: keep that kind, or choose another name",
+            old.kind.name()
+        ));
     }
     if old.into.as_deref().map(Path::new) != new.into.as_deref().map(Path::new) {
-        let manner = old.into.as_ref().map_or_else(|| "by hooks".to_owned(), |folder| format!("with --into {folder}"));
-        return Err(format!("{name} was installed {manner} here: keep that, or choose another name"));
+        let manner = old
+            .into
+            .as_ref()
+            .map_or_else(|| "by hooks".to_owned(), |folder| format!("with --into {folder}"));
+        return Err(format!(
+            "{name} was installed {manner} here: keep that, or choose another name"
+        ));
     }
 
     if new.inherit {
@@ -28,9 +38,16 @@ pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &
 
     // An update of Hearsay itself needs no warning, because it gets its unit and a check automatically.
     if !new.is_hearsay() {
-        let services =
-            old.services.iter().filter(|unit| !new.has_service(unit)).map(|unit| format!("--service {unit}"));
-        let check = old.check.iter().filter(|_| new.check.is_none()).map(|check| format!("--check {check:?}"));
+        let services = old
+            .services
+            .iter()
+            .filter(|unit| !new.has_service(unit))
+            .map(|unit| format!("--service {unit}"));
+        let check = old
+            .check
+            .iter()
+            .filter(|_| new.check.is_none())
+            .map(|check| format!("--check {check:?}"));
         for dropped in services.chain(check) {
             host.warn(&format!("this update drops {dropped}: --inherit keeps it"));
         }
@@ -42,10 +59,16 @@ pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &
 /// Fails if the release forbids downgrades and the installed version is newer.
 pub(super) fn refuse_downgrade(new: &Release, installed: &str) -> Result<(), String> {
     // A container that somebody started by hand has the name of its image as its version, so only the tag is compared.
-    let version =
-        if new.kind == Kind::Container { installed.rsplit(':').next().unwrap_or(installed) } else { installed };
+    let version = if new.kind == Kind::Container {
+        installed.rsplit(':').next().unwrap_or(installed)
+    } else {
+        installed
+    };
     if new.no_downgrade && is_newer(new.kind, version, &new.version) {
-        return Err(format!("{} {installed} is newer than {}: exclude this host with `!NAME`", new.name, new.version));
+        return Err(format!(
+            "{} {installed} is newer than {}: exclude this host with `!NAME`",
+            new.name, new.version
+        ));
     }
     Ok(())
 }

@@ -45,13 +45,23 @@ impl Verdict {
     pub fn after(&self, records: &[Record], check: Result<(), String>) -> Self {
         let Self { change, failures, .. } = self.valid_for(records);
         let reason = check.err().map(|reason| text::clean(&reason, REASON_MAX));
-        Self { change, failures: if reason.is_some() { FAILURES.min(failures + 1) } else { 0 }, reason }
+        Self {
+            change,
+            failures: if reason.is_some() {
+                FAILURES.min(failures + 1)
+            } else {
+                0
+            },
+            reason,
+        }
     }
 
     /// Returns this verdict if the component has not changed since it was made. Otherwise returns a new verdict with
     /// the health that the last change found.
     fn valid_for(&self, records: &[Record]) -> Self {
-        let changes = records.iter().filter(|record| !matches!(record.phase, Phase::Prepared | Phase::Dropped));
+        let changes = records
+            .iter()
+            .filter(|record| !matches!(record.phase, Phase::Prepared | Phase::Dropped));
         let last = changes.max_by_key(|record| record.number);
         let change = last.map(|record| (record.number, record.phase));
         if change == self.change {
@@ -63,7 +73,11 @@ impl Verdict {
             Phase::Restored if !record.was_healthy => Some("it failed its health check before the last update"),
             _ => None,
         });
-        Self { change, failures: reason.map_or(0, |_| FAILURES), reason: reason.map(str::to_owned) }
+        Self {
+            change,
+            failures: reason.map_or(0, |_| FAILURES),
+            reason: reason.map(str::to_owned),
+        }
     }
 }
 
@@ -74,21 +88,45 @@ impl Verdict {
 #[must_use]
 pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Option<Component> {
     let entry = |record: &Record, state, reason| {
-        Component::new(record.release.name.clone(), record.release.version.clone(), state, reason)
+        Component::new(
+            record.release.name.clone(),
+            record.release.version.clone(),
+            state,
+            reason,
+        )
     };
 
     let verdict = match unfinished(records) {
         Some(record) if !is_changing => {
-            let work = if record.phase == Phase::Installing { "installation" } else { "rollback" };
-            return Some(entry(record, Health::Inconsistent, Some(format!("its {work} did not finish"))));
+            let work = if record.phase == Phase::Installing {
+                "installation"
+            } else {
+                "rollback"
+            };
+            return Some(entry(
+                record,
+                Health::Inconsistent,
+                Some(format!("its {work} did not finish")),
+            ));
         }
-        Some(_) => verdict.valid_for(&records.iter().filter(|it| !it.is_unfinished()).cloned().collect::<Vec<_>>()),
+        Some(_) => verdict.valid_for(
+            &records
+                .iter()
+                .filter(|it| !it.is_unfinished())
+                .cloned()
+                .collect::<Vec<_>>(),
+        ),
         None => verdict.valid_for(records),
     };
 
-    let (state, reason) =
-        if verdict.failures >= FAILURES { (Health::Unhealthy, verdict.reason) } else { (Health::Healthy, None) };
-    current(records).filter(|record| !record.release.is_patch()).map(|record| entry(record, state, reason))
+    let (state, reason) = if verdict.failures >= FAILURES {
+        (Health::Unhealthy, verdict.reason)
+    } else {
+        (Health::Healthy, None)
+    };
+    current(records)
+        .filter(|record| !record.release.is_patch())
+        .map(|record| entry(record, state, reason))
 }
 
 /// Work that an agent does for a component by itself.
@@ -129,21 +167,33 @@ impl Tracker {
     /// Plans a component's next duty from its records. An existing plan for the same duty and record keeps its due
     /// time.
     pub fn observe(&mut self, name: &str, records: &[Record], now: Duration) {
-        let plan = |duty, record: &Record, pause, delay| Plan { duty, record: record.number, pause, due: now + delay };
+        let plan = |duty, record: &Record, pause, delay| Plan {
+            duty,
+            record: record.number,
+            pause,
+            due: now + delay,
+        };
         let new = match (unfinished(records), current(records)) {
             (Some(record), _) if record.recoveries < RECOVERIES_MAX => {
                 plan(Duty::Recover, record, RECOVERY_PAUSE, Duration::ZERO)
             }
-            (None, Some(record)) if !record.release.is_patch() => {
-                plan(Duty::Check, record, record.release.every, FIRST_CHECK.min(record.release.every))
-            }
+            (None, Some(record)) if !record.release.is_patch() => plan(
+                Duty::Check,
+                record,
+                record.release.every,
+                FIRST_CHECK.min(record.release.every),
+            ),
             _ => {
                 self.plans.remove(name);
                 return;
             }
         };
 
-        if self.plans.get(name).is_none_or(|old| (old.duty, old.record) != (new.duty, new.record)) {
+        if self
+            .plans
+            .get(name)
+            .is_none_or(|old| (old.duty, old.record) != (new.duty, new.record))
+        {
             self.plans.insert(name.to_owned(), new);
         }
     }
@@ -156,8 +206,10 @@ impl Tracker {
 
     /// Returns a duty that is due, with the name of its component, and marks it as running.
     pub fn next(&mut self, now: Duration) -> Option<(String, Duty)> {
-        let (name, duty) =
-            self.first().filter(|(_, plan)| plan.due <= now).map(|(name, plan)| (name.clone(), plan.duty))?;
+        let (name, duty) = self
+            .first()
+            .filter(|(_, plan)| plan.due <= now)
+            .map(|(name, plan)| (name.clone(), plan.duty))?;
         self.running.insert(name.clone(), duty);
         Some((name, duty))
     }
@@ -177,7 +229,10 @@ impl Tracker {
         }
 
         let has_room = |plan: &Plan| plan.duty == Duty::Recover || self.running.len() < CHECKS_MAX;
-        let ready = self.plans.iter().filter(|(name, plan)| !self.running.contains_key(*name) && has_room(plan));
+        let ready = self
+            .plans
+            .iter()
+            .filter(|(name, plan)| !self.running.contains_key(*name) && has_room(plan));
         ready.min_by_key(|(_, plan)| plan.due)
     }
 }
@@ -215,18 +270,32 @@ mod tests {
             verdict = verdict.after(&records, if passes { Ok(()) } else { Err("down".to_owned()) });
             describe(&records, &verdict, false).unwrap().state
         });
-        assert_eq!(states, [Health::Healthy, Health::Healthy, Health::Healthy, Health::Unhealthy]);
+        assert_eq!(
+            states,
+            [Health::Healthy, Health::Healthy, Health::Healthy, Health::Unhealthy]
+        );
 
         records.push(record(2, Phase::Installing));
         let mut state = |phase, was_healthy, is_changing| {
             (records[1].phase, records[1].was_healthy) = (phase, was_healthy);
-            describe(&records, &verdict, is_changing).map(|component| (component.version, component.state)).unwrap()
+            describe(&records, &verdict, is_changing)
+                .map(|component| (component.version, component.state))
+                .unwrap()
         };
-        assert_eq!(state(Phase::Installing, true, true), ("1".to_owned(), Health::Unhealthy));
-        assert_eq!(state(Phase::Installing, true, false), ("2".to_owned(), Health::Inconsistent));
+        assert_eq!(
+            state(Phase::Installing, true, true),
+            ("1".to_owned(), Health::Unhealthy)
+        );
+        assert_eq!(
+            state(Phase::Installing, true, false),
+            ("2".to_owned(), Health::Inconsistent)
+        );
         assert_eq!(state(Phase::Installed, true, false), ("2".to_owned(), Health::Healthy));
         assert_eq!(state(Phase::Restored, true, false), ("1".to_owned(), Health::Healthy));
-        assert_eq!(state(Phase::Restored, false, false), ("1".to_owned(), Health::Unhealthy));
+        assert_eq!(
+            state(Phase::Restored, false, false),
+            ("1".to_owned(), Health::Unhealthy)
+        );
     }
 
     #[test]
@@ -235,14 +304,19 @@ mod tests {
         assert_eq!(tracker.due(), None);
 
         let observe = |tracker: &mut Tracker, name, now| tracker.observe(name, &[record(1, Phase::Installed)], now);
-        ["a", "b", "c", "d", "e"].into_iter().for_each(|name| observe(&mut tracker, name, at(0)));
+        ["a", "b", "c", "d", "e"]
+            .into_iter()
+            .for_each(|name| observe(&mut tracker, name, at(0)));
 
         assert_eq!((tracker.next(at(1)), tracker.due()), (None, Some(FIRST_CHECK)));
         assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), CHECKS_MAX);
 
         ["a", "b"].into_iter().for_each(|name| tracker.end(name, at(3)));
         observe(&mut tracker, "a", at(3));
-        assert_eq!((tracker.next(at(3)), tracker.due()), (Some(("e".to_owned(), Duty::Check)), Some(at(63))));
+        assert_eq!(
+            (tracker.next(at(3)), tracker.due()),
+            (Some(("e".to_owned(), Duty::Check)), Some(at(63)))
+        );
     }
 
     #[test]

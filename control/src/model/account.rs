@@ -41,7 +41,9 @@ impl Roles {
     /// that role everywhere.
     #[must_use]
     pub fn have(&self, role: Role, cluster: &str) -> bool {
-        [cluster, ALL].iter().any(|&cluster| self.0.get(cluster).is_some_and(|&own| own >= role))
+        [cluster, ALL]
+            .iter()
+            .any(|&cluster| self.0.get(cluster).is_some_and(|&own| own >= role))
     }
 
     /// Returns the clusters in which the account has at least `role`. `None` means all clusters.
@@ -58,8 +60,14 @@ mod tests {
 
     #[test]
     fn a_role_includes_those_before_it_and_counts_in_its_cluster() {
-        let roles =
-            |roles: &[(&str, Role)]| Roles(roles.iter().map(|&(cluster, role)| (cluster.to_owned(), role)).collect());
+        let roles = |roles: &[(&str, Role)]| {
+            Roles(
+                roles
+                    .iter()
+                    .map(|&(cluster, role)| (cluster.to_owned(), role))
+                    .collect(),
+            )
+        };
 
         let olga = roles(&[("web", Role::Operator), ("db", Role::Viewer)]);
         assert!(olga.have(Role::Viewer, "web") && olga.have(Role::Operator, "web") && !olga.have(Role::Admin, "web"));

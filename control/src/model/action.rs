@@ -163,7 +163,9 @@ impl Exec {
             return Err("`command` is empty: name a program, such as [\"uname\", \"-r\"]".to_owned());
         }
 
-        command.iter().try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
+        command
+            .iter()
+            .try_for_each(|part| text::check("`command`", part, Action::BYTES_MAX))?;
         if command.iter().map(String::len).sum::<usize>() > Action::BYTES_MAX {
             return Err(format!("`command` is longer than {} bytes", Action::BYTES_MAX));
         }
@@ -209,7 +211,9 @@ const PATH_MAX: usize = 4096;
 pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
     text::check(what, path, PATH_MAX)?;
     if !path.starts_with('/') || path.ends_with('/') {
-        return Err(format!("{what} is {path:?}: write the whole path of a file, such as /etc/motd"));
+        return Err(format!(
+            "{what} is {path:?}: write the whole path of a file, such as /etc/motd"
+        ));
     }
     Ok(())
 }
@@ -222,16 +226,20 @@ mod tests {
 
     #[test]
     fn only_a_valid_step_is_seen_as_one() {
-        let exec =
-            |words: &[&str]| Exec { command: words.iter().map(|&word| word.to_owned()).collect(), env_file: None };
+        let exec = |words: &[&str]| Exec {
+            command: words.iter().map(|&word| word.to_owned()).collect(),
+            env_file: None,
+        };
         let body = json!({ "name": "web", "version": "2", "ticket": "0123456789abcdef" }).to_string();
         let carrier = exec(&["/proc/self/exe", "step", "install", &body]);
         let step = Step::parse("install", &body).unwrap();
 
         assert_eq!(Action::Exec(carrier.clone()).view(), ActionView::Step(step, &carrier));
 
-        for other in [exec(&["hearsay", "step", "install", &body]), exec(&["/proc/self/exe", "step", "install", "{}"])]
-        {
+        for other in [
+            exec(&["hearsay", "step", "install", &body]),
+            exec(&["/proc/self/exe", "step", "install", "{}"]),
+        ] {
             assert_eq!(Action::Exec(other.clone()).view(), ActionView::Command(&other));
         }
     }

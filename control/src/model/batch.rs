@@ -46,7 +46,9 @@ const PLACEHOLDER_MAX: usize = 64;
 const VARIABLE: &str = "HEARSAY_ITEM";
 
 /// Programs that run the word after `-c` as shell code.
-const SHELLS: [&str; 12] = ["ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh"];
+const SHELLS: [&str; 12] = [
+    "ash", "bash", "csh", "dash", "fish", "flock", "ksh", "runuser", "sh", "su", "tcsh", "zsh",
+];
 
 /// A user's request for a batch. It has exactly one of `count`, `items` and `artifact`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -236,7 +238,9 @@ impl NewBatch {
         action.check()?;
 
         if self.options.variables().any(|(name, _)| name == VARIABLE) {
-            return Err(format!("`env` has {VARIABLE}, which the batch sets itself: choose another name"));
+            return Err(format!(
+                "`env` has {VARIABLE}, which the batch sets itself: choose another name"
+            ));
         }
 
         // The options must stay within their limits even with the longest item in the environment.
@@ -248,7 +252,10 @@ impl NewBatch {
         self.check_length()?;
 
         if self.retries > RETRIES_MAX {
-            return Err(format!("`retries` is {}, and may be at most {RETRIES_MAX}", self.retries));
+            return Err(format!(
+                "`retries` is {}, and may be at most {RETRIES_MAX}",
+                self.retries
+            ));
         }
         if self.max_failures == Some(0) {
             return Err("`max_failures` is 0: leave it out, or write 1 to stop at the first failure".to_owned());
@@ -293,7 +300,9 @@ impl NewBatch {
                     Field::Item => format!("write \"${VARIABLE}\" there"),
                     _ => format!("pass it as an argument, as in sh -c 'echo \"$1\"' sh {found}"),
                 };
-                Err(format!("`command` has `{found}` in shell code, where an item could run as a command: {remedy}"))
+                Err(format!(
+                    "`command` has `{found}` in shell code, where an item could run as a command: {remedy}"
+                ))
             }
         }
     }
@@ -317,7 +326,10 @@ impl NewBatch {
 
     /// Returns the action with its placeholders still unreplaced.
     pub(crate) fn action(&self) -> Action {
-        Action::Exec(Exec { command: self.command.clone(), env_file: self.env_file.clone() })
+        Action::Exec(Exec {
+            command: self.command.clone(),
+            env_file: self.env_file.clone(),
+        })
     }
 
     pub(crate) fn timeout(&self) -> Duration {
@@ -357,12 +369,18 @@ pub fn item_of_line(line: &str) -> Option<&str> {
 fn shell_code(command: &[String]) -> impl Iterator<Item = &String> {
     let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or(word));
     let is_flag_c = |word: &&String| {
-        *word == "--command" || word.strip_prefix('-').is_some_and(|it| !it.starts_with('-') && it.contains('c'))
+        *word == "--command"
+            || word
+                .strip_prefix('-')
+                .is_some_and(|it| !it.starts_with('-') && it.contains('c'))
     };
 
     let starts = (0..command.len()).filter(move |&i| is_shell(&command[i]));
     starts.filter_map(move |i| {
-        command[i..].iter().skip_while(|word| !is_flag_c(word)).find(|word| !word.starts_with(['-', '+']))
+        command[i..]
+            .iter()
+            .skip_while(|word| !is_flag_c(word))
+            .find(|word| !word.starts_with(['-', '+']))
     })
 }
 
@@ -415,7 +433,10 @@ mod tests {
     /// Checks a request for `gzip {}` on all hosts, after adding or replacing `fields`.
     fn check(fields: &Value) -> Result<(), String> {
         let mut batch = json!({"on": "all", "command": ["gzip", "{}"]});
-        batch.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        batch
+            .as_object_mut()
+            .unwrap()
+            .extend(fields.as_object().unwrap().clone());
         serde_json::from_value::<NewBatch>(batch).unwrap().check()
     }
 
@@ -443,7 +464,10 @@ mod tests {
     #[test]
     fn stored_batches_keep_their_meaning() {
         let (action, options) = stored(&json!({})).work("a.b", 0, 1);
-        assert_eq!(json!(action)["exec"], json!({"command": ["env", "HEARSAY_ITEM=a.b", "mv", "a.b", "{.}"]}));
+        assert_eq!(
+            json!(action)["exec"],
+            json!({"command": ["env", "HEARSAY_ITEM=a.b", "mv", "a.b", "{.}"]})
+        );
         assert_eq!(options, HostOptions::default());
 
         let (action, options) = stored(&json!({
@@ -451,7 +475,10 @@ mod tests {
             "env_file": "/etc/a.env", "placeholder": "@", "expand": true, "max_failures": 3,
         }))
         .work("a.b", 0, 1);
-        assert_eq!(json!(action)["exec"], json!({"command": ["mv", "{}", "a"], "env_file": "/etc/a.env"}));
+        assert_eq!(
+            json!(action)["exec"],
+            json!({"command": ["mv", "{}", "a"], "env_file": "/etc/a.env"})
+        );
         assert_eq!(json!(options)["env"], json!({"A": "1", "HEARSAY_ITEM": "a.b"}));
     }
 
@@ -459,7 +486,10 @@ mod tests {
     #[test]
     fn a_request_without_options_keeps_its_json() {
         let text = r#"{"on":"all","command":["id"],"count":1,"retries":0}"#;
-        assert_eq!(serde_json::to_string(&serde_json::from_str::<NewBatch>(text).unwrap()).unwrap(), text);
+        assert_eq!(
+            serde_json::to_string(&serde_json::from_str::<NewBatch>(text).unwrap()).unwrap(),
+            text
+        );
     }
 
     #[test]
@@ -469,7 +499,11 @@ mod tests {
             json!(["nice", "/bin/bash", "-euo", "pipefail", "-xc", "--", "{}"]),
             json!(["su", "olga", "--command", "cat '{}'"]),
         ] {
-            assert!(check(&json!({"items": ["a"], "command": command})).unwrap_err().contains("$HEARSAY_ITEM"));
+            assert!(
+                check(&json!({"items": ["a"], "command": command}))
+                    .unwrap_err()
+                    .contains("$HEARSAY_ITEM")
+            );
             assert_eq!(check(&json!({"count": 3, "command": command})), Ok(()));
         }
 
@@ -478,7 +512,11 @@ mod tests {
         }
 
         for command in [json!(["{}"]), json!(["A=1", "{}"])] {
-            assert!(check(&json!({"count": 1, "command": command})).unwrap_err().contains("name of a program"));
+            assert!(
+                check(&json!({"count": 1, "command": command}))
+                    .unwrap_err()
+                    .contains("name of a program")
+            );
         }
     }
 
@@ -489,19 +527,34 @@ mod tests {
             (json!({"count": 1, "items": ["a"]}), "exactly one of"),
             (json!({"count": 0}), "`count` gives no item"),
             (json!({"count": 1_000_001}), "more than 1000000"),
-            (json!({"items": ["a", "b\0"]}), "`items[1]`: the item has the character U+0000"),
+            (
+                json!({"items": ["a", "b\0"]}),
+                "`items[1]`: the item has the character U+0000",
+            ),
             (json!({"items": ["a".repeat(4097)]}), "may have 4096"),
             (json!({"count": 1, "command": []}), "`command` is empty"),
-            (json!({"count": 1, "command": ["echo", "{}".repeat(40)]}), "could exceed"),
+            (
+                json!({"count": 1, "command": ["echo", "{}".repeat(40)]}),
+                "could exceed",
+            ),
             (json!({"count": 1, "retries": 101}), "at most 100"),
             (json!({"count": 1, "timeout": "0s"}), "`timeout` is 0"),
             (json!({"count": 1, "max_failures": 0}), "`max_failures` is 0"),
             (json!({"count": 1, "placeholder": ""}), "`placeholder` is empty"),
             (json!({"count": 1, "placeholder": "z"}), "without `z`"),
             (json!({"count": 1, "options": {"cwd": "srv"}}), "write an absolute path"),
-            (json!({"count": 1, "options": {"env": {"HEARSAY_ITEM": ""}}}), "the batch sets itself"),
-            (json!({"count": 1, "expand": true, "command": ["echo", "{2}"]}), "`{2}`, which cannot be expanded"),
-            (json!({"items": ["a"], "expand": true, "command": ["sh", "-c", "echo {#} {/}"]}), "`{/}` in shell code"),
+            (
+                json!({"count": 1, "options": {"env": {"HEARSAY_ITEM": ""}}}),
+                "the batch sets itself",
+            ),
+            (
+                json!({"count": 1, "expand": true, "command": ["echo", "{2}"]}),
+                "`{2}`, which cannot be expanded",
+            ),
+            (
+                json!({"items": ["a"], "expand": true, "command": ["sh", "-c", "echo {#} {/}"]}),
+                "`{/}` in shell code",
+            ),
         ] {
             let error = check(&fields).unwrap_err();
             assert!(error.contains(expected), "{error}");

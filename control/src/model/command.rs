@@ -106,7 +106,11 @@ pub enum Command {
 impl From<Command> for NewJob {
     fn from(command: Command) -> Self {
         let systemctl = |verb: &str, on, service: String| {
-            (format!("{verb} {service}"), on, exec(&["systemctl", verb, "--", &service]))
+            (
+                format!("{verb} {service}"),
+                on,
+                exec(&["systemctl", verb, "--", &service]),
+            )
         };
 
         let mut exclusive = None;
@@ -126,16 +130,27 @@ impl From<Command> for NewJob {
             }
             Command::Update { on, package } => {
                 exclusive = Some(true);
-                (format!("update {package}"), on, exec(&["sh", "-c", UPDATE, "update", &package]))
+                (
+                    format!("update {package}"),
+                    on,
+                    exec(&["sh", "-c", UPDATE, "update", &package]),
+                )
             }
             Command::Configure { on, file } => (format!("configure {}", file.to), on, Action::File(file)),
             Command::Reboot { on } => ("reboot".to_owned(), on, Action::Reboot(Reboot {})),
         };
 
-        Self { name: name.chars().take(60).collect(), exclusive, stage: vec![NewStage::new(on, action)] }
+        Self {
+            name: name.chars().take(60).collect(),
+            exclusive,
+            stage: vec![NewStage::new(on, action)],
+        }
     }
 }
 
 fn exec(command: &[&str]) -> Action {
-    Action::Exec(Exec { command: command.iter().map(|&part| part.to_owned()).collect(), env_file: None })
+    Action::Exec(Exec {
+        command: command.iter().map(|&part| part.to_owned()).collect(),
+        env_file: None,
+    })
 }

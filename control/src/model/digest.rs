@@ -38,7 +38,9 @@ impl FromStr for Digest {
     fn from_str(digits: &str) -> Result<Self, String> {
         if digits.len() != 64 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             let shown = text::clean(digits, 80);
-            return Err(format!("{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints"));
+            return Err(format!(
+                "{shown:?} is not a SHA-256: write the 64 digits that `hearsay artifact add` prints"
+            ));
         }
         Ok(Self(digits.to_ascii_lowercase()))
     }

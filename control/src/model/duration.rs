@@ -23,7 +23,13 @@ const DIGITS_MAX: usize = 11;
 /// The text is not a duration, is not a whole number of seconds, or means more than a year.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
-    if unsigned.trim_start_matches('0').bytes().filter(u8::is_ascii_digit).count() > DIGITS_MAX {
+    if unsigned
+        .trim_start_matches('0')
+        .bytes()
+        .filter(u8::is_ascii_digit)
+        .count()
+        > DIGITS_MAX
+    {
         return Err(format!("`{text}` is longer than a year, or has too many digits"));
     }
 
@@ -31,9 +37,9 @@ pub fn parse(text: &str) -> Result<Duration, String> {
         Ok(duration) if duration.as_secs() > SECONDS_MAX => Err(format!("`{text}` is longer than a year")),
         Ok(duration) if duration.subsec_nanos() == 0 => Ok(duration),
         // humantime also returns `NumberOverflow` for a fraction that the unit cannot express.
-        Ok(_) | Err(DurationError::NumberOverflow) => {
-            Err(format!("`{text}` is not a whole number of seconds: round it, as in 1s or 90s"))
-        }
+        Ok(_) | Err(DurationError::NumberOverflow) => Err(format!(
+            "`{text}` is not a whole number of seconds: round it, as in 1s or 90s"
+        )),
         Err(_) => Err(format!("`{text}` is not a duration such as 30s, 5m, 1h or 2d")),
     }
 }
@@ -42,8 +48,10 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 #[must_use]
 pub fn format(duration: Duration) -> String {
     let seconds = duration.as_secs();
-    let (unit, length) =
-        UNITS.into_iter().find(|&(_, length)| seconds >= length && seconds.is_multiple_of(length)).unwrap_or(("s", 1));
+    let (unit, length) = UNITS
+        .into_iter()
+        .find(|&(_, length)| seconds >= length && seconds.is_multiple_of(length))
+        .unwrap_or(("s", 1));
     format!("{}{unit}", seconds / length)
 }
 
@@ -84,7 +92,9 @@ pub mod option {
     /// # Errors
     /// See [`parse`].
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-        Option::<String>::deserialize(deserializer)?.map(|text| parse(&text).map_err(de::Error::custom)).transpose()
+        Option::<String>::deserialize(deserializer)?
+            .map(|text| parse(&text).map_err(de::Error::custom))
+            .transpose()
     }
 }
 
@@ -95,7 +105,13 @@ mod tests {
     #[test]
     fn texts_of_5318529_keep_their_meaning_beside_the_new_ones() {
         // Earlier releases accepted these texts, so their meaning must not change.
-        let released = [("0s", 0), ("30s", 30), ("+5m", 300), ("0000000000001h", 3600), ("366d", SECONDS_MAX)];
+        let released = [
+            ("0s", 0),
+            ("30s", 30),
+            ("+5m", 300),
+            ("0000000000001h", 3600),
+            ("366d", SECONDS_MAX),
+        ];
         let new = [("1h30m", 5400), ("1.5h", 5400), ("2 weeks", 1_209_600), ("2000ms", 2)];
         for (text, seconds) in released.into_iter().chain(new) {
             assert_eq!(parse(text), Ok(Duration::from_secs(seconds)), "{text}");
@@ -106,11 +122,18 @@ mod tests {
     fn nothing_is_rounded_and_nothing_overflows() {
         for (texts, reason) in [
             (&["500ms", "1.5s", "1ns", "0.0001h"][..], "whole number of seconds"),
-            (&["367d", "2y", "18446744073709551615s 1000000000ns"], "longer than a year"),
+            (
+                &["367d", "2y", "18446744073709551615s 1000000000ns"],
+                "longer than a year",
+            ),
             (&["", "5", "-1s", "++1s", "s", "1x"], "not a duration"),
         ] {
             for text in texts {
-                assert!(parse(text).is_err_and(|error| error.contains(reason)), "{text}: {:?}", parse(text));
+                assert!(
+                    parse(text).is_err_and(|error| error.contains(reason)),
+                    "{text}: {:?}",
+                    parse(text)
+                );
             }
         }
     }

@@ -102,8 +102,19 @@ impl NewStage {
     /// Returns a stage with the default limits.
     #[must_use]
     pub fn new(on: Select, action: Action) -> Self {
-        let timeout = if matches!(action, Action::Reboot(_)) { Self::REBOOT } else { Self::TIMEOUT };
-        Self { on, parallel: 0, tolerate: 0, wait: None, timeout, action }
+        let timeout = if matches!(action, Action::Reboot(_)) {
+            Self::REBOOT
+        } else {
+            Self::TIMEOUT
+        };
+        Self {
+            on,
+            parallel: 0,
+            tolerate: 0,
+            wait: None,
+            timeout,
+            action,
+        }
     }
 }
 

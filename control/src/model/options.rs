@@ -130,7 +130,9 @@ impl JobOptions {
 
 impl StageOptions {
     pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
-        self.name.iter().try_for_each(|name| text::check("`name`", name, NAME_MAX))?;
+        self.name
+            .iter()
+            .try_for_each(|name| text::check("`name`", name, NAME_MAX))?;
         if let Some(percent) = self.parallel_percent.filter(|percent| !(1..=100).contains(percent)) {
             return Err(format!("`parallel` is {percent}%: use 1% to 100%"));
         }
@@ -140,13 +142,32 @@ impl StageOptions {
 
 impl HostOptions {
     /// The keys that these options add to the JSON of an action.
-    const KEYS: [&str; 9] =
-        ["user", "cwd", "env", "secret_env", "stdin_base64", "script", "owner", "parents", "stdout_only"];
+    const KEYS: [&str; 9] = [
+        "user",
+        "cwd",
+        "env",
+        "secret_env",
+        "stdin_base64",
+        "script",
+        "owner",
+        "parents",
+        "stdout_only",
+    ];
 
     /// Returns the names of the options that are set.
     #[must_use]
     pub fn names(&self) -> Vec<&'static str> {
-        let Self { user, cwd, env, secret_env, stdin, script, owner, parents, stdout_only } = self;
+        let Self {
+            user,
+            cwd,
+            env,
+            secret_env,
+            stdin,
+            script,
+            owner,
+            parents,
+            stdout_only,
+        } = self;
         let options = [
             ("user", user.is_some()),
             ("cwd", cwd.is_some()),
@@ -158,7 +179,10 @@ impl HostOptions {
             ("parents", *parents),
             ("stdout_only", *stdout_only),
         ];
-        options.into_iter().filter_map(|(name, is_set)| is_set.then_some(name)).collect()
+        options
+            .into_iter()
+            .filter_map(|(name, is_set)| is_set.then_some(name))
+            .collect()
     }
 
     /// Returns the [`LEVEL`] that an agent needs for these options.
@@ -172,7 +196,14 @@ impl HostOptions {
     }
 
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
-        let belongs = |name: &&str| action.name() == if ["owner", "parents"].contains(name) { "file" } else { "exec" };
+        let belongs = |name: &&str| {
+            action.name()
+                == if ["owner", "parents"].contains(name) {
+                    "file"
+                } else {
+                    "exec"
+                }
+        };
         if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
             return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
         }
@@ -181,7 +212,10 @@ impl HostOptions {
             (1..=NAME_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
         };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
-            return Err(format!("`user` is {:?}: write the name or number of a user", text::clean(user, NAME_MAX)));
+            return Err(format!(
+                "`user` is {:?}: write the name or number of a user",
+                text::clean(user, NAME_MAX)
+            ));
         }
 
         let is_owner = |owner: &str| match owner.split_once(':') {
@@ -189,7 +223,10 @@ impl HostOptions {
             None => is_account(owner),
         };
         if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
-            return Err(format!("`owner` is {:?}: write USER, USER:GROUP or :GROUP", text::clean(owner, NAME_MAX)));
+            return Err(format!(
+                "`owner` is {:?}: write USER, USER:GROUP or :GROUP",
+                text::clean(owner, NAME_MAX)
+            ));
         }
 
         if let Some(cwd) = &self.cwd {
@@ -199,9 +236,19 @@ impl HostOptions {
             }
         }
 
-        self.script.iter().try_for_each(|script| text::check("`script`", script, Action::BYTES_MAX))?;
-        if let Some(length) = self.stdin.as_ref().map(Vec::len).filter(|&length| length > Action::BYTES_MAX) {
-            return Err(format!("`stdin` has {length} bytes, and may have {}", Action::BYTES_MAX));
+        self.script
+            .iter()
+            .try_for_each(|script| text::check("`script`", script, Action::BYTES_MAX))?;
+        if let Some(length) = self
+            .stdin
+            .as_ref()
+            .map(Vec::len)
+            .filter(|&length| length > Action::BYTES_MAX)
+        {
+            return Err(format!(
+                "`stdin` has {length} bytes, and may have {}",
+                Action::BYTES_MAX
+            ));
         }
         self.check_env()
     }
@@ -212,11 +259,15 @@ impl HostOptions {
                 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
             let shown = text::clean(name, text::NAME_MAX);
             if !is_name {
-                return Err(format!("`env` has the name {shown:?}: use letters, digits and `_`, with no digit first"));
+                return Err(format!(
+                    "`env` has the name {shown:?}: use letters, digits and `_`, with no digit first"
+                ));
             }
 
             if ["HEARSAY_HOST", "HEARSAY_INDEX", "HEARSAY_COUNT", "HEARSAY_TASK"].contains(&name.as_str()) {
-                return Err(format!("`env` has {name}, which the host sets itself: choose another name"));
+                return Err(format!(
+                    "`env` has {name}, which the host sets itself: choose another name"
+                ));
             }
             if self.env.contains_key(name) && self.secret_env.contains_key(name) {
                 return Err(format!("{shown} is in `env` and in `secret_env`: remove one"));
@@ -225,8 +276,16 @@ impl HostOptions {
         }
 
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
-        if self.variables().map(|(name, value)| name.len() + value.len() + 2).sum::<usize>() > Action::BYTES_MAX {
-            return Err(format!("`env` is longer than {} bytes: use `env_file`", Action::BYTES_MAX));
+        if self
+            .variables()
+            .map(|(name, value)| name.len() + value.len() + 2)
+            .sum::<usize>()
+            > Action::BYTES_MAX
+        {
+            return Err(format!(
+                "`env` is longer than {} bytes: use `env_file`",
+                Action::BYTES_MAX
+            ));
         }
         Ok(())
     }
@@ -236,12 +295,17 @@ impl HostOptions {
 /// secret.
 pub(super) fn variables<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, String>, D::Error> {
     let Value::Object(variables) = Value::deserialize(deserializer)? else {
-        return Err(de::Error::custom("variables need names and values, as in { NAME = \"value\" }"));
+        return Err(de::Error::custom(
+            "variables need names and values, as in { NAME = \"value\" }",
+        ));
     };
 
     let read = |(name, value): (String, Value)| match value {
         Value::String(value) => Ok((name, value)),
-        _ => Err(de::Error::custom(format!("the value of {} needs quotes", text::clean(&name, text::NAME_MAX)))),
+        _ => Err(de::Error::custom(format!(
+            "the value of {} needs quotes",
+            text::clean(&name, text::NAME_MAX)
+        ))),
     };
     variables.into_iter().map(read).collect()
 }
@@ -270,7 +334,10 @@ impl Work {
         }
 
         let action = serde_json::from_value(serde_json::to_value(action)?)?;
-        Ok(Self { action, options: serde_json::from_value(options.into())? })
+        Ok(Self {
+            action,
+            options: serde_json::from_value(options.into())?,
+        })
     }
 
     /// Returns the JSON action of an order, with the options merged in. An agent that predates an option refuses the
@@ -301,7 +368,11 @@ pub(super) mod base64_option {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<u8>>, D::Error> {
-        let decode = |text| STANDARD.decode(text).map_err(|_| de::Error::custom("`stdin_base64` is not base64"));
+        let decode = |text| {
+            STANDARD
+                .decode(text)
+                .map_err(|_| de::Error::custom("`stdin_base64` is not base64"))
+        };
         Option::<String>::deserialize(deserializer)?.map(decode).transpose()
     }
 }
@@ -334,14 +405,27 @@ mod tests {
         assert!(!format!("{options:?}").contains("tiger"));
         assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
 
-        assert_eq!(Work::json(&exec(), &HostOptions::default()), r#"{"exec":{"command":["id"]}}"#);
+        assert_eq!(
+            Work::json(&exec(), &HostOptions::default()),
+            r#"{"exec":{"command":["id"]}}"#
+        );
         assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());
     }
 
     #[test]
     fn no_error_quotes_the_value_of_a_variable() {
-        for json in [r#"{"env":"A=4711"}"#, r#"{"secret_env":{"A":4711}}"#, r#"{"env":["A=4711"]}"#] {
-            assert!(!serde_json::from_str::<HostOptions>(json).unwrap_err().to_string().contains("4711"), "{json}");
+        for json in [
+            r#"{"env":"A=4711"}"#,
+            r#"{"secret_env":{"A":4711}}"#,
+            r#"{"env":["A=4711"]}"#,
+        ] {
+            assert!(
+                !serde_json::from_str::<HostOptions>(json)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("4711"),
+                "{json}"
+            );
         }
     }
 
@@ -353,12 +437,18 @@ mod tests {
             (r#"{"user":"a:b"}"#, "`user` is \"a:b\""),
             (r#"{"cwd":"srv"}"#, "write an absolute path"),
             (r#"{"env":{"1A":""}}"#, "the name \"1A\""),
-            (r#"{"env":{"A":""},"secret_env":{"A":""}}"#, "A is in `env` and in `secret_env`"),
+            (
+                r#"{"env":{"A":""},"secret_env":{"A":""}}"#,
+                "A is in `env` and in `secret_env`",
+            ),
             (r#"{"env":{"":""}}"#, "the name \"\""),
             (r#"{"env":{"HEARSAY_HOST":"h2"}}"#, "the host sets itself"),
             (r#"{"env":{"A":"\u0000"}}"#, "the value of A has the character U+0000"),
         ] {
-            let error = serde_json::from_str::<HostOptions>(json).unwrap().check(&exec()).unwrap_err();
+            let error = serde_json::from_str::<HostOptions>(json)
+                .unwrap()
+                .check(&exec())
+                .unwrap_err();
             assert!(error.contains(expected), "{json}: {error}");
         }
     }

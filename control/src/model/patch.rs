@@ -66,9 +66,15 @@ pub enum Manager {
 
 impl Choice {
     pub(super) fn check(&self) -> Result<(), String> {
-        for (field, list, others) in [("packages", &self.packages, "._+-~:^="), ("exclude", &self.exclude, "._+-")] {
+        for (field, list, others) in [
+            ("packages", &self.packages, "._+-~:^="),
+            ("exclude", &self.exclude, "._+-"),
+        ] {
             if list.len() > PATTERNS_MAX {
-                return Err(format!("`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`", list.len()));
+                return Err(format!(
+                    "`{field}` has {} names, and may have {PATTERNS_MAX}: use `*`",
+                    list.len()
+                ));
             }
 
             for pattern in list {
@@ -114,9 +120,14 @@ impl Choice {
     /// Returns the names and patterns, including the excluded ones, that match none of the `installed` packages.
     #[must_use]
     pub fn unmatched(&self, installed: &[&str]) -> Vec<&str> {
-        let names = self.packages.iter().map(|package| package.split('=').next().unwrap_or(package));
+        let names = self
+            .packages
+            .iter()
+            .map(|package| package.split('=').next().unwrap_or(package));
         let names = names.chain(self.exclude.iter().map(String::as_str));
-        names.filter(|pattern| !installed.iter().any(|name| fits(pattern, name))).collect()
+        names
+            .filter(|pattern| !installed.iter().any(|name| fits(pattern, name)))
+            .collect()
     }
 }
 
@@ -236,15 +247,35 @@ impl Release {
             Choice { packages, .. } if packages.is_empty() => "all",
             Choice { .. } => "selected",
         };
-        Self { patch: Some(choice), timeout: TIMEOUT, ..Self::new(NAME, version, Kind::Patch) }
+        Self {
+            patch: Some(choice),
+            timeout: TIMEOUT,
+            ..Self::new(NAME, version, Kind::Patch)
+        }
     }
 }
 
 impl From<NewPatch> for NewUpdate {
     fn from(patch: NewPatch) -> Self {
-        let NewPatch { packages, security, exclude, restart, restart_stale, no_refresh, manager, .. } = patch;
-        let usual =
-            Release::of_patch(Choice { packages, security, exclude, restart, restart_stale, no_refresh, manager });
+        let NewPatch {
+            packages,
+            security,
+            exclude,
+            restart,
+            restart_stale,
+            no_refresh,
+            manager,
+            ..
+        } = patch;
+        let usual = Release::of_patch(Choice {
+            packages,
+            security,
+            exclude,
+            restart,
+            restart_stale,
+            no_refresh,
+            manager,
+        });
         let mut release = Release {
             check: patch.check,
             ready: patch.ready.unwrap_or(usual.ready),
@@ -258,7 +289,12 @@ impl From<NewPatch> for NewUpdate {
 
         let usual = Self::new(release, patch.on);
         let canary = patch.canary.unwrap_or(usual.canary);
-        Self { canary, parallel: patch.parallel, skip_absent: patch.skip_absent, ..usual }
+        Self {
+            canary,
+            parallel: patch.parallel,
+            skip_absent: patch.skip_absent,
+            ..usual
+        }
     }
 }
 
@@ -268,15 +304,30 @@ mod tests {
 
     fn choice(packages: &[&str], security: bool) -> Choice {
         let packages = packages.iter().map(ToString::to_string).collect();
-        Choice { packages, security, exclude: vec!["*-doc".to_owned()], ..Choice::default() }
+        Choice {
+            packages,
+            security,
+            exclude: vec!["*-doc".to_owned()],
+            ..Choice::default()
+        }
     }
 
     #[test]
     fn names_patterns_and_security_narrow_the_choice() {
         let chosen = |choice: Choice| {
-            let pending = [("libc6", true), ("libc-doc", true), ("libfoo", false), ("tzdata", false)];
+            let pending = [
+                ("libc6", true),
+                ("libc-doc", true),
+                ("libfoo", false),
+                ("tzdata", false),
+            ];
             let pending = pending.map(|(name, security)| Upgrade { name: name.into(), security, ..Upgrade::default() });
-            pending.iter().filter(|it| choice.includes(it)).map(|it| &*it.name).collect::<Vec<_>>().join(" ")
+            pending
+                .iter()
+                .filter(|it| choice.includes(it))
+                .map(|it| &*it.name)
+                .collect::<Vec<_>>()
+                .join(" ")
         };
 
         assert_eq!(chosen(choice(&[], false)), "libc6 libfoo tzdata");
@@ -293,7 +344,10 @@ mod tests {
     fn a_name_is_never_an_option() {
         assert_eq!(choice(&["g++", "*ssl*", "redis=5:7.0~u1"], false).check(), Ok(()));
         for wrong in ["-o", "", "a b", "a=", "a*=1", "a=1=2", "./a.deb", "libc6:i386"] {
-            assert!(choice(&[wrong], false).check().unwrap_err().starts_with("`packages`"), "{wrong}");
+            assert!(
+                choice(&[wrong], false).check().unwrap_err().starts_with("`packages`"),
+                "{wrong}"
+            );
         }
     }
 }

@@ -17,25 +17,40 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
         return Ok(vec![pattern.to_owned()]);
     }
     if pattern.len() > PATTERN_MAX {
-        return Err(format!("a name with ranges has {} bytes, and may have {PATTERN_MAX}: split it", pattern.len()));
+        return Err(format!(
+            "a name with ranges has {} bytes, and may have {PATTERN_MAX}: split it",
+            pattern.len()
+        ));
     }
 
     let invalid = || format!("`{pattern}` has an invalid range: write h[1-3], h[01-10], h[1,4-6] or db-[a-c]");
-    let max = if pattern.contains('*') { WILDCARDS_MAX } else { NAMES_MAX };
+    let max = if pattern.contains('*') {
+        WILDCARDS_MAX
+    } else {
+        NAMES_MAX
+    };
     let mut names = vec![String::new()];
     let mut rest = pattern;
 
     while let Some((before, after)) = rest.split_once('[') {
-        let (ranges, after) = after.split_once(']').filter(|_| !before.contains(']')).ok_or_else(invalid)?;
+        let (ranges, after) = after
+            .split_once(']')
+            .filter(|_| !before.contains(']'))
+            .ok_or_else(invalid)?;
         let mut values = Vec::new();
         for range in ranges.split(',') {
             values.extend(values_of(range.trim()).ok_or_else(invalid)?.take(max + 1));
             if names.len().saturating_mul(values.len()) > max {
-                return Err(format!("`{pattern}` stands for more than {max} names: use `*` or labels"));
+                return Err(format!(
+                    "`{pattern}` stands for more than {max} names: use `*` or labels"
+                ));
             }
         }
 
-        names = names.iter().flat_map(|name| values.iter().map(move |value| [name, before, value].concat())).collect();
+        names = names
+            .iter()
+            .flat_map(|name| values.iter().map(move |value| [name, before, value].concat()))
+            .collect();
         rest = after;
     }
 
@@ -51,7 +66,9 @@ fn values_of(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
     let (first, last) = range.split_once(['-', ':']).unwrap_or((range, range));
     if let (&[first], &[last]) = (first.as_bytes(), last.as_bytes())
         && first <= last
-        && [u8::is_ascii_lowercase, u8::is_ascii_uppercase].iter().any(|is| is(&first) && is(&last))
+        && [u8::is_ascii_lowercase, u8::is_ascii_uppercase]
+            .iter()
+            .any(|is| is(&first) && is(&last))
     {
         return Some(Box::new((first..=last).map(|letter| char::from(letter).to_string())));
     }
@@ -81,7 +98,9 @@ mod tests {
 
     #[test]
     fn invalid_and_huge_ranges_are_refused() {
-        for pattern in ["h[3-1]", "h[1-", "h1]", "h[]", "h[1-b]", "h[a-Z]", "h[[1]]", "h[+1]", "h[1-2-3]", "]h[1]"] {
+        for pattern in [
+            "h[3-1]", "h[1-", "h1]", "h[]", "h[1-b]", "h[a-Z]", "h[[1]]", "h[+1]", "h[1-2-3]", "]h[1]",
+        ] {
             assert!(expand(pattern).unwrap_err().contains("invalid range"), "{pattern}");
         }
         for pattern in ["h[1-18446744073709551615]", "h[1-999][1-999]", "*[1-1001]"] {

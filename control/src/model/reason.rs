@@ -17,7 +17,10 @@ const AROUND_HOST: [(&str, &str); 9] = [
     ("", " refused "),
     ("no answer from ", " since "),
     ("outcome unknown: ", " has "),
-    ("outcome unknown: the server's database is older than the last order of ", ""),
+    (
+        "outcome unknown: the server's database is older than the last order of ",
+        "",
+    ),
     ("cancelled before it reached ", ""),
 ];
 
@@ -42,13 +45,21 @@ impl Task {
     #[must_use]
     pub fn common_reason(&self) -> Option<String> {
         let reason = self.reason.as_deref()?;
-        let reason = reason.strip_prefix(SKIPPED).filter(|_| self.is_skipped()).unwrap_or(reason);
+        let reason = reason
+            .strip_prefix(SKIPPED)
+            .filter(|_| self.is_skipped())
+            .unwrap_or(reason);
 
         let without_name = |(before, after): (&str, &str)| {
             let rest = reason.strip_prefix(before)?.strip_prefix(&self.host)?;
             rest.starts_with(after).then(|| format!("{before}the host{rest}"))
         };
-        Some(AROUND_HOST.into_iter().find_map(without_name).unwrap_or_else(|| reason.to_owned()))
+        Some(
+            AROUND_HOST
+                .into_iter()
+                .find_map(without_name)
+                .unwrap_or_else(|| reason.to_owned()),
+        )
     }
 }
 
@@ -69,7 +80,10 @@ mod tests {
         let stored = cancelled("h1", "skipped: h1 failed in stage 1");
         assert!(stored.is_skipped() && cancelled("h1", &skipped("h1", 1)).is_skipped());
         assert!(!cancelled("h1", "stage 1 failed").is_skipped());
-        assert!(!Task { start_by: Some(Time(1)), ..stored }.is_skipped(), "its host gave that reason");
+        assert!(
+            !Task { start_by: Some(Time(1)), ..stored }.is_skipped(),
+            "its host gave that reason"
+        );
     }
 
     #[test]
@@ -84,7 +98,12 @@ mod tests {
             "outcome unknown: the server's database is older than the last order of the host",
             "cancelled before it reached the host",
         ] {
-            assert_eq!(cancelled("h1", &common.replace("the host", "h1")).common_reason().unwrap(), common);
+            assert_eq!(
+                cancelled("h1", &common.replace("the host", "h1"))
+                    .common_reason()
+                    .unwrap(),
+                common
+            );
         }
 
         let common = cancelled("h1", "skipped: h1 failed in stage 1").common_reason();
@@ -93,7 +112,11 @@ mod tests {
 
     #[test]
     fn a_word_that_only_resembles_the_host_stays() {
-        for (host, reason) in [("exit", "exit code 1"), ("h1", "h10 is dead"), ("db", "cannot connect to db")] {
+        for (host, reason) in [
+            ("exit", "exit code 1"),
+            ("h1", "h10 is dead"),
+            ("db", "cannot connect to db"),
+        ] {
             assert_eq!(cancelled(host, reason).common_reason().unwrap(), reason);
         }
     }

@@ -192,14 +192,21 @@ impl Release {
     /// Adds the services of an earlier release to this one. Also takes over the earlier health check, unless this
     /// release has its own.
     pub(crate) fn inherit_checks(&mut self, earlier: &Self) {
-        let services: Vec<String> = earlier.services.iter().filter(|it| !self.has_service(it)).cloned().collect();
+        let services: Vec<String> = earlier
+            .services
+            .iter()
+            .filter(|it| !self.has_service(it))
+            .cloned()
+            .collect();
         self.services.extend(services);
         self.check = self.check.take().or_else(|| earlier.check.clone());
     }
 
     /// Returns whether `services` lists a unit, with or without the suffix `.service`.
     pub(crate) fn has_service(&self, unit: &str) -> bool {
-        self.services.iter().any(|own| own.trim_end_matches(".service") == unit.trim_end_matches(".service"))
+        self.services
+            .iter()
+            .any(|own| own.trim_end_matches(".service") == unit.trim_end_matches(".service"))
     }
 
     /// Returns the names of the fields in use that need an agent of [`LEVEL`] 2. An older agent would ignore them.
@@ -215,7 +222,10 @@ impl Release {
             ("inherit", self.inherit),
             ("no_downgrade", self.no_downgrade),
         ];
-        fields.into_iter().filter_map(|(field, is_set)| is_set.then_some(field)).collect()
+        fields
+            .into_iter()
+            .filter_map(|(field, is_set)| is_set.then_some(field))
+            .collect()
     }
 
     /// Returns a release with the default times and nothing else.
@@ -261,12 +271,19 @@ impl Release {
             return Err("`kind` is patch, which is no component: use `hearsay patch apply`".to_owned());
         }
         check_word("version", &self.version, "._+-~:^", VERSION_MAX)?;
-        self.image.iter().try_for_each(|image| check_word("image", image, "._-/:@", UNIT_MAX))?;
-        self.module.iter().try_for_each(|module| check_word("module", module, "_-", text::NAME_MAX))?;
+        self.image
+            .iter()
+            .try_for_each(|image| check_word("image", image, "._-/:@", UNIT_MAX))?;
+        self.module
+            .iter()
+            .try_for_each(|module| check_word("module", module, "_-", text::NAME_MAX))?;
         check_units("services", &self.services)?;
 
         if self.previous_files().count() > PREVIOUS_MAX {
-            return Err(format!("`previous` has {} files, and may have {PREVIOUS_MAX}", self.previous_files().count()));
+            return Err(format!(
+                "`previous` has {} files, and may have {PREVIOUS_MAX}",
+                self.previous_files().count()
+            ));
         }
         self.patch.iter().try_for_each(Choice::check)?;
         self.check_folder()?;
@@ -286,7 +303,11 @@ impl Release {
     /// Checks the installation folder `into`, and the option `keep_top` that depends on it.
     fn check_folder(&self) -> Result<(), String> {
         let Some(folder) = &self.into else {
-            return if self.keep_top { Err("`keep_top` needs `into`: remove it".to_owned()) } else { Ok(()) };
+            return if self.keep_top {
+                Err("`keep_top` needs `into`: remove it".to_owned())
+            } else {
+                Ok(())
+            };
         };
 
         text::check("`into`", folder, FOLDER_MAX)?;
@@ -294,11 +315,19 @@ impl Release {
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
             return Ok(());
         }
-        Err(format!("`into` is {folder:?}: use an absolute path without `..`, such as /opt/{}", self.name))
+        Err(format!(
+            "`into` is {folder:?}: use an absolute path without `..`, such as /opt/{}",
+            self.name
+        ))
     }
 
     fn check_times(&self) -> Result<(), String> {
-        let times = [("ready", self.ready), ("soak", self.soak), ("every", self.every), ("timeout", self.timeout)];
+        let times = [
+            ("ready", self.ready),
+            ("soak", self.soak),
+            ("every", self.every),
+            ("timeout", self.timeout),
+        ];
         for (field, time) in times {
             if time > TIME_MAX {
                 return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
@@ -365,14 +394,23 @@ pub fn check_folder_name(name: &str) -> Result<(), String> {
 }
 
 pub(super) fn title(name: &str, version: &str) -> String {
-    if name == patch::NAME { format!("{version} patches") } else { format!("{name} {version}") }
+    if name == patch::NAME {
+        format!("{version} patches")
+    } else {
+        format!("{name} {version}")
+    }
 }
 
 pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
     if units.len() > SERVICES_MAX {
-        return Err(format!("`{field}` has {} units, and may have {SERVICES_MAX}", units.len()));
+        return Err(format!(
+            "`{field}` has {} units, and may have {SERVICES_MAX}",
+            units.len()
+        ));
     }
-    units.iter().try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_MAX))
+    units
+        .iter()
+        .try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_MAX))
 }
 
 /// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the
@@ -380,11 +418,15 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
 pub(super) fn check_word(field: &str, word: &str, others: &str, max: usize) -> Result<(), String> {
     let is_word = word.len() <= max
         && word.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && word.chars().all(|character| character.is_ascii_alphanumeric() || others.contains(character));
+        && word
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || others.contains(character));
     if is_word {
         return Ok(());
     }
 
     let shown = text::clean(word, max);
-    Err(format!("`{field}` is {shown:?}: use up to {max} letters, digits and `{others}`, with a letter or digit first"))
+    Err(format!(
+        "`{field}` is {shown:?}: use up to {max} letters, digits and `{others}`, with a letter or digit first"
+    ))
 }

@@ -96,14 +96,25 @@ impl Staleness {
     /// Truncates the list of stale processes and the reboot reason to their size limits.
     #[must_use]
     pub fn cleaned(self) -> Self {
-        Self { stale: clean(&self.stale), reboot: self.reboot.map(|reason| text::clean(&reason, LINE_MAX)) }
+        Self {
+            stale: clean(&self.stale),
+            reboot: self.reboot.map(|reason| text::clean(&reason, LINE_MAX)),
+        }
     }
 }
 
 /// Truncates a list to `LINES_MAX` lines, and each line to `LINE_MAX` bytes. If lines are dropped, the last line says
 /// how many.
 fn clean(lines: &[String]) -> Vec<String> {
-    let kept = if lines.len() > LINES_MAX { LINES_MAX - 1 } else { lines.len() };
+    let kept = if lines.len() > LINES_MAX {
+        LINES_MAX - 1
+    } else {
+        lines.len()
+    };
     let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));
-    lines[..kept].iter().map(|line| text::clean(line, LINE_MAX)).chain(rest).collect()
+    lines[..kept]
+        .iter()
+        .map(|line| text::clean(line, LINE_MAX))
+        .chain(rest)
+        .collect()
 }

@@ -66,13 +66,21 @@ impl Select {
     /// No host is left, or a term matches no host. That applies to exclusions too, because a mistyped exclusion would
     /// widen the choice.
     pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>, String> {
-        let is_near = |host: &&Host| self.clusters.as_ref().is_none_or(|clusters| clusters.contains(&host.cluster));
+        let is_near = |host: &&Host| {
+            self.clusters
+                .as_ref()
+                .is_none_or(|clusters| clusters.contains(&host.cluster))
+        };
         let hosts: Vec<&Host> = hosts.filter(is_near).collect();
         let all: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
 
         let with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
         // A choice that only restricts or excludes starts from all hosts.
-        let mut chosen = if with(Operator::Union).next().is_none() { all.clone() } else { BTreeSet::new() };
+        let mut chosen = if with(Operator::Union).next().is_none() {
+            all.clone()
+        } else {
+            BTreeSet::new()
+        };
         for term in with(Operator::Union) {
             chosen.extend(term.find(&hosts, &all)?);
         }
@@ -87,9 +95,15 @@ impl Select {
 
         if chosen.is_empty() {
             let shown = text::clean(&self.to_string(), 200);
-            return Err(format!("`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels"));
+            return Err(format!(
+                "`{shown}` leaves no host: `hearsay host ls` lists the hosts with their labels"
+            ));
         }
-        Ok(hosts.iter().filter(|host| chosen.contains(host.name.as_str())).map(|host| host.name.clone()).collect())
+        Ok(hosts
+            .iter()
+            .filter(|host| chosen.contains(host.name.as_str()))
+            .map(|host| host.name.clone())
+            .collect())
     }
 }
 
@@ -123,8 +137,19 @@ impl Part {
             Self::Label(name, value) => {
                 // `cluster=NAME` selects by cluster, unless some host has a real label of that name.
                 let is_cluster = name == "cluster" && hosts.iter().all(|host| !host.labels.contains_key(name));
-                let own = |host: &'a Host| if is_cluster { Some(&host.cluster) } else { host.labels.get(name) };
-                found.extend(hosts.iter().filter(|host| own(host) == Some(value)).map(|host| host.name.as_str()));
+                let own = |host: &'a Host| {
+                    if is_cluster {
+                        Some(&host.cluster)
+                    } else {
+                        host.labels.get(name)
+                    }
+                };
+                found.extend(
+                    hosts
+                        .iter()
+                        .filter(|host| own(host) == Some(value))
+                        .map(|host| host.name.as_str()),
+                );
             }
 
             Self::Name(pattern) => {
@@ -140,7 +165,11 @@ impl Part {
             }
         }
 
-        if found.is_empty() { Err(none_fits(self)) } else { Ok(found) }
+        if found.is_empty() {
+            Err(none_fits(self))
+        } else {
+            Ok(found)
+        }
     }
 }
 
@@ -156,9 +185,15 @@ fn no_host(name: &str) -> String {
 #[doc(hidden)]
 #[must_use]
 pub fn fits(pattern: &str, name: &str) -> bool {
-    let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
-    let Some(mut name) = name.strip_prefix(first) else { return false };
-    let Some((middle, last)) = rest.rsplit_once('*') else { return name.ends_with(rest) };
+    let Some((first, rest)) = pattern.split_once('*') else {
+        return pattern == name;
+    };
+    let Some(mut name) = name.strip_prefix(first) else {
+        return false;
+    };
+    let Some((middle, last)) = rest.rsplit_once('*') else {
+        return name.ends_with(rest);
+    };
 
     for piece in middle.split('*') {
         let Some(at) = name.find(piece) else { return false };
@@ -188,7 +223,10 @@ impl TryFrom<String> for Select {
                 let Part::Name(pattern) = part else { continue };
                 names += ranges::expand(pattern)?.len();
                 if names > ranges::NAMES_MAX {
-                    return Err(format!("`on` has more than {} names: use `*` or labels", ranges::NAMES_MAX));
+                    return Err(format!(
+                        "`on` has more than {} names: use `*` or labels",
+                        ranges::NAMES_MAX
+                    ));
                 }
             }
             terms.push(term);
@@ -293,7 +331,10 @@ mod tests {
             cluster: cluster.to_owned(),
             machine: name.to_owned(),
             key_hash: String::new(),
-            labels: labels.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            labels: labels
+                .iter()
+                .map(|&(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
             facts: String::new(),
             next_order: 1,
             seen_order: 0,

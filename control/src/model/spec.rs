@@ -143,14 +143,24 @@ impl TryFrom<JobFields> for JobSpec {
         let JobFields { name, exclusive, keep_going, stage, others } = fields;
         let (job, stages) = match (stage, others.keys().next()) {
             (Some(stages), None) => {
-                let (stage, options) = stages.into_iter().map(|StageSpec(stage, options)| (stage, options)).unzip();
+                let (stage, options) = stages
+                    .into_iter()
+                    .map(|StageSpec(stage, options)| (stage, options))
+                    .unzip();
                 (NewJob { name, exclusive, stage }, options)
             }
             (None, _) if others.contains_key("command") => {
                 let command: Command = serde_json::from_value(others.into()).map_err(|error| error.to_string())?;
                 let job = NewJob::from(command);
                 let name = if name.is_empty() { job.name } else { name };
-                (NewJob { name, exclusive: exclusive.or(job.exclusive), stage: job.stage }, Vec::new())
+                (
+                    NewJob {
+                        name,
+                        exclusive: exclusive.or(job.exclusive),
+                        stage: job.stage,
+                    },
+                    Vec::new(),
+                )
             }
             (_, Some(key)) => {
                 let keys = "`name`, `exclusive` and `stage`, and may have `keep_going`";
@@ -167,14 +177,26 @@ impl TryFrom<StageFields> for StageSpec {
     type Error = String;
 
     fn try_from(fields: StageFields) -> Result<Self, Self::Error> {
-        let StageFields { name, on, parallel, tolerate, wait, timeout, exec, file, reboot, get } = fields;
+        let StageFields {
+            name,
+            on,
+            parallel,
+            tolerate,
+            wait,
+            timeout,
+            exec,
+            file,
+            reboot,
+            get,
+        } = fields;
         let (action, host) = match (exec, file, reboot, get) {
             (Some(exec), None, None, None) => exec.split()?,
             (None, Some(file), None, None) => file.split()?,
             (None, None, Some(reboot), None) => (Action::Reboot(reboot), HostOptions::default()),
-            (None, None, None, Some(get)) => {
-                (get.check().map(|()| Step::Get(get).to_action())?, HostOptions::default())
-            }
+            (None, None, None, Some(get)) => (
+                get.check().map(|()| Step::Get(get).to_action())?,
+                HostOptions::default(),
+            ),
             (None, None, None, None) => {
                 return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }".to_owned());
             }
@@ -183,7 +205,13 @@ impl TryFrom<StageFields> for StageSpec {
 
         let (parallel, parallel_percent) = parallel.split();
         let usual = NewStage::new(on, action);
-        let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
+        let stage = NewStage {
+            parallel,
+            tolerate,
+            wait,
+            timeout: timeout.unwrap_or(usual.timeout),
+            ..usual
+        };
         Ok(Self(stage, StageOptions { name, parallel_percent, host }))
     }
 }
@@ -226,7 +254,15 @@ impl ExecFields {
         let stdin = stdin.map(String::into_bytes).or(stdin_base64);
         Ok((
             Action::Exec(Exec { command, env_file }),
-            HostOptions { user, cwd, env, secret_env, stdin, script, ..HostOptions::default() },
+            HostOptions {
+                user,
+                cwd,
+                env,
+                secret_env,
+                stdin,
+                script,
+                ..HostOptions::default()
+            },
         ))
     }
 }
@@ -254,8 +290,17 @@ impl FileFields {
         let file = File { to, content, from, mode, check, dry_run };
         match artifact {
             Some(artifact) => {
-                let put =
-                    Put { file, artifact, owner, folder, preserve: false, parents, outside_links, delete, exclude };
+                let put = Put {
+                    file,
+                    artifact,
+                    owner,
+                    folder,
+                    preserve: false,
+                    parents,
+                    outside_links,
+                    delete,
+                    exclude,
+                };
                 put.check()?;
                 Ok((Step::Put(Box::new(put)).to_action(), HostOptions::default()))
             }
@@ -263,7 +308,10 @@ impl FileFields {
             None if outside_links || delete || !exclude.is_empty() => {
                 Err("`outside_links`, `delete` and `exclude` belong to a folder".to_owned())
             }
-            None => Ok((Action::File(file), HostOptions { owner, parents, ..HostOptions::default() })),
+            None => Ok((
+                Action::File(file),
+                HostOptions { owner, parents, ..HostOptions::default() },
+            )),
         }
     }
 }
@@ -312,7 +360,11 @@ impl TryFrom<JobSpec> for NewJob {
     type Error = &'static str;
 
     fn try_from(spec: JobSpec) -> Result<Self, Self::Error> {
-        if spec.options.is_empty() { Ok(spec.job) } else { Err(OPTIONS_LOST) }
+        if spec.options.is_empty() {
+            Ok(spec.job)
+        } else {
+            Err(OPTIONS_LOST)
+        }
     }
 }
 
@@ -320,7 +372,11 @@ impl TryFrom<StageSpec> for NewStage {
     type Error = &'static str;
 
     fn try_from(StageSpec(stage, options): StageSpec) -> Result<Self, Self::Error> {
-        if options == StageOptions::default() { Ok(stage) } else { Err(OPTIONS_LOST) }
+        if options == StageOptions::default() {
+            Ok(stage)
+        } else {
+            Err(OPTIONS_LOST)
+        }
     }
 }
 
@@ -346,7 +402,12 @@ impl std::str::FromStr for Parallel {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parallel = match text.strip_suffix('%') {
-            Some(percent) => percent.trim().parse().ok().filter(|it| (1..=100).contains(it)).map(Self::Percent),
+            Some(percent) => percent
+                .trim()
+                .parse()
+                .ok()
+                .filter(|it| (1..=100).contains(it))
+                .map(Self::Percent),
             None => text.parse().ok().map(Self::Hosts),
         };
         parallel.ok_or_else(|| format!("`parallel` is {text}: write a number of hosts, or \"1%\" to \"100%\""))
@@ -389,7 +450,9 @@ fn mode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D:
     match Value::deserialize(deserializer)? {
         Value::String(mode) => Ok(Some(mode)),
         Value::Null => Ok(None),
-        _ => Err(de::Error::custom("`mode` needs octal digits in quotes, such as mode = \"600\"")),
+        _ => Err(de::Error::custom(
+            "`mode` needs octal digits in quotes, such as mode = \"600\"",
+        )),
     }
 }
 
@@ -415,7 +478,12 @@ mod tests {
         assert_eq!(spec.options.stage(0).parallel_percent, Some(25));
 
         assert_eq!(serde_json::from_value::<JobSpec>(json!(spec)).unwrap(), spec);
-        assert!(toml::from_str::<NewJob>(text).unwrap_err().message().contains("`JobSpec`"));
+        assert!(
+            toml::from_str::<NewJob>(text)
+                .unwrap_err()
+                .message()
+                .contains("`JobSpec`")
+        );
     }
 
     /// The server hashes this JSON for `Idempotency-Key`, and still holds hashes that earlier releases computed.
@@ -425,7 +493,10 @@ mod tests {
             r#"{"name":"","stage":[{"on":"h1,a=b","parallel":0,"tolerate":0,"timeout":"1h","#,
             r#""exec":{"command":["id"]}}]}"#
         );
-        assert_eq!(serde_json::to_string(&serde_json::from_str::<JobSpec>(text).unwrap()).unwrap(), text);
+        assert_eq!(
+            serde_json::to_string(&serde_json::from_str::<JobSpec>(text).unwrap()).unwrap(),
+            text
+        );
     }
 
     #[test]

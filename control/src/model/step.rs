@@ -79,8 +79,15 @@ impl Step {
     #[must_use]
     pub fn to_action(&self) -> Action {
         let json = serde_json::to_value(self).expect("a step has nothing that JSON cannot express");
-        let words = json.as_object().into_iter().flatten().flat_map(|(verb, body)| [verb.clone(), body.to_string()]);
-        Action::Exec(Exec { command: PREFIX.map(str::to_owned).into_iter().chain(words).collect(), env_file: None })
+        let words = json
+            .as_object()
+            .into_iter()
+            .flatten()
+            .flat_map(|(verb, body)| [verb.clone(), body.to_string()]);
+        Action::Exec(Exec {
+            command: PREFIX.map(str::to_owned).into_iter().chain(words).collect(),
+            env_file: None,
+        })
     }
 
     /// Returns the step that an action runs, if it is a valid one.
@@ -91,8 +98,12 @@ impl Step {
 
     /// Returns the step that a command encodes, or `None` if the command is not a valid step.
     pub(super) fn of_command(exec: &Exec) -> Option<Self> {
-        let [program, subcommand, verb, body] = exec.command.as_slice() else { return None };
-        ([program, subcommand] == PREFIX).then(|| Self::parse(verb, body).ok()).flatten()
+        let [program, subcommand, verb, body] = exec.command.as_slice() else {
+            return None;
+        };
+        ([program, subcommand] == PREFIX)
+            .then(|| Self::parse(verb, body).ok())
+            .flatten()
     }
 
     /// Reads the two arguments of `hearsay step`.
@@ -101,7 +112,9 @@ impl Step {
     /// The arguments are not a valid step.
     pub fn parse(verb: &str, body: &str) -> Result<Self, String> {
         let read = |body: Value| serde_json::from_value(Value::Object([(verb.to_owned(), body)].into_iter().collect()));
-        let step: Self = serde_json::from_str(body).and_then(read).map_err(|error| error.to_string())?;
+        let step: Self = serde_json::from_str(body)
+            .and_then(read)
+            .map_err(|error| error.to_string())?;
 
         match &step {
             Self::Prepare(_, release) => release.check()?,
@@ -131,7 +144,10 @@ impl Step {
     /// Returns whether the step belongs to an update, or to an operation of a service.
     #[must_use]
     pub fn is_update(&self) -> bool {
-        matches!(self, Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_))
+        matches!(
+            self,
+            Self::Prepare(..) | Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Service(_)
+        )
     }
 
     /// Returns the feature level that an agent needs for this step, as a key of the host's facts and the minimum value
@@ -185,7 +201,11 @@ impl Target {
     /// Returns the target for the update that has this release and ticket.
     #[must_use]
     pub fn new(release: &Release, ticket: &Ticket) -> Self {
-        Self { name: release.name.clone(), version: release.version.clone(), ticket: ticket.clone() }
+        Self {
+            name: release.name.clone(),
+            version: release.version.clone(),
+            ticket: ticket.clone(),
+        }
     }
 }
 
@@ -214,7 +234,11 @@ impl TryFrom<String> for Ticket {
 
     fn try_from(digits: String) -> Result<Self, Self::Error> {
         let is_ticket = digits.len() == 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if is_ticket { Ok(Self(digits)) } else { Err("a ticket has 16 hexadecimal digits") }
+        if is_ticket {
+            Ok(Self(digits))
+        } else {
+            Err("a ticket has 16 hexadecimal digits")
+        }
     }
 }
 

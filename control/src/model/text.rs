@@ -46,7 +46,9 @@ pub(crate) fn check_identifier(what: &str, name: &str) -> Result<(), String> {
     }
 
     let shown = clean(name, NAME_MAX);
-    Err(format!("{what} is {shown:?}: use up to {NAME_MAX} letters, digits and `_`, with a letter first"))
+    Err(format!(
+        "{what} is {shown:?}: use up to {NAME_MAX} letters, digits and `_`, with a letter first"
+    ))
 }
 
 /// Makes a text, such as one from an agent, fit for the database: replaces U+0000, and truncates the text to at most

@@ -89,13 +89,30 @@ impl NewUpdate {
     /// Returns an update with one canary and the other defaults.
     #[must_use]
     pub fn new(release: Release, on: Select) -> Self {
-        Self { release, on, canary: 1, parallel: None, skip_absent: false }
+        Self {
+            release,
+            on,
+            canary: 1,
+            parallel: None,
+            skip_absent: false,
+        }
     }
 }
 
 impl From<Fields> for NewUpdate {
     fn from(fields: Fields) -> Self {
-        let Fields { artifact, previous, image, arguments, module, services, check, no_rollback, force, .. } = fields;
+        let Fields {
+            artifact,
+            previous,
+            image,
+            arguments,
+            module,
+            services,
+            check,
+            no_rollback,
+            force,
+            ..
+        } = fields;
         let usual = Release::new(&fields.name, &fields.version, fields.kind);
         let release = Release {
             artifact,
@@ -123,7 +140,12 @@ impl From<Fields> for NewUpdate {
 
         let usual = Self::new(release, fields.on);
         let canary = fields.canary.unwrap_or(usual.canary);
-        Self { canary, parallel: fields.parallel, skip_absent: fields.skip_absent, ..usual }
+        Self {
+            canary,
+            parallel: fields.parallel,
+            skip_absent: fields.skip_absent,
+            ..usual
+        }
     }
 }
 
@@ -327,7 +349,10 @@ impl SavedUpdate {
     #[must_use]
     pub fn is_settled(&self) -> bool {
         self.update.state != State::Running
-            && self.hosts.iter().all(|host| host.state != HostState::Owed || host.deferred)
+            && self
+                .hosts
+                .iter()
+                .all(|host| host.state != HostState::Owed || host.deferred)
     }
 }
 

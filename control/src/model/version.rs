@@ -10,7 +10,9 @@ use super::release::Kind;
 /// a pre-release. For RPMs, the epoch and the release count only if both versions have them.
 #[must_use]
 pub fn is_newer(kind: Kind, version: &str, than: &str) -> bool {
-    let (Some(a), Some(b)) = (split(kind, version), split(kind, than)) else { return false };
+    let (Some(a), Some(b)) = (split(kind, version), split(kind, than)) else {
+        return false;
+    };
     let is_comparable = |(a, b): &(&String, &String)| kind != Kind::Dnf || !a.is_empty() && !b.is_empty();
     let mut orders = a.iter().zip(&b).filter(is_comparable).map(|(a, b)| compare(a, b));
     orders.find(|order| order.is_ne()) == Some(Ordering::Greater)
@@ -31,9 +33,13 @@ fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
 
     // A tilde before each pre-release word makes the version sort before the final release.
     let ordered =
-        ["alpha", "beta", "dev", "pre", "rc", "snapshot"].into_iter().fold(version.to_lowercase(), |it, word| {
-            it.replace(&format!("-{word}"), word).replace(&format!(".{word}"), word).replace(word, &format!("~{word}"))
-        });
+        ["alpha", "beta", "dev", "pre", "rc", "snapshot"]
+            .into_iter()
+            .fold(version.to_lowercase(), |it, word| {
+                it.replace(&format!("-{word}"), word)
+                    .replace(&format!(".{word}"), word)
+                    .replace(word, &format!("~{word}"))
+            });
 
     (version.starts_with(|first: char| first.is_ascii_digit()) && !is_hash)
         .then(|| [String::new(), ordered, String::new()])
@@ -84,9 +90,31 @@ mod tests {
     #[test]
     fn versions_are_ordered_as_their_kind_orders_them() {
         for (kind, ascending) in [
-            (Kind::Apt, &["1.0~rc1-1", "1.0-1", "1.0-1+deb12u9", "1.0-1+deb12u12", "1.0a-1", "1.0.1-1", "1:0.9-1"][..]),
+            (
+                Kind::Apt,
+                &[
+                    "1.0~rc1-1",
+                    "1.0-1",
+                    "1.0-1+deb12u9",
+                    "1.0-1+deb12u12",
+                    "1.0a-1",
+                    "1.0.1-1",
+                    "1:0.9-1",
+                ][..],
+            ),
             (Kind::Dnf, &["2.4.9-3.el9", "2.4.62-1.el9", "2.4.62-1.el9_5.2", "1:2.5"]),
-            (Kind::Archive, &["1.9", "v1.10", "2.0.0-beta.2", "2.0.0-RC1", "2.0.0", "2.0.0-2", "20260101"]),
+            (
+                Kind::Archive,
+                &[
+                    "1.9",
+                    "v1.10",
+                    "2.0.0-beta.2",
+                    "2.0.0-RC1",
+                    "2.0.0",
+                    "2.0.0-2",
+                    "20260101",
+                ],
+            ),
         ] {
             for (i, a) in ascending.iter().enumerate() {
                 for (j, b) in ascending.iter().enumerate() {
@@ -95,9 +123,11 @@ mod tests {
             }
         }
 
-        for (kind, a, b) in
-            [(Kind::Dnf, "1:2.0-3", "2.0"), (Kind::Archive, "9f3a1bc", "1"), (Kind::Archive, "new", "1")]
-        {
+        for (kind, a, b) in [
+            (Kind::Dnf, "1:2.0-3", "2.0"),
+            (Kind::Archive, "9f3a1bc", "1"),
+            (Kind::Archive, "new", "1"),
+        ] {
             assert!(!is_newer(kind, a, b) && !is_newer(kind, b, a), "{a} and {b}");
         }
     }

@@ -135,7 +135,11 @@ impl Progress {
                 Some(cause) => skips.push(Skip { at: now.wall, due, cause }),
                 None => {
                     let key = format!("schedule-{}-{}", situation.id, due.0 / 1000);
-                    self.claim = Some(Claim { due: Some(due), author: situation.owner.to_owned(), key });
+                    self.claim = Some(Claim {
+                        due: Some(due),
+                        author: situation.owner.to_owned(),
+                        key,
+                    });
                 }
             }
         }
@@ -178,14 +182,18 @@ impl Progress {
 
     /// Returns the time until the next poll.
     pub fn poll_timeout(&self, now: Time, calendar: &impl Calendar) -> Duration {
-        calendar.after(self.cursor).map_or(POLL_INTERVAL, |due| due.since(now).min(POLL_INTERVAL))
+        calendar
+            .after(self.cursor)
+            .map_or(POLL_INTERVAL, |due| due.since(now).min(POLL_INTERVAL))
     }
 
     /// Returns the due times after `time` that have not had their turn.
     pub fn upcoming(&self, time: Time, calendar: &impl Calendar) -> impl Iterator<Item = Time> {
         let next = move |mut time| loop {
             let due = calendar.after(time)?;
-            let Some(end) = self.taken.end_around(due) else { return Some(due) };
+            let Some(end) = self.taken.end_around(due) else {
+                return Some(due);
+            };
             time = end;
         };
         successors(next(time), move |&time| next(time))
@@ -212,13 +220,19 @@ impl Progress {
     /// Returns one skip for all due times that were missed since the cursor, or `None` if there are none. `in_time` is
     /// the due time that can still start, which does not count as missed.
     fn missed(&self, now: Time, in_time: Option<Time>, calendar: &impl Calendar) -> Option<Skip> {
-        let mut missed = self.upcoming(self.cursor, calendar).take_while(|&time| time <= now && Some(time) != in_time);
+        let mut missed = self
+            .upcoming(self.cursor, calendar)
+            .take_while(|&time| time <= now && Some(time) != in_time);
         let due = missed.next()?;
 
         let counted = missed.by_ref().take(COUNTED_MAX as usize - 1);
         let (count, last) = counted.fold((1, due), |(count, _), time| (count + 1, time));
         let has_more = count == COUNTED_MAX && missed.next().is_some();
-        Some(Skip { at: now, due, cause: Cause::Missed { count, last: (!has_more).then_some(last) } })
+        Some(Skip {
+            at: now,
+            due,
+            cause: Cause::Missed { count, last: (!has_more).then_some(last) },
+        })
     }
 }
 

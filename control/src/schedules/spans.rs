@@ -19,7 +19,10 @@ pub(super) struct Spans(Vec<(Time, Time)>);
 impl Spans {
     /// Returns the end of the span that contains `time`, if there is such a span.
     pub(super) fn end_around(&self, time: Time) -> Option<Time> {
-        self.0.iter().find(|&&(first, last)| (first..=last).contains(&time)).map(|&(_, last)| last)
+        self.0
+            .iter()
+            .find(|&&(first, last)| (first..=last).contains(&time))
+            .map(|&(_, last)| last)
     }
 
     /// Adds a due time. Returns false if the set already contained it.

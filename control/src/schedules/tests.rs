@@ -27,7 +27,10 @@ fn poll(progress: &mut Progress, second: u64) -> (Option<u64>, Vec<Cause>) {
     let skips = progress.poll(Now { wall: at(second), steady: Duration::MAX }, &Hourly, IDLE);
     let due = progress.claim().and_then(|claim| claim.due);
     progress.settle(at(second), Outcome::Accepted(Some(1)));
-    (due.map(|due| due.0 / 1000), skips.into_iter().map(|skip| skip.cause).collect())
+    (
+        due.map(|due| due.0 / 1000),
+        skips.into_iter().map(|skip| skip.cause).collect(),
+    )
 }
 
 /// Returns the skip for `count` missed times, the last of which was due at the second `last`.
@@ -54,7 +57,14 @@ fn nothing_starts_that_was_due_before_the_server_started() {
     // The poll comes 5 s after the due time, so only a server with a longer uptime was running then.
     for (uptime, starts) in [(4, false), (6, true)] {
         let mut progress = Progress::default();
-        let skips = progress.poll(Now { wall: at(HOUR + 5), steady: Duration::from_secs(uptime) }, &Hourly, IDLE);
+        let skips = progress.poll(
+            Now {
+                wall: at(HOUR + 5),
+                steady: Duration::from_secs(uptime),
+            },
+            &Hourly,
+            IDLE,
+        );
         assert_eq!((progress.claim().is_some(), skips.is_empty()), (starts, starts));
     }
 }
@@ -86,7 +96,9 @@ fn a_time_between_a_step_back_and_the_next_poll_starts() {
 fn many_outages_take_bounded_room_and_forget_no_run() {
     let mut progress = Progress::default();
     let hours = (1..500).map(|number| 2 * number * HOUR);
-    hours.clone().for_each(|hour| assert_eq!(poll(&mut progress, hour).0, Some(hour)));
+    hours
+        .clone()
+        .for_each(|hour| assert_eq!(poll(&mut progress, hour).0, Some(hour)));
     assert!(serde_json::to_string(&progress).unwrap().len() < 2000);
     hours.for_each(|hour| assert_eq!(poll(&mut progress, hour).0, None));
 }
@@ -106,9 +118,15 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
     assert_eq!(progress.settle(at(0), Outcome::Lost).unwrap().cause, Cause::Interrupted);
     progress.poll(now(3), &Hourly, IDLE);
     let refused = progress.settle(at(0), Outcome::Refused("no host".into())).unwrap();
-    assert_eq!((refused.due, &refused.cause), (at(3 * HOUR), &Cause::Refused("no host".into())));
+    assert_eq!(
+        (refused.due, &refused.cause),
+        (at(3 * HOUR), &Cause::Refused("no host".into()))
+    );
 
     progress.request(IDLE, "k".into()).unwrap();
     assert_eq!(progress.settle(at(0), Outcome::Refused("other".into())), None);
-    assert_eq!((progress.last_skip(), progress.last_run(), progress.claim()), (Some(&refused), None, None));
+    assert_eq!(
+        (progress.last_skip(), progress.last_run(), progress.claim()),
+        (Some(&refused), None, None)
+    );
 }

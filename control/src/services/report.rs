@@ -89,7 +89,14 @@ impl Report {
         let service = service.to_owned();
         let role = role.to_owned();
         let detail = text::clean(detail, DETAIL_MAX);
-        Self { service, role, state, detail, settings_version: None, fingerprint: String::new() }
+        Self {
+            service,
+            role,
+            state,
+            detail,
+            settings_version: None,
+            fingerprint: String::new(),
+        }
     }
 
     /// Returns what the server knows about a member from its host's facts. `host` is `None` if the member's host is no
@@ -97,12 +104,21 @@ impl Report {
     #[must_use]
     pub fn of(host: Option<&Host>, is_connected: bool, service: &str, role: &str) -> Self {
         let unknown = |detail| Self::new(service, role, State::Unknown, detail);
-        let Some(facts) = host.map(Facts::of) else { return unknown("the host was removed") };
+        let Some(facts) = host.map(Facts::of) else {
+            return unknown("the host was removed");
+        };
 
-        let found = facts.services.into_iter().find(|report| report.service == service && report.role == role);
+        let found = facts
+            .services
+            .into_iter()
+            .find(|report| report.service == service && report.role == role);
         match found {
             Some(report) if is_connected => report,
-            Some(report) => Self { state: State::Unknown, detail: "not connected".to_owned(), ..report },
+            Some(report) => Self {
+                state: State::Unknown,
+                detail: "not connected".to_owned(),
+                ..report
+            },
             None if !is_connected => unknown("not connected"),
             None if facts.stacks < LEVEL => unknown("the agent does not report services"),
             None => Self::new(service, role, State::Stopped, "not installed"),
@@ -117,7 +133,10 @@ impl Facts {
     pub fn of(host: &Host) -> Self {
         let mut facts: Self = serde_json::from_str(&host.facts).unwrap_or_default();
         facts.services.truncate(MEMBERS_PER_HOST_MAX);
-        facts.services.iter_mut().for_each(|report| report.detail = text::clean(&report.detail, DETAIL_MAX));
+        facts
+            .services
+            .iter_mut()
+            .for_each(|report| report.detail = text::clean(&report.detail, DETAIL_MAX));
         facts
     }
 }

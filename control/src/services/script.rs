@@ -28,8 +28,16 @@ pub enum Script {
 
 impl Script {
     /// All optional scripts.
-    pub const ALL: &[Self] =
-        &[Self::Leader, Self::Rotate, Self::Join, Self::Admit, Self::Leave, Self::Reload, Self::Promote, Self::Guard];
+    pub const ALL: &[Self] = &[
+        Self::Leader,
+        Self::Rotate,
+        Self::Join,
+        Self::Admit,
+        Self::Leave,
+        Self::Reload,
+        Self::Promote,
+        Self::Guard,
+    ];
 
     /// Returns the script's file name.
     #[must_use]

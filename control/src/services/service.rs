@@ -109,7 +109,9 @@ impl Member {
     /// Returns the member's offset. If none is saved, the offset is the number of `members` with the same address and a
     /// lower id.
     pub(crate) fn offset_among(&self, members: &[Self]) -> u32 {
-        let earlier = members.iter().filter(|other| other.id < self.id && other.address == self.address);
+        let earlier = members
+            .iter()
+            .filter(|other| other.id < self.id && other.address == self.address);
         self.offset.unwrap_or_else(|| earlier.map(|_| 1).sum())
     }
 
@@ -179,7 +181,13 @@ impl Recipe {
     /// Returns all settings: the stack's defaults, overridden by the values that users have chosen.
     #[must_use]
     pub fn settings(&self) -> Settings {
-        self.stack.manifest.settings.clone().into_iter().chain(self.chosen.clone()).collect()
+        self.stack
+            .manifest
+            .settings
+            .clone()
+            .into_iter()
+            .chain(self.chosen.clone())
+            .collect()
     }
 
     /// Returns the differences between this recipe and a later one. A value that one of them lacks is `null`.
@@ -189,11 +197,17 @@ impl Recipe {
             let Self { stack, package, env_file, .. } = recipe;
             let more = [("version", json!(stack.manifest.version)), ("package", json!(package))];
             let more = more.into_iter().chain([("env_file", json!(env_file))]);
-            more.map(|(name, value)| (format!("stack.{name}"), value)).chain(recipe.settings()).collect::<Settings>()
+            more.map(|(name, value)| (format!("stack.{name}"), value))
+                .chain(recipe.settings())
+                .collect::<Settings>()
         });
 
         let values = |name: &String| [&old, &new].map(|all| all.get(name).cloned().unwrap_or_default());
-        old.keys().chain(new.keys()).map(|name| (name.clone(), values(name))).filter(|(_, [a, b])| a != b).collect()
+        old.keys()
+            .chain(new.keys())
+            .map(|name| (name.clone(), values(name)))
+            .filter(|(_, [a, b])| a != b)
+            .collect()
     }
 }
 
@@ -228,6 +242,11 @@ impl Service {
     /// rendered.
     #[must_use]
     pub fn is_behind(&self, used: &Self) -> bool {
-        used.cluster == self.cluster && self.deployment.revisions.get(&used.name).is_some_and(|&it| it != used.revision)
+        used.cluster == self.cluster
+            && self
+                .deployment
+                .revisions
+                .get(&used.name)
+                .is_some_and(|&it| it != used.revision)
     }
 }

@@ -161,22 +161,29 @@ impl Manifest {
         check_identifier("`name`", &self.name)?;
         text::check_name("`version`", &self.version)?;
         check_line("`description`", &self.description)?;
-        self.needs.iter().try_for_each(|name| check_identifier("an element of `needs`", name))?;
+        self.needs
+            .iter()
+            .try_for_each(|name| check_identifier("an element of `needs`", name))?;
         if self.needs.contains(&self.name) {
             return Err("`needs` names the stack itself: remove it".to_owned());
         }
 
         if !(1..=ROLES_MAX).contains(&self.roles.len()) || self.settings.len() > SETTINGS_MAX {
-            return Err(format!("a stack has 1 to {ROLES_MAX} `[[role]]` tables, and up to {SETTINGS_MAX} settings"));
+            return Err(format!(
+                "a stack has 1 to {ROLES_MAX} `[[role]]` tables, and up to {SETTINGS_MAX} settings"
+            ));
         }
         if self.format.is_some_and(|format| !(1..=FORMAT).contains(&format)) {
-            return Err(format!("`format` must be 1 or {FORMAT}: a later one needs a newer server"));
+            return Err(format!(
+                "`format` must be 1 or {FORMAT}: a later one needs a newer server"
+            ));
         }
 
         let mut names = BTreeSet::new();
         for role @ Role { name, min, max, user, .. } in &self.roles {
             check_role(name)?;
-            self.check_options(role).map_err(|detail| format!("role {name}: {detail}"))?;
+            self.check_options(role)
+                .map_err(|detail| format!("role {name}: {detail}"))?;
             user.iter().try_for_each(|user| text::check_name("`user`", user))?;
             if !names.insert(name) {
                 return Err(format!("there are two roles {name}: rename one"));
@@ -194,19 +201,30 @@ impl Manifest {
 
     /// Validates a role's `check_timeout`, `shrink` and `successor`.
     fn check_options(&self, role: &Role) -> Result<(), String> {
-        if role.check_timeout.is_some_and(|time| time < Duration::from_secs(1) || time > CHECK_TIMEOUT_MAX) {
-            return Err(format!("`check_timeout` must be 1s to {}", duration::format(CHECK_TIMEOUT_MAX)));
+        if role
+            .check_timeout
+            .is_some_and(|time| time < Duration::from_secs(1) || time > CHECK_TIMEOUT_MAX)
+        {
+            return Err(format!(
+                "`check_timeout` must be 1s to {}",
+                duration::format(CHECK_TIMEOUT_MAX)
+            ));
         }
         if (role.shrink || role.successor.is_some()) && self.format < Some(2) {
             return Err("`shrink` and `successor` need `format = 2` at the top of the file".to_owned());
         }
 
-        let Some(successor) = role.successor.as_ref().map(|name| self.role(name)).transpose()? else { return Ok(()) };
+        let Some(successor) = role.successor.as_ref().map(|name| self.role(name)).transpose()? else {
+            return Ok(());
+        };
         if (role.min, role.max) != (1, Some(1)) || successor.name == role.name || !role.has(Script::Promote) {
             return Err("`successor` names another role, and needs `max = 1` and promote.sh".to_owned());
         }
         if successor.user != role.user {
-            return Err(format!("a promoted member keeps running, so {} needs the same `user`", successor.name));
+            return Err(format!(
+                "a promoted member keeps running, so {} needs the same `user`",
+                successor.name
+            ));
         }
 
         Ok(())
@@ -224,7 +242,12 @@ impl Manifest {
     pub fn role(&self, name: &str) -> Result<&Role, String> {
         self.roles.iter().find(|role| role.name == name).ok_or_else(|| {
             let known: Vec<&str> = self.roles.iter().map(|role| role.name.as_str()).collect();
-            format!("{} has no role {:?}, only {}", self.name, text::clean(name, text::NAME_MAX), known.join(", "))
+            format!(
+                "{} has no role {:?}, only {}",
+                self.name,
+                text::clean(name, text::NAME_MAX),
+                known.join(", ")
+            )
         })
     }
 
@@ -240,7 +263,11 @@ impl Manifest {
 
         let Some(default) = self.settings.get(name) else {
             let known: Vec<&str> = self.settings.keys().map(String::as_str).collect();
-            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            let known = if known.is_empty() {
+                "none".to_owned()
+            } else {
+                known.join(", ")
+            };
             let stack = &self.name;
             let version = &self.version;
             let name = text::clean(name, text::NAME_MAX);
@@ -249,7 +276,9 @@ impl Manifest {
                 None if name.starts_with(CONF) => ". A later version may pass others on: see --stack".to_owned(),
                 None => String::new(),
             };
-            return Err(format!("{stack} {version} has no setting {name:?}. Its settings: {known}{other}"));
+            return Err(format!(
+                "{stack} {version} has no setting {name:?}. Its settings: {known}{other}"
+            ));
         };
 
         convert(name, default, value)
@@ -260,15 +289,29 @@ impl Conf {
     /// Validates a pass-through setting, and returns its value as a string. `key` is its name without `conf.`.
     fn setting(&self, key: &str, value: &Value) -> Result<Value, String> {
         let name = format!("{CONF}{}", text::clean(key, text::NAME_MAX * 2));
-        let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        let is_plain = key
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
         if !is_plain || !key.starts_with(char::is_alphanumeric) || key.len() > text::NAME_MAX * 2 {
-            return Err(format!("{name:?} is no name of a setting: use letters, digits, `-`, `.` and `_`"));
+            return Err(format!(
+                "{name:?} is no name of a setting: use letters, digits, `-`, `.` and `_`"
+            ));
         }
-        if self.reserved.iter().any(|it| select::fits(&it.to_ascii_lowercase(), &key.to_ascii_lowercase())) {
-            return Err(format!("{name} is managed by the stack: `hearsay stack show` lists the settings for it"));
+        if self
+            .reserved
+            .iter()
+            .any(|it| select::fits(&it.to_ascii_lowercase(), &key.to_ascii_lowercase()))
+        {
+            return Err(format!(
+                "{name} is managed by the stack: `hearsay stack show` lists the settings for it"
+            ));
         }
 
-        let text = if value.is_number() || value.is_boolean() { value.to_string().into() } else { value.clone() };
+        let text = if value.is_number() || value.is_boolean() {
+            value.to_string().into()
+        } else {
+            value.clone()
+        };
         convert(&name, &Value::from(""), &text)
     }
 }
@@ -286,15 +329,25 @@ fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> 
             let parsed = value.as_f64().or_else(|| spelled?.parse().ok());
             (parsed.filter(|number| number.is_finite()).map(Value::from), "a number")
         }
-        Value::Number(_) => (value.as_i64().or_else(|| spelled?.parse().ok()).map(Value::from), "an integer"),
+        Value::Number(_) => (
+            value.as_i64().or_else(|| spelled?.parse().ok()).map(Value::from),
+            "an integer",
+        ),
         _ => (None, "a string, a number or a boolean"),
     };
 
-    let wrong = || format!("the setting {name} must be {kind}, not {}", text::clean(&value.to_string(), 80));
+    let wrong = || {
+        format!(
+            "the setting {name} must be {kind}, not {}",
+            text::clean(&value.to_string(), 80)
+        )
+    };
     let converted = converted.ok_or_else(wrong)?;
 
     // A line break is refused, because it would begin another key in a configuration file.
-    converted.as_str().map_or(Ok(()), |line| check_line(&format!("the setting {name}"), line))?;
+    converted
+        .as_str()
+        .map_or(Ok(()), |line| check_line(&format!("the setting {name}"), line))?;
     Ok(converted)
 }
 
@@ -302,7 +355,9 @@ fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> 
 fn check_line(what: &str, line: &str) -> Result<(), String> {
     text::check(what, line, TEXT_MAX)?;
     if line.contains(char::is_control) {
-        return Err(format!("{what} has a line break or another control character: remove it"));
+        return Err(format!(
+            "{what} has a line break or another control character: remove it"
+        ));
     }
     Ok(())
 }

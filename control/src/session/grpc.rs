@@ -15,13 +15,25 @@ use super::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, 
 pub const KEY: &str = "hearsay-key";
 
 /// The code that `tests/generated.rs` generates from `proto/session.proto`.
-#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "the generator has its own style")]
+#[allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::all,
+    clippy::pedantic,
+    reason = "the generator has its own style"
+)]
 pub mod proto {
     include!("generated.rs");
 }
 
 /// The code that `tests/generated.rs` generates from `proto/transfer.proto`. Each call has [`KEY`] in its metadata.
-#[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic, reason = "the generator has its own style")]
+#[allow(
+    missing_docs,
+    unreachable_pub,
+    clippy::all,
+    clippy::pedantic,
+    reason = "the generator has its own style"
+)]
 pub mod transfer {
     include!("generated_transfer.rs");
 }
@@ -46,7 +58,13 @@ impl From<FromHost> for proto::FromHost {
                     Outcome::Canceled => proto::Outcome::Canceled,
                     Outcome::Refused => proto::Outcome::Refused,
                 };
-                Body::Result(proto::Result { order, outcome: outcome.into(), exit_code, reason, log_bytes })
+                Body::Result(proto::Result {
+                    order,
+                    outcome: outcome.into(),
+                    exit_code,
+                    reason,
+                    log_bytes,
+                })
             }
         };
         Self { body: Some(body) }
@@ -82,12 +100,25 @@ impl From<ToHost> for proto::ToHost {
     fn from(message: ToHost) -> Self {
         use proto::to_host::Body;
         let body = match message {
-            ToHost::Welcome(Welcome { log_window, logs }) => {
-                Body::Welcome(proto::Welcome { log_window, logs: logs.into_iter().map(Into::into).collect() })
-            }
-            ToHost::Order(Order { number, action, variables, timeout_seconds, exclusive }) => {
+            ToHost::Welcome(Welcome { log_window, logs }) => Body::Welcome(proto::Welcome {
+                log_window,
+                logs: logs.into_iter().map(Into::into).collect(),
+            }),
+            ToHost::Order(Order {
+                number,
+                action,
+                variables,
+                timeout_seconds,
+                exclusive,
+            }) => {
                 let variables = variables.into_iter().collect();
-                Body::Order(proto::Order { number, action, variables, timeout_seconds, exclusive })
+                Body::Order(proto::Order {
+                    number,
+                    action,
+                    variables,
+                    timeout_seconds,
+                    exclusive,
+                })
             }
             ToHost::Cancel(order) => Body::Cancel(proto::Cancel { order }),
             ToHost::LogSaved(saved) => Body::LogSaved(saved.into()),
@@ -103,12 +134,25 @@ impl TryFrom<proto::ToHost> for ToHost {
     fn try_from(message: proto::ToHost) -> Result<Self, Unknown> {
         use proto::to_host::Body;
         Ok(match message.body.ok_or(Unknown)? {
-            Body::Welcome(proto::Welcome { log_window, logs }) => {
-                Self::Welcome(Welcome { log_window, logs: logs.into_iter().map(Into::into).collect() })
-            }
-            Body::Order(proto::Order { number, action, variables, timeout_seconds, exclusive }) => {
+            Body::Welcome(proto::Welcome { log_window, logs }) => Self::Welcome(Welcome {
+                log_window,
+                logs: logs.into_iter().map(Into::into).collect(),
+            }),
+            Body::Order(proto::Order {
+                number,
+                action,
+                variables,
+                timeout_seconds,
+                exclusive,
+            }) => {
                 let variables = variables.into_iter().collect();
-                Self::Order(Order { number, action, variables, timeout_seconds, exclusive })
+                Self::Order(Order {
+                    number,
+                    action,
+                    variables,
+                    timeout_seconds,
+                    exclusive,
+                })
             }
             Body::Cancel(proto::Cancel { order }) => Self::Cancel(order),
             Body::LogSaved(saved) => Self::LogSaved(saved.into()),
@@ -152,14 +196,30 @@ mod tests {
             assert_eq!(ToHost::try_from(proto::ToHost::from(message.clone())), Ok(message));
         }
 
-        let hello = Hello { version: 1, last_order: 7, open_orders: vec![6, 7], gossip_address: "a:1".to_owned() };
+        let hello = Hello {
+            version: 1,
+            last_order: 7,
+            open_orders: vec![6, 7],
+            gossip_address: "a:1".to_owned(),
+        };
         let mut messages = vec![
             FromHost::Hello(hello),
             FromHost::Facts("{}".to_owned()),
             FromHost::Log(Log { order: 7, offset: 3, data: vec![1, 2] }),
         ];
-        for outcome in [Outcome::Successful, Outcome::Failed, Outcome::Canceled, Outcome::Refused] {
-            let result = TaskResult { order: 7, outcome, exit_code: -1, reason: "late".to_owned(), log_bytes: 42 };
+        for outcome in [
+            Outcome::Successful,
+            Outcome::Failed,
+            Outcome::Canceled,
+            Outcome::Refused,
+        ] {
+            let result = TaskResult {
+                order: 7,
+                outcome,
+                exit_code: -1,
+                reason: "late".to_owned(),
+                log_bytes: 42,
+            };
             messages.push(FromHost::Result(result));
         }
         for message in messages {

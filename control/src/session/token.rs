@@ -38,7 +38,10 @@ impl JoinToken {
     /// Returns the certificate as PEM.
     #[must_use]
     pub fn certificate_pem(&self) -> String {
-        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(&self.certificate))
+        format!(
+            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+            STANDARD.encode(&self.certificate)
+        )
     }
 
     /// Returns the server's address in the gossip network, or `None` if the token has no gossip port.
@@ -72,7 +75,13 @@ impl JoinToken {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "hearsay1:{}:{}.{}", self.server, self.secret_text(), URL_SAFE_NO_PAD.encode(&self.certificate))?;
+        write!(
+            f,
+            "hearsay1:{}:{}.{}",
+            self.server,
+            self.secret_text(),
+            URL_SAFE_NO_PAD.encode(&self.certificate)
+        )?;
         self.gossip_port.map_or(Ok(()), |port| write!(f, ".{port}"))
     }
 }
@@ -80,7 +89,9 @@ impl fmt::Display for JoinToken {
 impl fmt::Debug for JoinToken {
     /// Shows only the server's address, so that the secret is never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinToken").field("server", &self.server).finish_non_exhaustive()
+        f.debug_struct("JoinToken")
+            .field("server", &self.server)
+            .finish_non_exhaustive()
     }
 }
 
@@ -106,10 +117,21 @@ fn parse(text: &str) -> Option<JoinToken> {
     }
 
     let mut parts = rest.split('.');
-    let secret = URL_SAFE_NO_PAD.decode(parts.next()?).ok().filter(|secret| !secret.is_empty())?;
-    let certificate = URL_SAFE_NO_PAD.decode(parts.next()?).ok().filter(|certificate| !certificate.is_empty())?;
+    let secret = URL_SAFE_NO_PAD
+        .decode(parts.next()?)
+        .ok()
+        .filter(|secret| !secret.is_empty())?;
+    let certificate = URL_SAFE_NO_PAD
+        .decode(parts.next()?)
+        .ok()
+        .filter(|certificate| !certificate.is_empty())?;
     let gossip_port = parts.next().map(str::parse).transpose().ok()?;
-    parts.next().is_none().then(|| JoinToken { server: server.to_owned(), secret, certificate, gossip_port })
+    parts.next().is_none().then(|| JoinToken {
+        server: server.to_owned(),
+        secret,
+        certificate,
+        gossip_port,
+    })
 }
 
 #[cfg(test)]
@@ -123,8 +145,12 @@ mod tests {
             ("[fd00::1]:7481", Some(7482), Some("[fd00::1]:7482")),
             ("server.example:7481", None, None),
         ] {
-            let token =
-                JoinToken { server: server.to_owned(), secret: vec![1, 255], certificate: vec![48, 250], gossip_port };
+            let token = JoinToken {
+                server: server.to_owned(),
+                secret: vec![1, 255],
+                certificate: vec![48, 250],
+                gossip_port,
+            };
             assert_eq!(token.to_string().parse(), Ok(token.clone()));
             assert_eq!(token.gossip_address().as_deref(), gossip);
             assert!(!format!("{token:?}").contains(&token.secret_text()));
@@ -142,7 +168,11 @@ mod tests {
             ("a:1:AQID.MIIB.1", "a:1:AQID.MIIC.1", None),
         ] {
             let successor = token(given).succeeding(&token(enrolled));
-            assert_eq!(successor.map(|token| token.gossip_address().unwrap()).as_deref(), seed, "{given}");
+            assert_eq!(
+                successor.map(|token| token.gossip_address().unwrap()).as_deref(),
+                seed,
+                "{given}"
+            );
         }
     }
 

@@ -29,7 +29,12 @@ fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>)
 /// Submits the job file `text`. Returns the actions of the orders that are sent at once, or the refusal.
 fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
     let JobSpec { job, options, .. } = toml::from_str(text).unwrap();
-    let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
+    let submission = Submission {
+        author: "olga".to_owned(),
+        job,
+        key: None,
+        former: None,
+    };
     let (response, actions) = call(world, Call::Submit(submission, options));
     response.map(|_| actions)
 }
@@ -37,7 +42,11 @@ fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
 /// Returns the saved state of a stage, counted from 1, and the states of its tasks.
 fn states(world: &World, job: JobId, stage: u32) -> (State, Vec<State>) {
     let saved = world.server.store.job(job);
-    let tasks = saved.tasks.iter().filter(|task| task.stage == stage).map(|task| task.state);
+    let tasks = saved
+        .tasks
+        .iter()
+        .filter(|task| task.stage == stage)
+        .map(|task| task.state);
     (saved.stages[stage as usize - 1].state, tasks.collect())
 }
 
@@ -65,14 +74,22 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
         world.hello(host, 2, &[2]).unwrap();
         world.result(host, 2, Outcome::Successful);
     }
-    assert_eq!(states(&world, 1, 2), (Successful, vec![Canceled, Successful, Successful]));
+    assert_eq!(
+        states(&world, 1, 2),
+        (Successful, vec![Canceled, Successful, Successful])
+    );
     assert_eq!(states(&world, 1, 3), (Canceled, vec![Canceled]));
     let saved = world.server.store.job(1);
-    assert_eq!((saved.job.state, saved.job.reason.as_deref()), (Failed, Some("1 of 3 hosts failed")));
+    assert_eq!(
+        (saved.job.state, saved.job.reason.as_deref()),
+        (Failed, Some("1 of 3 hosts failed"))
+    );
     assert_eq!(saved.tasks[6].reason.as_deref(), Some("skipped: h1 failed in stage 1"));
 
     let options = world.server.store.options[&1].clone();
-    call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options }).0.unwrap();
+    call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options })
+        .0
+        .unwrap();
     let tasks = world.server.store.job(2).tasks;
     let tasks: Vec<_> = tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
     assert_eq!(tasks, [(1, "h1"), (2, "h1"), (3, "h1")]);
@@ -110,7 +127,10 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
     };
 
     let refusal = submit(&mut world, &job("all")).unwrap_err();
-    assert!(refusal.detail.starts_with("the agent is too old for `cwd` on h2, h3:"), "{refusal}");
+    assert!(
+        refusal.detail.starts_with("the agent is too old for `cwd` on h2, h3:"),
+        "{refusal}"
+    );
     assert!(world.server.store.jobs.is_empty());
 
     // A stage keeps its options in a retry, although the second stage becomes the first one there.
@@ -126,9 +146,23 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
 #[test]
 fn relabelling_keeps_the_other_labels() {
     let mut world = World::new(1);
-    for changes in [[("role", Some("web")), ("rack", Some("3"))], [("rack", None), ("env", Some("test"))]] {
-        let changes = changes.map(|(name, value)| (name.to_owned(), value.map(str::to_owned))).into();
-        call(&mut world, Call::Relabel { who: "olga".to_owned(), host: "h1".to_owned(), changes }).0.unwrap();
+    for changes in [
+        [("role", Some("web")), ("rack", Some("3"))],
+        [("rack", None), ("env", Some("test"))],
+    ] {
+        let changes = changes
+            .map(|(name, value)| (name.to_owned(), value.map(str::to_owned)))
+            .into();
+        call(
+            &mut world,
+            Call::Relabel {
+                who: "olga".to_owned(),
+                host: "h1".to_owned(),
+                changes,
+            },
+        )
+        .0
+        .unwrap();
     }
 
     let labels = serde_json::to_string(&world.server.store.hosts["h1"].labels).unwrap();
@@ -149,6 +183,9 @@ fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
 
     assert!(put("h1", true).unwrap_err().detail.contains("there is only SSH to h1"));
     let refusal = put("all", false).unwrap_err();
-    assert!(refusal.detail.contains("too old") && refusal.detail.contains(" on h2:"), "{refusal}");
+    assert!(
+        refusal.detail.contains("too old") && refusal.detail.contains(" on h2:"),
+        "{refusal}"
+    );
     assert_eq!(put("h1", false).unwrap().len(), 1);
 }

@@ -40,7 +40,9 @@ fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
         (7..15, _) => world.absent.clone().iter().for_each(|host| world.connect(host)),
         (15, _) => world.ask(engine::Request::Cancel { who: "olga".to_owned(), job }),
         (16..18, _) => world.machines.of("zk", host).is_broken = true,
-        (18..30, _) => HOSTS.iter().for_each(|host| world.machines.of("zk", host).is_broken = false),
+        (18..30, _) => HOSTS
+            .iter()
+            .for_each(|host| world.machines.of("zk", host).is_broken = false),
         // The step is killed partway, after a random number of calls to its host.
         (30..36, Some(order)) => world.work(order, dice.below(12) as u32),
         (36, _) => world.sleep(1000),
@@ -60,29 +62,50 @@ fn all_members_end_with_the_current_version_or_are_named() {
         let mut dice = Dice(seed);
         // In half of the runs, the new settings make the member on one host unhealthy.
         let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][dice.below(6)];
-        let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood}))).unwrap();
+        let id = world
+            .begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood})))
+            .unwrap();
 
         (0..dice.below(80)).for_each(|_| disturb(&mut world, &mut dice, id));
 
         // With all faults repaired, the operation must come to an end.
-        HOSTS.iter().for_each(|host| world.machines.of("zk", host).is_broken = false);
+        HOSTS
+            .iter()
+            .for_each(|host| world.machines.of("zk", host).is_broken = false);
         world.absent.clone().iter().for_each(|host| world.connect(host));
         world.until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
 
         let operation = &world.operations[&id];
         let current = world.services["zk"].version().number;
         // Version 1 has the initial settings, and version 2 the changed ones.
-        assert_eq!(current, if operation.state == State::Successful { 2 } else { 1 }, "seed {seed}");
-        assert_eq!(operation.debts.is_empty(), operation.state != State::Inconsistent, "seed {seed}");
+        assert_eq!(
+            current,
+            if operation.state == State::Successful { 2 } else { 1 },
+            "seed {seed}"
+        );
+        assert_eq!(
+            operation.debts.is_empty(),
+            operation.state != State::Inconsistent,
+            "seed {seed}"
+        );
         for (host, version) in HOSTS.iter().zip(world.versions("zk").chars()) {
             let is_named = operation.debts.iter().any(|debt| debt.host == *host);
-            assert!(is_named || version.to_digit(10) == Some(current), "seed {seed}: {host} runs {version}");
+            assert!(
+                is_named || version.to_digit(10) == Some(current),
+                "seed {seed}: {host} runs {version}"
+            );
         }
 
         *ends.entry(operation.state.name()).or_default() += 1;
     }
 
     // Both usual outcomes must occur often enough for the runs to test them.
-    assert!(ends["SUCCESSFUL"] > seeds / 20 && ends["ROLLED_BACK"] > seeds / 4, "{ends:?}");
-    assert!(ends.get("INCONSISTENT").is_none_or(|&count| count < seeds / 20), "{ends:?}");
+    assert!(
+        ends["SUCCESSFUL"] > seeds / 20 && ends["ROLLED_BACK"] > seeds / 4,
+        "{ends:?}"
+    );
+    assert!(
+        ends.get("INCONSISTENT").is_none_or(|&count| count < seeds / 20),
+        "{ends:?}"
+    );
 }

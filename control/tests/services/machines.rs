@@ -70,7 +70,10 @@ impl Machines {
 
     /// Counts the working members of the same service, without `own`.
     fn others(&self, own: &Key) -> usize {
-        self.members.keys().filter(|key| key.0 == own.0 && *key != own && self.works(key)).count()
+        self.members
+            .keys()
+            .filter(|key| key.0 == own.0 && *key != own && self.works(key))
+            .count()
     }
 
     /// Returns whether the member passes its health check, which for `zk` needs a second working member.
@@ -83,14 +86,21 @@ impl Site<'_> {
     /// Returns the step's member, and uses up one of `calls`. If none is left, it kills the step by unwinding with the
     /// payload `()`, which `World::work` catches.
     fn member(&mut self) -> &mut Member {
-        self.calls = self.calls.checked_sub(1).unwrap_or_else(|| std::panic::resume_unwind(Box::new(())));
+        self.calls = self
+            .calls
+            .checked_sub(1)
+            .unwrap_or_else(|| std::panic::resume_unwind(Box::new(())));
         self.machines.of(&self.key.0, &self.key.1)
     }
 
     /// Simulates the installation of a release, which fails if its `mood` says `no package on` this host.
     pub(crate) fn install(&mut self, release: Release) -> Result<Release, String> {
         let is_refused = self.machines.moods[&release.fingerprint].contains(&format!("no package on {}", self.key.1));
-        if is_refused { Err("no package".to_owned()) } else { Ok(release) }
+        if is_refused {
+            Err("no package".to_owned())
+        } else {
+            Ok(release)
+        }
     }
 }
 
@@ -124,7 +134,10 @@ impl member::Site for Site<'_> {
     }
 
     fn init(&mut self, _: &Release, _: Duration) -> Result<(), String> {
-        assert!(!std::mem::replace(&mut self.member().has_data, true), "data was formatted");
+        assert!(
+            !std::mem::replace(&mut self.member().has_data, true),
+            "data was formatted"
+        );
         self.member().formats += 1;
         Ok(())
     }
@@ -139,9 +152,18 @@ impl member::Site for Site<'_> {
     }
 
     fn stop(&mut self) -> Result<(), String> {
-        let is_rolling = matches!(self.step.verb, Verb::Repair | Verb::Change | Verb::UndoFailed | Verb::Undo);
+        let is_rolling = matches!(
+            self.step.verb,
+            Verb::Repair | Verb::Change | Verb::UndoFailed | Verb::Undo
+        );
         if is_rolling && self.key.0 == "zk" && !self.step.manner.force && self.machines.is_healthy(&self.key) {
-            assert_eq!(self.machines.others(&self.key), 2, "{} on {} takes the quorum", self.step, self.key.1);
+            assert_eq!(
+                self.machines.others(&self.key),
+                2,
+                "{} on {} takes the quorum",
+                self.step,
+                self.key.1
+            );
         }
 
         self.member().running = None;
@@ -149,11 +171,19 @@ impl member::Site for Site<'_> {
     }
 
     fn process(&mut self) -> Result<(), String> {
-        self.member().running.as_ref().map(drop).ok_or_else(|| "exited".to_owned())
+        self.member()
+            .running
+            .as_ref()
+            .map(drop)
+            .ok_or_else(|| "exited".to_owned())
     }
 
     fn check(&mut self, _: &Release) -> Result<String, String> {
-        if self.machines.is_healthy(&self.key) { Ok("fine".to_owned()) } else { Err("ill".to_owned()) }
+        if self.machines.is_healthy(&self.key) {
+            Ok("fine".to_owned())
+        } else {
+            Err("ill".to_owned())
+        }
     }
 
     fn set_aside(&mut self) -> Result<(), String> {
@@ -162,6 +192,10 @@ impl member::Site for Site<'_> {
     }
 
     fn safe(&mut self, _: &Release, _: &Release) -> Result<(), String> {
-        if self.key.0 != "zk" || self.machines.others(&self.key) == 2 { Ok(()) } else { Err("no quorum".to_owned()) }
+        if self.key.0 != "zk" || self.machines.others(&self.key) == 2 {
+            Ok(())
+        } else {
+            Err("no quorum".to_owned())
+        }
     }
 }

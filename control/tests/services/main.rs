@@ -24,7 +24,10 @@ fn plain() -> Request {
 /// Asserts that an operation on the service `name` is refused with `problem`, and with a detail that contains `text`.
 fn refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, problem: Problem, text: &str) {
     let refusal = world.begin(kind, name, request).unwrap_err();
-    assert!(refusal.problem == problem && refusal.detail.contains(text), "{refusal:?}");
+    assert!(
+        refusal.problem == problem && refusal.detail.contains(text),
+        "{refusal:?}"
+    );
 }
 
 /// Returns a condition for `World::until`, which holds when `host` has a waiting step with this verb.
@@ -35,7 +38,10 @@ fn at(host: &'static str, verb: Verb) -> impl Fn(&World) -> bool {
 /// Returns a request that gives the role `server` to `hosts`, a comma-separated list.
 fn grow(hosts: &str) -> Request {
     let mut request = plain();
-    request.placement.roles.insert("server".to_owned(), hosts.to_owned().try_into().unwrap());
+    request
+        .placement
+        .roles
+        .insert("server".to_owned(), hosts.to_owned().try_into().unwrap());
     request
 }
 
@@ -45,10 +51,26 @@ fn a_version_becomes_current_when_all_members_have_it() {
     let id = world.begin(Kind::Set, "zk", &settings(json!({"port": "2"}))).unwrap();
 
     world.until(at("h3", Verb::Change));
-    assert_eq!((world.versions("zk"), world.services["zk"].version().number, world.orders.len()), ("221".into(), 1, 1));
-    refused(&mut world, (Kind::Stop, "zk"), &plain(), Problem::Conflict, "busy with `set`, job 2");
+    assert_eq!(
+        (
+            world.versions("zk"),
+            world.services["zk"].version().number,
+            world.orders.len()
+        ),
+        ("221".into(), 1, 1)
+    );
+    refused(
+        &mut world,
+        (Kind::Stop, "zk"),
+        &plain(),
+        Problem::Conflict,
+        "busy with `set`, job 2",
+    );
 
-    assert_eq!((world.finish(id), world.services["zk"].version().number), (Successful, 2));
+    assert_eq!(
+        (world.finish(id), world.services["zk"].version().number),
+        (Successful, 2)
+    );
     assert_eq!(world.operations[&id].changes["port"], [1, 2]);
 }
 
@@ -57,7 +79,10 @@ fn only_a_restart_touches_members_whose_files_are_unchanged() {
     let mut world = World::new();
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"unused": 1}))), Successful);
     // The three starts are those from adding the service.
-    assert_eq!((world.machines.starts.len(), world.services["zk"].version().number), (3, 2));
+    assert_eq!(
+        (world.machines.starts.len(), world.services["zk"].version().number),
+        (3, 2)
+    );
 
     assert_eq!(world.run(Kind::Restart, "zk", &plain()), Successful);
     assert_eq!((world.machines.starts.len(), world.services["zk"].last_version), (6, 2));
@@ -66,14 +91,26 @@ fn only_a_restart_touches_members_whose_files_are_unchanged() {
 #[test]
 fn a_failure_on_the_last_member_restores_all() {
     let mut world = World::new();
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "ill on h3"}))), RolledBack);
-    assert_eq!((world.versions("zk"), world.services["zk"].version().number), ("111".into(), 1));
-    assert_eq!(world.events.last().unwrap(), "service.ended set zk ROLLED_BACK: h3: not healthy: ill");
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings(json!({"mood": "ill on h3"}))),
+        RolledBack
+    );
+    assert_eq!(
+        (world.versions("zk"), world.services["zk"].version().number),
+        ("111".into(), 1)
+    );
+    assert_eq!(
+        world.events.last().unwrap(),
+        "service.ended set zk ROLLED_BACK: h3: not healthy: ill"
+    );
 
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
     assert_eq!(world.versions("zk"), "333", "a number is never used again");
 
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"mood": "no package on h2"}))), Failed);
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings(json!({"mood": "no package on h2"}))),
+        Failed
+    );
     assert_eq!(world.versions("zk"), "333");
 }
 
@@ -93,15 +130,33 @@ fn a_needed_member_stops_only_by_force() {
     world.disconnect("h3");
 
     let mut request = settings(json!({"port": 2}));
-    refused(&mut world, (Kind::Set, "zk"), &request, Problem::Conflict, "no connection to h3");
+    refused(
+        &mut world,
+        (Kind::Set, "zk"),
+        &request,
+        Problem::Conflict,
+        "no connection to h3",
+    );
 
     request.manner.skip_absent = true;
-    assert_eq!((world.run(Kind::Set, "zk", &request), world.versions("zk")), (RolledBack, "11-".into()));
-    assert!(world.operations[&2].reason.as_ref().unwrap().contains("h1: not safe to stop: no quorum"));
+    assert_eq!(
+        (world.run(Kind::Set, "zk", &request), world.versions("zk")),
+        (RolledBack, "11-".into())
+    );
+    assert!(
+        world.operations[&2]
+            .reason
+            .as_ref()
+            .unwrap()
+            .contains("h1: not safe to stop: no quorum")
+    );
 
     request.manner.force = true;
     // The change that was rolled back has used up version 2.
-    assert_eq!((world.run(Kind::Set, "zk", &request), world.versions("zk")), (Successful, "33-".into()));
+    assert_eq!(
+        (world.run(Kind::Set, "zk", &request), world.versions("zk")),
+        (Successful, "33-".into())
+    );
 }
 
 #[test]
@@ -115,7 +170,13 @@ fn a_rollback_waits_for_the_quorum_and_survives_the_server() {
     // Waiting for the quorum is no failure, so the rollback goes on beyond three attempts.
     world.until(|world| world.operations[&id].rollbacks.len() == 4 && world.orders.is_empty());
     assert_eq!(world.versions("zk"), "211");
-    refused(&mut world, (Kind::Restart, "zk"), &plain(), Problem::Conflict, "abandon that with --force");
+    refused(
+        &mut world,
+        (Kind::Restart, "zk"),
+        &plain(),
+        Problem::Conflict,
+        "abandon that with --force",
+    );
 
     world.restart();
     world.machines.of("zk", "h3").is_broken = false;
@@ -144,11 +205,16 @@ fn a_change_that_comes_after_its_rollback_does_nothing() {
 #[test]
 fn a_member_that_cannot_be_restored_is_given_up_and_a_removed_host_is_left_out() {
     let mut world = World::new();
-    let id = world.begin(Kind::Set, "zk", &settings(json!({"mood": "ill on h2"}))).unwrap();
+    let id = world
+        .begin(Kind::Set, "zk", &settings(json!({"mood": "ill on h2"})))
+        .unwrap();
     world.until(at("h1", Verb::Undo));
     world.machines.of("zk", "h1").is_broken = true;
 
-    assert_eq!((world.finish(id), world.operations[&id].debts[0].failures), (Inconsistent, 3));
+    assert_eq!(
+        (world.finish(id), world.operations[&id].debts[0].failures),
+        (Inconsistent, 3)
+    );
 
     world.ask(engine::Request::Remove { who: "olga".to_owned(), host: "h1".to_owned() });
     assert_eq!(world.run(Kind::Remove, "zk", &plain()), Successful);
@@ -161,10 +227,22 @@ fn a_stopped_service_stays_stopped() {
     assert_eq!(world.run(Kind::Stop, "zk", &plain()), Successful);
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
 
-    assert_eq!((world.versions("zk"), world.services["zk"].wanted), ("---".into(), Wanted::Stopped));
-    refused(&mut world, (Kind::Restart, "zk"), &plain(), Problem::Conflict, "is stopped");
+    assert_eq!(
+        (world.versions("zk"), world.services["zk"].wanted),
+        ("---".into(), Wanted::Stopped)
+    );
+    refused(
+        &mut world,
+        (Kind::Restart, "zk"),
+        &plain(),
+        Problem::Conflict,
+        "is stopped",
+    );
 
-    assert_eq!((world.run(Kind::Start, "zk", &plain()), world.versions("zk")), (Successful, "222".into()));
+    assert_eq!(
+        (world.run(Kind::Start, "zk", &plain()), world.versions("zk")),
+        (Successful, "222".into())
+    );
 }
 
 #[test]
@@ -173,12 +251,27 @@ fn adding_continues_and_formats_once() {
     let mut request = new(stack("web", &[]), "h1,h2");
     request.settings.insert("mood".to_owned(), json!("ill on h2"));
     assert_eq!(world.run(Kind::Add, "w", &request), Failed);
-    refused(&mut world, (Kind::Set, "w"), &plain(), Problem::Conflict, "not added completely");
+    refused(
+        &mut world,
+        (Kind::Set, "w"),
+        &plain(),
+        Problem::Conflict,
+        "not added completely",
+    );
 
     request.settings.clear();
-    assert_eq!((world.run(Kind::Add, "w", &request), world.versions("w")), (Successful, "22".into()));
+    assert_eq!(
+        (world.run(Kind::Add, "w", &request), world.versions("w")),
+        (Successful, "22".into())
+    );
     assert_eq!(world.machines.of("w", "h1").formats, 1);
-    refused(&mut world, (Kind::Add, "w"), &request, Problem::Conflict, "has a service w already");
+    refused(
+        &mut world,
+        (Kind::Add, "w"),
+        &request,
+        Problem::Conflict,
+        "has a service w already",
+    );
 }
 
 #[test]
@@ -190,7 +283,10 @@ fn interrupted_or_lost_storage_needs_a_person() {
     // This kills the step after `init.sh` has written data, but before its end is recorded.
     world.work(0, 3);
 
-    assert_eq!((world.finish(id), world.run(Kind::Add, "w", &request)), (Failed, Failed));
+    assert_eq!(
+        (world.finish(id), world.run(Kind::Add, "w", &request)),
+        (Failed, Failed)
+    );
     assert!(world.events.last().unwrap().contains("init.sh did not finish"));
 
     world.machines.of("w", "h1").has_data = false;
@@ -199,7 +295,13 @@ fn interrupted_or_lost_storage_needs_a_person() {
     // The host loses both the storage and the member's record.
     *world.machines.of("w", "h1") = machines::Member::default();
     assert_eq!(world.run(Kind::Start, "w", &plain()), Failed);
-    assert!(world.events.last().unwrap().contains("the storage of this member is lost"));
+    assert!(
+        world
+            .events
+            .last()
+            .unwrap()
+            .contains("the storage of this member is lost")
+    );
 
     let mut forced = plain();
     forced.manner.force = true;
@@ -207,17 +309,44 @@ fn interrupted_or_lost_storage_needs_a_person() {
 
     // Only the storage is lost, as with a missing mount.
     world.machines.of("w", "h1").has_data = false;
-    assert_eq!((world.run(Kind::Restart, "w", &plain()), world.versions("w")), (RolledBack, "1".into()));
-    assert_eq!([world.run(Kind::Stop, "w", &plain()), world.run(Kind::Start, "w", &plain())], [Successful, Failed]);
-    assert_eq!((world.run(Kind::Start, "w", &forced), world.machines.of("w", "h1").formats), (Successful, 2));
+    assert_eq!(
+        (world.run(Kind::Restart, "w", &plain()), world.versions("w")),
+        (RolledBack, "1".into())
+    );
+    assert_eq!(
+        [
+            world.run(Kind::Stop, "w", &plain()),
+            world.run(Kind::Start, "w", &plain())
+        ],
+        [Successful, Failed]
+    );
+    assert_eq!(
+        (
+            world.run(Kind::Start, "w", &forced),
+            world.machines.of("w", "h1").formats
+        ),
+        (Successful, 2)
+    );
     world.machines.of("w", "h1").has_data = false;
-    assert_eq!((world.run(Kind::Start, "w", &forced), world.machines.of("w", "h1").formats), (Successful, 2));
+    assert_eq!(
+        (
+            world.run(Kind::Start, "w", &forced),
+            world.machines.of("w", "h1").formats
+        ),
+        (Successful, 2)
+    );
 }
 
 #[test]
 fn growing_keeps_ids_and_drops_a_host_that_fails_to_prepare() {
     let mut world = World::new();
-    refused(&mut world, (Kind::Grow, "zk"), &grow("h4"), Problem::Invalid, "cannot grow");
+    refused(
+        &mut world,
+        (Kind::Grow, "zk"),
+        &grow("h4"),
+        Problem::Invalid,
+        "cannot grow",
+    );
 
     let mut request = new(stack("web", &[]), "h3");
     request.settings.insert("mood".to_owned(), json!("no package on h4"));
@@ -226,8 +355,15 @@ fn growing_keeps_ids_and_drops_a_host_that_fails_to_prepare() {
     assert_eq!(world.run(Kind::Grow, "w", &grow("h4")), Failed);
     assert_eq!(world.run(Kind::Grow, "w", &grow("h1,h3")), Successful);
 
-    let members: Vec<_> = world.services["w"].members.iter().map(|member| (member.host.as_str(), member.id)).collect();
-    assert_eq!((members, &world.machines.starts[3..]), (vec![("h3", 1), ("h1", 2)], &["h3".into(), "h1".into()][..]));
+    let members: Vec<_> = world.services["w"]
+        .members
+        .iter()
+        .map(|member| (member.host.as_str(), member.id))
+        .collect();
+    assert_eq!(
+        (members, &world.machines.starts[3..]),
+        (vec![("h3", 1), ("h1", 2)], &["h3".into(), "h1".into()][..])
+    );
 }
 
 /// Returns a request that selects `hosts`, as `--on` does.
@@ -245,20 +381,42 @@ fn a_stack_that_cannot_shrink_still_lets_a_failed_grow_be_undone() {
     assert_eq!(world.run(Kind::Add, "w", &request), Successful);
 
     assert_eq!(world.run(Kind::Grow, "w", &grow("h2,h3")), Failed);
-    refused(&mut world, (Kind::Shrink, "w"), &on("h2"), Problem::Invalid, "cannot shrink safely");
+    refused(
+        &mut world,
+        (Kind::Shrink, "w"),
+        &on("h2"),
+        Problem::Invalid,
+        "cannot shrink safely",
+    );
     assert_eq!(world.run(Kind::Shrink, "w", &on("h3")), Successful);
     assert_eq!(
-        (world.run(Kind::Set, "w", &settings(json!({"port": 2}))), world.versions("w")),
+        (
+            world.run(Kind::Set, "w", &settings(json!({"port": 2}))),
+            world.versions("w")
+        ),
         (Successful, "22-".into())
     );
 
     assert_eq!(world.run(Kind::Grow, "w", &grow("h4")), Successful);
     // The id 3 belonged to h3, and is not used again.
-    assert_eq!(world.services["w"].members.iter().map(|member| member.id).collect::<Vec<_>>(), [1, 2, 4]);
+    assert_eq!(
+        world.services["w"]
+            .members
+            .iter()
+            .map(|member| member.id)
+            .collect::<Vec<_>>(),
+        [1, 2, 4]
+    );
 
     let mut request = plain();
     request.host = Some("h2".to_owned());
-    refused(&mut world, (Kind::Promote, "w"), &request, Problem::Invalid, "a server cannot be promoted");
+    refused(
+        &mut world,
+        (Kind::Promote, "w"),
+        &request,
+        Problem::Invalid,
+        "a server cannot be promoted",
+    );
 }
 
 #[test]
@@ -268,38 +426,82 @@ fn a_start_gives_a_member_that_is_down_its_new_address() {
     world.machines.of("zk", "h2").record.is_started = false;
     for host in ["h1", "h2"] {
         world.tell_facts(host);
-        world.hosts.get_mut(host).unwrap().labels.insert("address".to_owned(), format!("{host}.example.org"));
+        world
+            .hosts
+            .get_mut(host)
+            .unwrap()
+            .labels
+            .insert("address".to_owned(), format!("{host}.example.org"));
     }
 
     let draft = world.draft(Kind::Start, "zk", &plain()).unwrap();
     let place = |(_, host): (_, serde_json::Value)| json!([host["address"], host["offset"]]);
     let places = json!(draft.member_variables().map(place).collect::<Vec<_>>());
     // The offset is added to a member's ports, and tells apart members that share an address.
-    assert_eq!((places, draft.kept), (json!([["192.0.2.1", 0], ["h2.example.org", 0], ["192.0.2.1", 2]]), None));
+    assert_eq!(
+        (places, draft.kept),
+        (json!([["192.0.2.1", 0], ["h2.example.org", 0], ["192.0.2.1", 2]]), None)
+    );
 }
 
 #[test]
 fn dependencies_start_first_and_stop_last() {
     let mut world = World::new();
     let mut request = new(stack("app", &["quorum"]), "h4");
-    refused(&mut world, (Kind::Add, "app"), &request, Problem::Invalid, "needs a service of the stack quorum");
+    refused(
+        &mut world,
+        (Kind::Add, "app"),
+        &request,
+        Problem::Invalid,
+        "needs a service of the stack quorum",
+    );
 
     request.uses.push("zk".to_owned());
     world.disconnect("h1");
-    refused(&mut world, (Kind::Add, "app"), &request, Problem::Conflict, "not healthy on h1");
+    refused(
+        &mut world,
+        (Kind::Add, "app"),
+        &request,
+        Problem::Conflict,
+        "not healthy on h1",
+    );
     world.connect("h1");
 
     assert_eq!(world.run(Kind::Add, "app", &request), Successful);
-    refused(&mut world, (Kind::Stop, "zk"), &plain(), Problem::Conflict, "app uses zk: stop app first");
+    refused(
+        &mut world,
+        (Kind::Stop, "zk"),
+        &plain(),
+        Problem::Conflict,
+        "app uses zk: stop app first",
+    );
 
     let is_stale = |world: &World| world.services["app"].is_behind(&world.services["zk"]);
     assert!(world.run(Kind::Restart, "zk", &plain()) == Successful && !is_stale(&world));
     assert!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))) == Successful && is_stale(&world));
     assert!(world.run(Kind::Restart, "app", &plain()) == Successful && !is_stale(&world));
 
-    assert_eq!([world.run(Kind::Stop, "app", &plain()), world.run(Kind::Stop, "zk", &plain())], [Successful; 2]);
-    refused(&mut world, (Kind::Start, "app"), &plain(), Problem::Conflict, "zk, which is stopped");
-    refused(&mut world, (Kind::Remove, "zk"), &plain(), Problem::Conflict, "remove app first");
+    assert_eq!(
+        [
+            world.run(Kind::Stop, "app", &plain()),
+            world.run(Kind::Stop, "zk", &plain())
+        ],
+        [Successful; 2]
+    );
+    refused(
+        &mut world,
+        (Kind::Start, "app"),
+        &plain(),
+        Problem::Conflict,
+        "zk, which is stopped",
+    );
+    refused(
+        &mut world,
+        (Kind::Remove, "zk"),
+        &plain(),
+        Problem::Conflict,
+        "remove app first",
+    );
 }
 
 #[test]
@@ -313,15 +515,41 @@ fn bad_and_outdated_requests_start_nothing() {
         Problem::Invalid,
         "no setting \"prot\". Its settings: mood",
     );
-    refused(&mut world, set, &settings(json!({"port": 1.5})), Problem::Invalid, "port must be an integer, not 1.5");
+    refused(
+        &mut world,
+        set,
+        &settings(json!({"port": 1.5})),
+        Problem::Invalid,
+        "port must be an integer, not 1.5",
+    );
 
-    refused(&mut world, (Kind::Add, "../x"), &new(stack("web", &[]), "h1"), Problem::Invalid, "is not a name");
+    refused(
+        &mut world,
+        (Kind::Add, "../x"),
+        &new(stack("web", &[]), "h1"),
+        Problem::Invalid,
+        "is not a name",
+    );
 
     let mut many = stack("web", &[]);
     many.manifest.roles[0].min = 3;
-    refused(&mut world, (Kind::Add, "w"), &new(many, "h1"), Problem::Invalid, "has 1 hosts, and needs at least 3");
+    refused(
+        &mut world,
+        (Kind::Add, "w"),
+        &new(many, "h1"),
+        Problem::Invalid,
+        "has 1 hosts, and needs at least 3",
+    );
 
-    let outdated = world.draft(Kind::Set, "zk", &settings(json!({"mood": "fine"}))).unwrap();
+    let outdated = world
+        .draft(Kind::Set, "zk", &settings(json!({"mood": "fine"})))
+        .unwrap();
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
-    assert!(world.submit(outdated).unwrap_err().detail.contains("changed by another request"));
+    assert!(
+        world
+            .submit(outdated)
+            .unwrap_err()
+            .detail
+            .contains("changed by another request")
+    );
 }

@@ -103,12 +103,18 @@ impl World {
             world.connect(&host);
         }
 
-        assert_eq!(world.run(Kind::Add, "zk", &new(stack("quorum", &[]), "h1,h2,h3")), State::Successful);
+        assert_eq!(
+            world.run(Kind::Add, "zk", &new(stack("quorum", &[]), "h1,h2,h3")),
+            State::Successful
+        );
         world
     }
 
     fn now(&self) -> Now {
-        Now { wall: Time(self.seconds * 1000), steady: Duration::from_secs(self.seconds) }
+        Now {
+            wall: Time(self.seconds * 1000),
+            steady: Duration::from_secs(self.seconds),
+        }
     }
 
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
@@ -126,7 +132,9 @@ impl World {
                 }
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let step = Step::from_action(&Work::from_json(&order.action).unwrap().action);
-                    let Some(Step::Service(step)) = step else { panic!("{order:?}") };
+                    let Some(Step::Service(step)) = step else {
+                        panic!("{order:?}")
+                    };
                     self.orders.push((host, order.number, *step));
                 }
                 Effect::Answer { answer, .. } => last = answer,
@@ -163,8 +171,14 @@ impl World {
 
     /// Looks up the stored task of an order, which the server's driver passes to the engine with a host's message.
     fn former(&self, host: &str, order: u64) -> Option<Former> {
-        let task = self.tasks.values().find(|task| task.host == host && task.order_number == Some(order))?;
-        Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
+        let task = self
+            .tasks
+            .values()
+            .find(|task| task.host == host && task.order_number == Some(order))?;
+        Some(Former {
+            task: task.clone(),
+            is_cancelled: self.jobs[&task.job].cancelled_at.is_some(),
+        })
     }
 
     /// Opens a session for `host`, which reports its waiting orders and its facts.
@@ -172,12 +186,25 @@ impl World {
         self.absent.retain(|absent| absent != host);
 
         let open_orders: Vec<u64> = self.orders.iter().filter(|it| it.0 == host).map(|it| it.1).collect();
-        let former = open_orders.iter().filter_map(|&order| self.former(host, order)).collect();
+        let former = open_orders
+            .iter()
+            .filter_map(|&order| self.former(host, order))
+            .collect();
         let last_order = self.hosts[host].next_order - 1;
         let gossip_address = "192.0.2.1:1".to_owned();
-        let hello = Hello { version: VERSION, last_order, open_orders, gossip_address };
+        let hello = Hello {
+            version: VERSION,
+            last_order,
+            open_orders,
+            gossip_address,
+        };
 
-        self.ask(engine::Request::Open { host: host.to_owned(), key_hash: host.to_owned(), hello, former });
+        self.ask(engine::Request::Open {
+            host: host.to_owned(),
+            key_hash: host.to_owned(),
+            hello,
+            former,
+        });
         self.tell_facts(host);
     }
 
@@ -189,7 +216,9 @@ impl World {
     /// Makes `host` report its facts, which include the state of its members.
     pub(crate) fn tell_facts(&mut self, host: &str) {
         let own = self.machines.members.iter().filter(|((_, at), _)| at == host);
-        let reports: Vec<_> = own.map(|((service, _), it)| it.record.report(service, "server", &it.verdict)).collect();
+        let reports: Vec<_> = own
+            .map(|((service, _), it)| it.record.report(service, "server", &it.verdict))
+            .collect();
         self.handle(Input::Facts {
             host: host.to_owned(),
             json: json!({"stacks": 1, "membership": true, "services": reports}).to_string(),
@@ -200,7 +229,12 @@ impl World {
     pub(crate) fn restart(&mut self) {
         let job = |job: &Job| SavedJob {
             job: job.clone(),
-            stages: self.stages.values().filter(|stage| stage.job == job.id).cloned().collect(),
+            stages: self
+                .stages
+                .values()
+                .filter(|stage| stage.job == job.id)
+                .cloned()
+                .collect(),
             tasks: self.tasks.values().filter(|task| task.job == job.id).cloned().collect(),
         };
         let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(job).collect();
@@ -209,12 +243,22 @@ impl World {
         // The world does not record the ids of events, so `last_event` is simply a large number.
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 1 << 20 });
 
-        let open = self.operations.values().filter(|operation| operation.state.is_open()).cloned().collect();
+        let open = self
+            .operations
+            .values()
+            .filter(|operation| operation.state.is_open())
+            .cloned()
+            .collect();
         let services = (self.services.values().cloned().collect(), open);
         self.fleet = Fleet::load_with_services(self.now(), engine, Vec::new(), Vec::new(), services);
         let _ = self.flush();
 
-        let present: Vec<String> = self.hosts.keys().filter(|host| !self.absent.contains(host)).cloned().collect();
+        let present: Vec<String> = self
+            .hosts
+            .keys()
+            .filter(|host| !self.absent.contains(host))
+            .cloned()
+            .collect();
         present.iter().for_each(|host| self.connect(host));
     }
 
@@ -240,21 +284,45 @@ impl World {
     pub(crate) fn submit(&mut self, draft: Draft) -> Result<JobId, Refusal> {
         let variables = draft.shared_variables();
         // Each member has one file. The setting `unused` is left out, so that changing it changes no file.
-        let file = json!([variables["settings"]["mood"], variables["settings"]["port"], variables["uses"]]).to_string();
-        let render =
-            |host| Rendered::new((host, "server"), &draft.version, [("file".into(), file.clone())].into(), hash);
+        let file = json!([
+            variables["settings"]["mood"],
+            variables["settings"]["port"],
+            variables["uses"]
+        ])
+        .to_string();
+        let render = |host| {
+            Rendered::new(
+                (host, "server"),
+                &draft.version,
+                [("file".into(), file.clone())].into(),
+                hash,
+            )
+        };
         let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
 
         let fingerprint = |it: &Rendered| (member_key(&it.host, &it.role), it.release.fingerprint.to_string());
         let config = hash(json!(members).to_string().as_bytes());
         let rendered = draft.deployment(config.clone(), members.iter().map(fingerprint).collect());
 
-        self.machines.moods.insert(members[0].release.fingerprint.clone(), variables["settings"]["mood"].to_string());
+        self.machines.moods.insert(
+            members[0].release.fingerprint.clone(),
+            variables["settings"]["mood"].to_string(),
+        );
         self.bundles.insert(config, members);
 
         let deployment = draft.kept.clone().unwrap_or(rendered);
-        self.fleet.begin_operation(self.now(), 1, Begin::new(draft, deployment, (self.jobs.len() as u64).into()));
-        self.flush().map(|answer| if let Answer::Job(id) = answer { id } else { panic!("{answer:?}") })
+        self.fleet.begin_operation(
+            self.now(),
+            1,
+            Begin::new(draft, deployment, (self.jobs.len() as u64).into()),
+        );
+        self.flush().map(|answer| {
+            if let Answer::Job(id) = answer {
+                id
+            } else {
+                panic!("{answer:?}")
+            }
+        })
     }
 
     /// Plans and starts an operation, and returns its job.
@@ -301,8 +369,14 @@ impl World {
         let former = self.former(&host, order);
         let is_cancelled = former.as_ref().is_some_and(|former| former.is_cancelled);
 
-        let mut site =
-            Site { machines: &mut self.machines, key, step: &step, is_cancelled, calls, now: Duration::ZERO };
+        let mut site = Site {
+            machines: &mut self.machines,
+            key,
+            step: &step,
+            is_cancelled,
+            calls,
+            now: Duration::ZERO,
+        };
         let ended = catch_unwind(AssertUnwindSafe(|| {
             if step.verb == Verb::Prepare {
                 record.prepared = Some((step.config.clone(), site.install(release.unwrap())?));
@@ -331,8 +405,11 @@ impl World {
     /// member runs, or `-` if it is not running.
     pub(crate) fn versions(&self, service: &str) -> String {
         let own = self.machines.members.iter().filter(|((name, _), _)| name == service);
-        let version =
-            |running: &Option<Release>| running.as_ref().map_or("-".into(), |it| it.settings_version.to_string());
+        let version = |running: &Option<Release>| {
+            running
+                .as_ref()
+                .map_or("-".into(), |it| it.settings_version.to_string())
+        };
         own.map(|(_, member)| version(&member.running)).collect()
     }
 }

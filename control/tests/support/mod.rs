@@ -30,20 +30,30 @@ impl Store {
         match change {
             Change::Host(row) => {
                 let others = self.hosts.values().filter(|host| host.name != row.name);
-                assert!(others.into_iter().all(|host| host.machine != row.machine && host.key_hash != row.key_hash));
+                assert!(
+                    others
+                        .into_iter()
+                        .all(|host| host.machine != row.machine && host.key_hash != row.key_hash)
+                );
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
 
             Change::Job(row) => {
                 let old = self.jobs.insert(row.id, row.clone());
-                assert!(old.is_none_or(|old| old.state.is_open() || old == row), "an ended job changed: {row:?}");
+                assert!(
+                    old.is_none_or(|old| old.state.is_open() || old == row),
+                    "an ended job changed: {row:?}"
+                );
             }
 
             Change::Stage(row) => {
                 assert!(self.jobs.contains_key(&row.job));
                 let old = self.stages.insert((row.job, row.number), row.clone());
-                assert!(old.is_none_or(|old| old.state.is_open() || old == row), "an ended stage changed: {row:?}");
+                assert!(
+                    old.is_none_or(|old| old.state.is_open() || old == row),
+                    "an ended stage changed: {row:?}"
+                );
             }
 
             Change::Task(row) => {
@@ -51,7 +61,10 @@ impl Store {
                 let key = (row.job, row.stage, row.host.clone());
 
                 if let Some(order) = row.order_number {
-                    let owner = self.orders.entry((row.host.clone(), order)).or_insert_with(|| key.clone());
+                    let owner = self
+                        .orders
+                        .entry((row.host.clone(), order))
+                        .or_insert_with(|| key.clone());
                     assert_eq!(*owner, key, "two tasks have order {order} of {}", row.host);
                 }
 
@@ -71,12 +84,19 @@ impl Store {
     /// Returns the stored task of an order, in the form in which the driver passes it to the engine.
     pub(crate) fn former(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
-        Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
+        Some(Former {
+            task: task.clone(),
+            is_cancelled: self.jobs[&task.job].cancelled_at.is_some(),
+        })
     }
 
     /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> SavedJob {
-        let stages = self.stages.range((id, 0)..(id + 1, 0)).map(|(_, stage)| stage.clone()).collect();
+        let stages = self
+            .stages
+            .range((id, 0)..(id + 1, 0))
+            .map(|(_, stage)| stage.clone())
+            .collect();
         let tasks = self
             .tasks
             .range((id, 0, String::new())..(id + 1, 0, String::new()))
@@ -89,7 +109,12 @@ impl Store {
     fn saved(&self) -> Saved {
         Saved {
             hosts: self.hosts.values().cloned().collect(),
-            jobs: self.jobs.values().filter(|job| job.state.is_open()).map(|job| self.job(job.id)).collect(),
+            jobs: self
+                .jobs
+                .values()
+                .filter(|job| job.state.is_open())
+                .map(|job| self.job(job.id))
+                .collect(),
             last_job: self.jobs.last_key_value().map_or(0, |(&id, _)| id),
             last_event: self.events.last().map_or(0, |event| event.id),
         }
@@ -107,8 +132,15 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new() -> Self {
         // The time of day is 10:42:07 UTC, which some tests expect in messages.
-        let now = Now { wall: Time(1_797_590_527_000), steady: Duration::from_secs(5) };
-        Self { engine: Engine::load(now, Saved::default()), store: Store::default(), now }
+        let now = Now {
+            wall: Time(1_797_590_527_000),
+            steady: Duration::from_secs(5),
+        };
+        Self {
+            engine: Engine::load(now, Saved::default()),
+            store: Store::default(),
+            now,
+        }
     }
 
     /// Passes all inputs to the engine, saves its changes, and returns its other effects, such as messages to send.
@@ -125,7 +157,9 @@ impl Server {
             }
         }
 
-        self.store.options.extend(std::iter::from_fn(|| self.engine.poll_options()));
+        self.store
+            .options
+            .extend(std::iter::from_fn(|| self.engine.poll_options()));
         others
     }
 
@@ -136,6 +170,9 @@ impl Server {
 
     /// Advances the clock, without firing the engine's timeouts.
     pub(crate) fn sleep(&mut self, duration: Duration) {
-        self.now = Now { wall: self.now.wall.after(duration), steady: self.now.steady + duration };
+        self.now = Now {
+            wall: self.now.wall.after(duration),
+            steady: self.now.steady + duration,
+        };
     }
 }

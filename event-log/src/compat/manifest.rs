@@ -25,7 +25,10 @@ const MARKER: &str = " [retired settings: ";
 /// no retired settings or is not JSON.
 pub(crate) fn parse(line: &[u8]) -> Option<serde_json::Result<Manifest>> {
     let mut json: Value = serde_json::from_slice(line).ok()?;
-    let settings: Vec<String> = strip(json.pointer_mut("/plan/protocol")?).iter().map(Retired::to_string).collect();
+    let settings: Vec<String> = strip(json.pointer_mut("/plan/protocol")?)
+        .iter()
+        .map(Retired::to_string)
+        .collect();
 
     (!settings.is_empty()).then(|| {
         let mut manifest: Manifest = serde_json::from_value(json)?;
@@ -38,7 +41,11 @@ pub(crate) fn parse(line: &[u8]) -> Option<serde_json::Result<Manifest>> {
 pub fn strip(protocol: &mut Value) -> Vec<Retired> {
     let mut found = Vec::new();
     if let Some(entries) = protocol.as_object_mut() {
-        entries.retain(|key, value| Retired::of_protocol(key, &value.to_string()).map(|it| found.push(it)).is_none());
+        entries.retain(|key, value| {
+            Retired::of_protocol(key, &value.to_string())
+                .map(|it| found.push(it))
+                .is_none()
+        });
     }
     found
 }
@@ -46,11 +53,21 @@ pub fn strip(protocol: &mut Value) -> Vec<Retired> {
 /// Returns the question of a manifest's plan as its author wrote it, and the plan's retired settings.
 #[must_use]
 pub fn split_question(plan: &Plan) -> (&str, Vec<Retired>) {
-    let parts = plan.question.strip_suffix(']').and_then(|text| text.rsplit_once(MARKER));
-    let Some((question, list)) = parts else { return (&plan.question, Vec::new()) };
+    let parts = plan
+        .question
+        .strip_suffix(']')
+        .and_then(|text| text.rsplit_once(MARKER));
+    let Some((question, list)) = parts else {
+        return (&plan.question, Vec::new());
+    };
 
     let entries = list.split(", ").filter_map(|entry| entry.split_once(" = "));
-    (question, entries.filter_map(|(key, value)| Retired::of_protocol(key, value)).collect())
+    (
+        question,
+        entries
+            .filter_map(|(key, value)| Retired::of_protocol(key, value))
+            .collect(),
+    )
 }
 
 /// Lists the settings of `plan` that ask for removed behaviour, or returns `None` if there are none. If there are any,
@@ -58,7 +75,11 @@ pub fn split_question(plan: &Plan) -> (&str, Vec<Retired>) {
 #[must_use]
 pub fn removed(plan: &Plan) -> Option<String> {
     let (_, retired) = split_question(plan);
-    let removed: Vec<String> = retired.iter().filter(|it| it.is_removed).map(Retired::to_string).collect();
+    let removed: Vec<String> = retired
+        .iter()
+        .filter(|it| it.is_removed)
+        .map(Retired::to_string)
+        .collect();
     (!removed.is_empty()).then(|| removed.join(", "))
 }
 
@@ -74,7 +95,9 @@ pub fn stored_plan_sha256(log: &Path) -> io::Result<String> {
     }
 
     let mut line = String::new();
-    BufReader::new(crate::file::open(log)?).take(LINE_LENGTH_MAX as u64).read_line(&mut line)?;
+    BufReader::new(crate::file::open(log)?)
+        .take(LINE_LENGTH_MAX as u64)
+        .read_line(&mut line)?;
     let PlanOnly { plan } = serde_json::from_str(&line)?;
     Ok(crate::trace::hexadecimal(&Sha256::digest(plan.get())))
 }

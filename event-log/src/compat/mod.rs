@@ -33,13 +33,21 @@ impl Retired {
             ("ordered_max" | "ordered_wait" | "split_max", _) => false,
             _ => return None,
         };
-        Some(Self { key: key.to_owned(), value: value.to_owned(), is_removed })
+        Some(Self {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            is_removed,
+        })
     }
 
     /// Classifies an entry of an act (one action in the plan of a chaos test), whose `value` is given as JSON. Returns
     /// `None` if it is not retired.
     fn of_act(key: &str, value: &str) -> Option<Self> {
-        (key == "ordered").then(|| Self { key: key.to_owned(), value: value.to_owned(), is_removed: value != "false" })
+        (key == "ordered").then(|| Self {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            is_removed: value != "false",
+        })
     }
 
     /// Returns the error or the warning for a plan with this setting.

@@ -33,11 +33,16 @@ pub(crate) fn from_document<T: DeserializeOwned>(mut document: toml::Spanned<DeT
 /// the text is not valid TOML.
 #[must_use]
 pub fn retired(text: &str) -> Vec<(usize, Retired)> {
-    let mut found = DeTable::parse(text).map(|mut document| strip(document.get_mut())).unwrap_or_default();
+    let mut found = DeTable::parse(text)
+        .map(|mut document| strip(document.get_mut()))
+        .unwrap_or_default();
     found.sort_by_key(|(offset, _)| *offset);
 
     let newlines: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
-    found.into_iter().map(|(offset, setting)| (newlines.partition_point(|end| *end < offset) + 1, setting)).collect()
+    found
+        .into_iter()
+        .map(|(offset, setting)| (newlines.partition_point(|end| *end < offset) + 1, setting))
+        .collect()
 }
 
 /// Returns the first setting that asks for removed behaviour, with its line number. Such a setting prevents the plan
@@ -50,7 +55,12 @@ pub fn first_removed(text: &str) -> Option<(usize, Retired)> {
 /// Writes a warning to standard error for each retired setting in a plan that was loaded from `path`.
 pub fn warn(path: &Path) {
     for (line, setting) in retired(&crate::file::read_text(path).unwrap_or_default()) {
-        let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), setting.message());
+        let _ = writeln!(
+            std::io::stderr(),
+            "warning: {}:{line}: {}",
+            path.display(),
+            setting.message()
+        );
     }
 }
 

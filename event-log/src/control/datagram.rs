@@ -69,7 +69,10 @@ impl DatagramOrder {
     pub fn decode(datagram: &[u8], token: &Token) -> Option<Self> {
         let (address, rest) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
         let (action, tag) = rest.split_first_chunk()?;
-        token.authenticate(&datagram[..datagram.len() - tag.len()]).verify_slice(tag).ok()?;
+        token
+            .authenticate(&datagram[..datagram.len() - tag.len()])
+            .verify_slice(tag)
+            .ok()?;
 
         let address = u128::from_be_bytes(*address);
         let action = u128::from_be_bytes(*action);
@@ -80,7 +83,12 @@ impl DatagramOrder {
             _ => return None,
         };
 
-        Some(Self::new((address >> 64) as u64, address as u64, (action >> 96) as u32, outage))
+        Some(Self::new(
+            (address >> 64) as u64,
+            address as u64,
+            (action >> 96) as u32,
+            outage,
+        ))
     }
 }
 

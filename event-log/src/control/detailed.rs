@@ -61,7 +61,11 @@ pub fn order_for(fault: u32, model: &Fault<SocketAddr>) -> Any<Order, DetailedOr
         (Effect::Sleep, None, Some(duration)) => Impairment::Sleep(Sleep { duration }),
         (Effect::Block(None), Some(peers), Some(duration)) => Impairment::Block { peers, duration },
         (Effect::Loss(loss, Some(burst)), None, None) => {
-            return Any::Extended(DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst }));
+            return Any::Extended(DetailedOrder::Extended(ExtendedOrder::LoseInBursts {
+                fault,
+                loss,
+                burst,
+            }));
         }
         _ => return Any::Extended(DetailedOrder::StartFault { fault, model: model.clone() }),
     };

@@ -118,14 +118,28 @@ mod tests {
     fn both_sets_share_one_connection() {
         let request = ExtendedReport::Request { outage: Outage::Sleep(Span::from_millis(3_000)) };
         for (report, line) in [
-            (Any::Basic(Report::Collected { next: 3 }), r#"{"report":"collected","next":3}"#),
-            (Any::Extended(request), r#"{"report":"request","outage":{"sleep":"3s"}}"#),
+            (
+                Any::Basic(Report::Collected { next: 3 }),
+                r#"{"report":"collected","next":3}"#,
+            ),
+            (
+                Any::Extended(request),
+                r#"{"report":"request","outage":{"sleep":"3s"}}"#,
+            ),
         ] {
             assert_eq!(serde_json::to_string(&report).unwrap(), line);
             assert_eq!(AnyReport::parse(line.as_bytes()).unwrap(), report);
         }
 
-        assert_eq!(AnyOrder::parse(br#"{"order":"backlog"}"#).unwrap(), Any::Extended(ExtendedOrder::Backlog));
-        assert!(AnyOrder::parse(br#"{"order":"dance"}"#).unwrap_err().to_string().contains("dance"));
+        assert_eq!(
+            AnyOrder::parse(br#"{"order":"backlog"}"#).unwrap(),
+            Any::Extended(ExtendedOrder::Backlog)
+        );
+        assert!(
+            AnyOrder::parse(br#"{"order":"dance"}"#)
+                .unwrap_err()
+                .to_string()
+                .contains("dance")
+        );
     }
 }

@@ -58,17 +58,25 @@ pub(super) fn fail<T>(path: Vec<Step>, message: impl Into<String>) -> Result<T, 
 pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     let ExtendedPlan { plan, extensions } = extended;
     if !is_name(&plan.name) {
-        return fail(path!["name"], format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name));
+        return fail(
+            path!["name"],
+            format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name),
+        );
     }
 
     cluster(plan)?;
     events(plan)?;
     if let Some(network) = &plan.network {
-        network.check().or_else(|(key, message)| fail(path!["network", key], format!("network: {message}")))?;
+        network
+            .check()
+            .or_else(|(key, message)| fail(path!["network", key], format!("network: {message}")))?;
     }
 
     if plan.record.inputs_max_mib == 0 {
-        return fail(path!["record", "inputs_max_mib"], "inputs_max_mib = 0 leaves no room for a recording");
+        return fail(
+            path!["record", "inputs_max_mib"],
+            "inputs_max_mib = 0 leaves no room for a recording",
+        );
     }
 
     if plan.settings.is_empty() {
@@ -80,7 +88,9 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
         let name = &setting.name;
         // A sweep lengthens the names of the settings that it generates, so the limit applies to the name in the file.
         let own = extensions.settings.get(index);
-        let written = own.and_then(|own| own.point.as_ref()).map_or(name, |point| &point.series);
+        let written = own
+            .and_then(|own| own.point.as_ref())
+            .map_or(name, |point| &point.series);
         if !(1..=40).contains(&written.chars().count()) || name.chars().any(char::is_control) {
             let message = format!("name = {name:?}: a setting's name has 1 to 40 printable characters");
             return fail(path!["setting", index, "name"], message);
@@ -91,17 +101,24 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
             return fail(path!["setting", index, "name"], message);
         }
 
-        let mut sizes = own.and_then(|own| own.sizes.clone()).unwrap_or_else(|| plan.cluster.sizes.clone());
+        let mut sizes = own
+            .and_then(|own| own.sizes.clone())
+            .unwrap_or_else(|| plan.cluster.sizes.clone());
         sizes.sort_unstable();
         // It is enough to check the faults at the smallest size, unless a fault affects a share of the nodes. The
         // number of its nodes then depends on the size.
         let has_share = own.is_some_and(|own| own.options.iter().any(|options| options.share.is_some()));
         sizes.truncate(if has_share { sizes.len() } else { 1 });
-        sizes.into_iter().try_for_each(|size| faults(extended, index, setting, size))?;
+        sizes
+            .into_iter()
+            .try_for_each(|size| faults(extended, index, setting, size))?;
 
         if let Some(network) = &setting.network {
             network.check().or_else(|(key, message)| {
-                fail(path!["setting", index, "network", key], format!("setting {name:?}: network: {message}"))
+                fail(
+                    path!["setting", index, "network", key],
+                    format!("setting {name:?}: network: {message}"),
+                )
             })?;
         }
     }
@@ -117,7 +134,10 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
             Backend::Sim => "a program cannot run in virtual time",
             _ => "the containers hold nothing but the agent, unless image = \"NAME\" names an image with the program",
         };
-        return fail(path!["application"], format!("application: {reason}: choose --backend local or netns"));
+        return fail(
+            path!["application"],
+            format!("application: {reason}: choose --backend local or netns"),
+        );
     }
 
     if backend == Backend::Sim {
@@ -157,8 +177,10 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
                 _ => continue,
             };
 
-            let message =
-                format!("setting {:?}: {fault}: {backend} cannot do this, only the simulator can", setting.name);
+            let message = format!(
+                "setting {:?}: {fault}: {backend} cannot do this, only the simulator can",
+                setting.name
+            );
             return fail(path!["setting", index, "fault", number, key], message);
         }
     }
@@ -170,7 +192,10 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
 fn cluster(plan: &Plan) -> Result<(), Fail> {
     let cluster = &plan.cluster;
     if cluster.sizes.is_empty() {
-        return fail(path!["cluster", "sizes"], "sizes = [] names no cluster: give at least one number of nodes");
+        return fail(
+            path!["cluster", "sizes"],
+            "sizes = [] names no cluster: give at least one number of nodes",
+        );
     }
 
     let mut distinct = BTreeSet::new();
@@ -201,7 +226,10 @@ fn events(plan: &Plan) -> Result<(), Fail> {
         return fail(path!["events", "count"], message);
     }
     if events.limit.get().is_zero() {
-        return fail(path!["events", "limit"], "limit = 0s gives up before an event can spread");
+        return fail(
+            path!["events", "limit"],
+            "limit = 0s gives up before an event can spread",
+        );
     }
     if events.quiet > events.limit {
         let message = format!("quiet = {} is longer than limit = {}", events.quiet, events.limit);
@@ -211,8 +239,13 @@ fn events(plan: &Plan) -> Result<(), Fail> {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
 
-    protocol(plan, &plan.protocol, plan.cluster.sizes.iter().copied().max().unwrap_or(0), &["protocol".into()])
-        .map(drop)
+    protocol(
+        plan,
+        &plan.protocol,
+        plan.cluster.sizes.iter().copied().max().unwrap_or(0),
+        &["protocol".into()],
+    )
+    .map(drop)
 }
 
 /// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
@@ -237,8 +270,10 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
 
     let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(&config);
     if events.payload_bytes as usize > payload_max {
-        let message =
-            format!("payload_bytes = {} is more than one datagram carries ({payload_max})", events.payload_bytes);
+        let message = format!(
+            "payload_bytes = {} is more than one datagram carries ({payload_max})",
+            events.payload_bytes
+        );
         return fail(path!["events", "payload_bytes"], message);
     }
 
@@ -253,12 +288,16 @@ fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -
         let place = |key: &str| path!["setting", index, "fault", number, key];
         let options = extended.fault_options(&setting.name, number as u32);
         let refuse = |(key, message)| {
-            fail(place(key), format!("setting {:?}: {}: {message}", setting.name, options.describe(written)))
+            fail(
+                place(key),
+                format!("setting {:?}: {}: {message}", setting.name, options.describe(written)),
+            )
         };
 
         options::check_fault(written, options, size).or_else(refuse)?;
-        let action =
-            fault.action().or_else(|message| fail(place(""), format!("setting {:?}: {message}", setting.name)))?;
+        let action = fault
+            .action()
+            .or_else(|message| fail(place(""), format!("setting {:?}: {message}", setting.name)))?;
         strikes(fault, options, action, size, &mut gone).or_else(refuse)?;
     }
 
@@ -293,7 +332,9 @@ fn strikes<'a>(
         Nodes::Random(0) => return nodes("nodes = { random = 0 } affects no node".into()),
         Nodes::Random(count) if exclusive => gone.random = gone.random.saturating_add(*count),
         Nodes::Random(count) if *count > smallest => {
-            return nodes(format!("{count} nodes do not fit into the smallest cluster of {smallest}"));
+            return nodes(format!(
+                "{count} nodes do not fit into the smallest cluster of {smallest}"
+            ));
         }
         Nodes::All if exclusive => return nodes("this would affect all nodes: give nodes = { random = n }".into()),
         Nodes::Named(names) => {
@@ -316,7 +357,9 @@ fn strikes<'a>(
         return nodes("the nodes are drawn each time: remove the key nodes".into());
     }
 
-    let count = gone.random.saturating_add(u32::try_from(gone.named.nodes().len()).unwrap_or(u32::MAX));
+    let count = gone
+        .random
+        .saturating_add(u32::try_from(gone.named.nodes().len()).unwrap_or(u32::MAX));
     if exclusive && count.saturating_add(2) > smallest {
         return nodes(format!(
             "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
@@ -327,9 +370,10 @@ fn strikes<'a>(
         Action::Delay(delay) if delay.distribution == Distribution::Fixed && !delay.jitter.get().is_zero() => {
             Err(("delay", "jitter needs distribution = \"uniform\" or \"normal\"".into()))
         }
-        Action::Delay(delay) if delay.distribution == Distribution::Uniform && delay.jitter > delay.mean => {
-            Err(("delay", "a uniform jitter above the mean would need negative delays".into()))
-        }
+        Action::Delay(delay) if delay.distribution == Distribution::Uniform && delay.jitter > delay.mean => Err((
+            "delay",
+            "a uniform jitter above the mean would need negative delays".into(),
+        )),
         Action::DropNext(DropNext { count: 0, .. }) => Err(("drop_next", "count = 0 does nothing".into())),
         Action::Sleep(sleep) if sleep.duration.get().is_zero() => {
             Err(("sleep", "duration = \"0s\" does nothing".into()))
@@ -337,9 +381,10 @@ fn strikes<'a>(
         Action::Partition(partition) if partition.duration.get().is_zero() => {
             Err(("partition", "duration = \"0s\" does nothing".into()))
         }
-        Action::Crash(Crash { restart: None, snapshot: true }) => {
-            Err(("crash", "snapshot = true is for a node that comes back: give restart = \"5s\" as well".into()))
-        }
+        Action::Crash(Crash { restart: None, snapshot: true }) => Err((
+            "crash",
+            "snapshot = true is for a node that comes back: give restart = \"5s\" as well".into(),
+        )),
         Action::Churn(churn) => check_churn(&churn).map_err(|message| ("churn", message)),
         Action::Loss(_)
         | Action::Delay(_)
@@ -352,7 +397,11 @@ fn strikes<'a>(
 }
 
 fn check_churn(churn: &Churn) -> Result<(), String> {
-    for (name, rate) in [("joins", churn.joins), ("leaves", churn.leaves), ("crashes", churn.crashes)] {
+    for (name, rate) in [
+        ("joins", churn.joins),
+        ("leaves", churn.leaves),
+        ("crashes", churn.crashes),
+    ] {
         if !(0.0..=10_000.0).contains(&rate) {
             return Err(format!("{name} = {rate} is not a rate per second (0 to 10000)"));
         }
@@ -388,5 +437,8 @@ pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
 
 /// Returns true if `name` is valid as the name of a plan.
 fn is_name(name: &str) -> bool {
-    (1..=40).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
+    (1..=40).contains(&name.len())
+        && name
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
 }

@@ -166,8 +166,14 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
     match <[Latency; 1]>::try_from(found) {
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
         Ok([latency]) if options == Options::default() => Ok(latency),
-        Ok(_) => Err(Error::custom(format!("{} belong to a file: remove them", KEYS[6..].join(", ")))),
-        Err(_) => Err(Error::custom(format!("expected exactly one of {}", KEYS[..6].join(", ")))),
+        Ok(_) => Err(Error::custom(format!(
+            "{} belong to a file: remove them",
+            KEYS[6..].join(", ")
+        ))),
+        Err(_) => Err(Error::custom(format!(
+            "expected exactly one of {}",
+            KEYS[..6].join(", ")
+        ))),
     }
 }
 
@@ -197,7 +203,11 @@ impl Plan {
     #[doc(hidden)]
     #[must_use]
     pub fn network_of<'a>(&'a self, setting: &'a Setting) -> Cow<'a, Network> {
-        setting.network.as_ref().or(self.network.as_ref()).map_or_else(Cow::default, Cow::Borrowed)
+        setting
+            .network
+            .as_ref()
+            .or(self.network.as_ref())
+            .map_or_else(Cow::default, Cow::Borrowed)
     }
 }
 
@@ -205,7 +215,10 @@ impl Network {
     /// Returns a warning if measured latencies are implausibly short, which suggests that their file lacks a unit.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
-        let median = self.latency.least_measured_median().filter(|median| median.get() < Duration::from_micros(1))?;
+        let median = self
+            .latency
+            .least_measured_median()
+            .filter(|median| median.get() < Duration::from_micros(1))?;
         Some(format!(
             "the median latency is {median}, less than a microsecond. Bare numbers in a file of latencies are \
              nanoseconds; state another unit as in latency = {{ file = \"times.txt\", unit = \"ms\" }}"
@@ -216,7 +229,10 @@ impl Network {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         self.latency.check(true).map_err(|message| ("latency", message))?;
         if self.drift_ppm > 100_000 {
-            return Err(("drift_ppm", format!("drift_ppm = {} is more than a tenth (100000)", self.drift_ppm)));
+            return Err((
+                "drift_ppm",
+                format!("drift_ppm = {} is more than a tenth (100000)", self.drift_ppm),
+            ));
         }
         if self.mtu == Some(0) {
             return Err(("mtu", "mtu = 0 lets nothing pass".to_owned()));
@@ -227,7 +243,11 @@ impl Network {
     /// Adds this network's number of pairs of regions to `pairs`, the running total for the plan. Fails if the total
     /// exceeds `PAIRS_MAX`.
     pub(super) fn count_pairs(&self, pairs: &mut usize) -> Result<(), String> {
-        *pairs += if let Latency::Regions(Regions { between }) = &self.latency { between.len().pow(2) } else { 0 };
+        *pairs += if let Latency::Regions(Regions { between }) = &self.latency {
+            between.len().pow(2)
+        } else {
+            0
+        };
         if *pairs > PAIRS_MAX {
             return Err(format!(
                 "the networks of this plan have more than {PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
@@ -248,7 +268,12 @@ impl Latency {
     fn least_measured_median(&self) -> Option<Span> {
         match self {
             Self::Table(quantiles) => quantiles.get(quantiles.len() / 2).copied(),
-            Self::Regions(regions) => regions.between.iter().flatten().filter_map(Self::least_measured_median).min(),
+            Self::Regions(regions) => regions
+                .between
+                .iter()
+                .flatten()
+                .filter_map(Self::least_measured_median)
+                .min(),
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::File(_) => None,
         }
     }
@@ -300,7 +325,10 @@ impl Latency {
         match self {
             Self::File(name) => *self = source::read(folder, name)?.latency,
             Self::Regions(Regions { between }) => {
-                between.iter_mut().flatten().try_for_each(|latency| latency.resolve(folder))?;
+                between
+                    .iter_mut()
+                    .flatten()
+                    .try_for_each(|latency| latency.resolve(folder))?;
             }
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => {}
         }
@@ -369,7 +397,10 @@ mod tests {
             ("", "latency 1ms"),
             ("latency = \"85us\"", "latency 85us"),
             ("latency = { constant = \"85us\" }", "latency 85us"),
-            ("latency = { uniform = { min = \"1ms\", max = \"3ms\" } }", "latency 1ms to 3ms"),
+            (
+                "latency = { uniform = { min = \"1ms\", max = \"3ms\" } }",
+                "latency 1ms to 3ms",
+            ),
             (
                 "latency = { lognormal = { floor = \"5ms\", median = \"20ms\", sigma = 0.5 } }",
                 "latency 5ms + lognormal (median 20ms, σ 0.5)",
@@ -391,7 +422,11 @@ mod tests {
             assert_eq!(read.to_string(), words);
 
             let json = serde_json::to_string(&read).expect("plain data");
-            assert_eq!(serde_json::from_str::<Network>(&json).expect("what was written"), read, "{json}");
+            assert_eq!(
+                serde_json::from_str::<Network>(&json).expect("what was written"),
+                read,
+                "{json}"
+            );
         }
     }
 
@@ -401,12 +436,21 @@ mod tests {
             ("latency = \"soon\"", "\"soon\" is not a time"),
             ("latency = 3", "a time such as \"1ms\""),
             ("latency = { normal = 3 }", "unknown variant `normal`"),
-            ("latency = { uniform = { min = \"3ms\", max = \"1ms\" } }", "longer than max"),
-            ("latency = { lognormal = { median = \"1ms\", sigma = -1.0 } }", "is not a spread"),
+            (
+                "latency = { uniform = { min = \"3ms\", max = \"1ms\" } }",
+                "longer than max",
+            ),
+            (
+                "latency = { lognormal = { median = \"1ms\", sigma = -1.0 } }",
+                "is not a spread",
+            ),
             ("latency = { table = [\"1ms\"] }", "two quantiles"),
             ("latency = { table = [\"2ms\", \"1ms\"] }", "least to the greatest"),
             ("latency = { regions = { between = [[\"1ms\"], [\"1ms\"]] } }", "square"),
-            ("latency = { regions = { between = [[{ regions = { between = [[\"1ms\"]] } }]] } }", "no regions within"),
+            (
+                "latency = { regions = { between = [[{ regions = { between = [[\"1ms\"]] } }]] } }",
+                "no regions within",
+            ),
             ("latency = { file = \"there-is-none\" }", "/nowhere/there-is-none"),
             ("loss = 1.4", "not a probability"),
             ("drift_ppm = 100001", "more than a tenth"),
@@ -433,7 +477,9 @@ mod tests {
 
         let many: Vec<String> = (0..=5_000_u32).rev().map(|ns| ns.to_string()).collect();
         write(&many.join("\n"));
-        let Ok(Latency::Table(quantiles)) = read() else { panic!("the file is good") };
+        let Ok(Latency::Table(quantiles)) = read() else {
+            panic!("the file is good")
+        };
         assert_eq!(quantiles.len(), QUANTILES_MAX);
         let nanos = |quantile: usize| quantiles[quantile].get().as_nanos();
         assert_eq!((nanos(0), nanos(500), nanos(1_000)), (0, 2_500, 5_000));

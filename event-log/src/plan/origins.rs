@@ -27,7 +27,9 @@ pub fn choose<'a>(seed: u64, key: &RunKey, index: u32, eligible: &[&'a str]) -> 
 #[doc(hidden)]
 #[must_use]
 pub fn not_started(index: u32, chosen: Option<&str>) -> String {
-    let reason = chosen.map_or("no node is awake".to_owned(), |name| format!("its origin {name} is not a member now"));
+    let reason = chosen.map_or("no node is awake".to_owned(), |name| {
+        format!("its origin {name} is not a member now")
+    });
     format!("event {index} was not started: {reason}")
 }
 
@@ -72,8 +74,9 @@ mod tests {
     #[test]
     fn all_eligible_nodes_get_their_turn_and_nobody_else_does() {
         let eligible = ["n001", "n003", "n004"];
-        let chosen: BTreeSet<&str> =
-            (0..60).map(|index| choose(1, &key(), index, &eligible).expect("somebody is eligible")).collect();
+        let chosen: BTreeSet<&str> = (0..60)
+            .map(|index| choose(1, &key(), index, &eligible).expect("somebody is eligible"))
+            .collect();
         assert_eq!(chosen, BTreeSet::from(eligible));
         assert_eq!(choose(1, &key(), 0, &[]), None);
     }
@@ -81,7 +84,11 @@ mod tests {
     #[test]
     fn the_choice_depends_on_nothing_but_its_arguments() {
         let eligible = ["n001", "n002", "n003", "n004"];
-        let sequence = |seed| (0..20).map(|index| choose(seed, &key(), index, &eligible)).collect::<Vec<_>>();
+        let sequence = |seed| {
+            (0..20)
+                .map(|index| choose(seed, &key(), index, &eligible))
+                .collect::<Vec<_>>()
+        };
         assert_eq!(sequence(5), sequence(5));
         assert_ne!(sequence(5), sequence(6));
     }
@@ -89,7 +96,9 @@ mod tests {
     #[test]
     fn each_event_starts_within_its_own_stretch_at_any_moment_of_it() {
         let every = Duration::from_millis(100);
-        let parts: Vec<Duration> = (0..1_000).map(|index| start(1, &key(), index, every) - every * index).collect();
+        let parts: Vec<Duration> = (0..1_000)
+            .map(|index| start(1, &key(), index, every) - every * index)
+            .collect();
         assert!(parts.iter().all(|&part| part < every));
 
         // The mean of 1,000 uniform draws is 50 ms, and four standard deviations are 3.7 ms.

@@ -88,9 +88,23 @@ impl ExtendedPlan {
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
 
         let programs = program_files(&extensions, &path.with_file_name("")).into_iter();
-        let topologies = extensions.settings.iter().filter_map(|own| own.topology.as_ref()).chain(&extensions.topology);
-        let edges = topologies.filter_map(|it| if let Topology::File(it) = it { Some(it.file.as_str()) } else { None });
-        let networks = plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.network);
+        let topologies = extensions
+            .settings
+            .iter()
+            .filter_map(|own| own.topology.as_ref())
+            .chain(&extensions.topology);
+        let edges = topologies.filter_map(|it| {
+            if let Topology::File(it) = it {
+                Some(it.file.as_str())
+            } else {
+                None
+            }
+        });
+        let networks = plan
+            .settings
+            .iter()
+            .filter_map(|setting| setting.network.as_ref())
+            .chain(&plan.network);
 
         let named = networks
             .flat_map(|network| network.latency.files())
@@ -109,7 +123,10 @@ impl ExtendedPlan {
         let sweep = taken.sweep.take();
         let mut extended = taken.join(compat::plan::from_document(document)?);
 
-        sweep.map(|it| extended::sweep::expand(&mut extended, it)).transpose().map_err(serde::de::Error::custom)?;
+        sweep
+            .map(|it| extended::sweep::expand(&mut extended, it))
+            .transpose()
+            .map_err(serde::de::Error::custom)?;
         Ok(extended)
     }
 
@@ -118,7 +135,8 @@ impl ExtendedPlan {
     /// # Errors
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        self.obstacle(backend).map_err(|fail| located(path, self.before_sweep(fail)))
+        self.obstacle(backend)
+            .map_err(|fail| located(path, self.before_sweep(fail)))
     }
 
     /// Checks that at least one backend can run this plan, which was read from `path`.
@@ -127,9 +145,16 @@ impl ExtendedPlan {
     /// The error says why real nodes cannot run the plan, with the line, and why the simulator cannot run it either.
     #[doc(hidden)]
     pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
-        let Err(in_simulator) = self.obstacle(Backend::Sim) else { return Ok(()) };
-        let Err(mut fail) = self.obstacle(Backend::Netns) else { return Ok(()) };
-        if [Backend::Docker, Backend::Local].into_iter().any(|backend| self.obstacle(backend).is_ok()) {
+        let Err(in_simulator) = self.obstacle(Backend::Sim) else {
+            return Ok(());
+        };
+        let Err(mut fail) = self.obstacle(Backend::Netns) else {
+            return Ok(());
+        };
+        if [Backend::Docker, Backend::Local]
+            .into_iter()
+            .any(|backend| self.obstacle(backend).is_ok())
+        {
             return Ok(());
         }
 
@@ -169,7 +194,12 @@ impl ExtendedPlan {
 
             // A sweep expands one setting of the file into many, and one warning is enough for all of them.
             if last_line.replace(line) != Some(line) {
-                let _ = writeln!(std::io::stderr(), "warning: {}:{line}: {}", path.display(), warning.message);
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "warning: {}:{line}: {}",
+                    path.display(),
+                    warning.message
+                );
             }
         }
     }
@@ -181,7 +211,9 @@ impl ExtendedPlan {
             && key == "setting"
         {
             let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
-            let mut written: Vec<_> = names.map(|name| self.sweep_point(name).map_or(name, |it| &it.series)).collect();
+            let mut written: Vec<_> = names
+                .map(|name| self.sweep_point(name).map_or(name, |it| &it.series))
+                .collect();
             written.dedup();
             *index = written.len() - 1;
         }
@@ -193,7 +225,11 @@ impl ExtendedPlan {
 fn read_text(path: &Path) -> Result<String, PlanError> {
     let file = path.display().to_string();
     let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
-    let invalid = |line| PlanError::Invalid { file, line, message: "this is not text (UTF-8)".to_owned() };
+    let invalid = |line| PlanError::Invalid {
+        file,
+        line,
+        message: "this is not text (UTF-8)".to_owned(),
+    };
     base::text::decode_keeping_line_ends(&bytes).map_err(|error| invalid(error.line))
 }
 
@@ -215,8 +251,14 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
 
     let unreadable = |error: toml::de::Error| {
         let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
-        let written = error.span().map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
-        let further = if keys == Keys::Extended { extended::keys::further(error.message()) } else { "" };
+        let written = error
+            .span()
+            .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
+        let further = if keys == Keys::Extended {
+            extended::keys::further(error.message())
+        } else {
+            ""
+        };
         invalid(line, worded(written, error.message()) + further)
     };
 
@@ -234,17 +276,23 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
     resolve(&mut extended.plan, folder).map_err(refused)?;
     resolve_topologies(&mut extended.extensions, folder).map_err(refused)?;
 
-    let hashed = program_files(&extended.extensions, folder).into_iter().filter_map(|name| {
-        // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
-        Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
-    });
+    let hashed = program_files(&extended.extensions, folder)
+        .into_iter()
+        .filter_map(|name| {
+            // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
+            Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
+        });
     extended.extensions.program_files = hashed.collect();
 
     // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
     // again afterwards, and those errors point to the sweep.
     check_all(&extended).map_err(refused)?;
     if let Some(sweep) = sweep {
-        let path: Vec<Step> = ["sweep"].into_iter().chain(sweep.keys().map(String::as_str)).map(Step::from).collect();
+        let path: Vec<Step> = ["sweep"]
+            .into_iter()
+            .chain(sweep.keys().map(String::as_str))
+            .map(Step::from)
+            .collect();
         extended::sweep::expand(&mut extended, sweep)
             .and_then(|()| check_all(&extended).map_err(|fail| fail.message))
             .map_err(|message| refused(Fail { path, message: format!("sweep: {message}") }))?;
@@ -263,8 +311,16 @@ fn check_all(extended: &ExtendedPlan) -> Result<(), Fail> {
 /// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
 /// `folder`.
 fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> {
-    let programs = extensions.settings.iter().filter_map(|own| own.program.as_ref()).chain(&extensions.program);
-    programs.flatten().map(String::as_str).filter(|word| folder.join(word).is_file()).collect()
+    let programs = extensions
+        .settings
+        .iter()
+        .filter_map(|own| own.program.as_ref())
+        .chain(&extensions.program);
+    programs
+        .flatten()
+        .map(String::as_str)
+        .filter(|word| folder.join(word).is_file())
+        .collect()
 }
 
 /// Reads the files of edges that the topologies of the plan and of its settings name.
@@ -281,7 +337,11 @@ fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), 
 /// Converts a violated rule into an error with a line number. It reads the plan at `path` again to find the line.
 fn located(path: &Path, fail: Fail) -> PlanError {
     let text = crate::file::read_text(path).unwrap_or_default();
-    PlanError::Invalid { file: path.display().to_string(), line: locate(&text, &fail.path), message: fail.message }
+    PlanError::Invalid {
+        file: path.display().to_string(),
+        line: locate(&text, &fail.path),
+        message: fail.message,
+    }
 }
 
 /// Reads the latency files that the networks of the plan and of its settings name.
@@ -289,10 +349,16 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
     let key = |key: &str| Step::Key(key.to_owned());
     let mut pairs = 0;
     let mut here = |network: &mut Network, mut path: Vec<Step>| {
-        network.resolve(folder).and_then(|()| network.count_pairs(&mut pairs)).map_err(|message| {
-            path.extend([key("network"), key("latency")]);
-            Fail { path, message: format!("network: latency: {message}") }
-        })
+        network
+            .resolve(folder)
+            .and_then(|()| network.count_pairs(&mut pairs))
+            .map_err(|message| {
+                path.extend([key("network"), key("latency")]);
+                Fail {
+                    path,
+                    message: format!("network: latency: {message}"),
+                }
+            })
     };
 
     if let Some(network) = &mut plan.network {
@@ -309,7 +375,11 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
 
 /// Returns the line number (from 1) of byte `offset`.
 fn line_of(text: &[u8], offset: usize) -> usize {
-    text[..offset.min(text.len())].iter().filter(|&&byte| byte == b'\n').count() + 1
+    text[..offset.min(text.len())]
+        .iter()
+        .filter(|&&byte| byte == b'\n')
+        .count()
+        + 1
 }
 
 /// Removes the comment from a line of TOML, and trims the rest. A `#` within quotes does not begin a comment.
@@ -332,18 +402,22 @@ fn without_comment(line: &str) -> &str {
 fn locate(text: &str, path: &[Step]) -> usize {
     let Ok(document) = DeTable::parse(text) else { return 1 };
     let line = |span: Range<usize>| line_of(text.as_bytes(), span.start);
-    let Some((Step::Key(key), rest)) = path.split_first() else { return 1 };
-    let Some((key, mut value)) = document.get_ref().get_key_value(key.as_str()) else { return 1 };
+    let Some((Step::Key(key), rest)) = path.split_first() else {
+        return 1;
+    };
+    let Some((key, mut value)) = document.get_ref().get_key_value(key.as_str()) else {
+        return 1;
+    };
 
     let mut found = line(key.span());
     for step in rest {
         let next = match (step, value.get_ref()) {
-            (Step::Key(key), DeValue::Table(table)) => {
-                table.get_key_value(key.as_str()).map(|(key, value)| (line(key.span()), value))
-            }
-            (Step::Index(index), DeValue::Array(list)) => {
-                list.get(*index).map(|value: &Spanned<DeValue<'_>>| (line(value.span()), value))
-            }
+            (Step::Key(key), DeValue::Table(table)) => table
+                .get_key_value(key.as_str())
+                .map(|(key, value)| (line(key.span()), value)),
+            (Step::Index(index), DeValue::Array(list)) => list
+                .get(*index)
+                .map(|value: &Spanned<DeValue<'_>>| (line(value.span()), value)),
             _ => None,
         };
         let Some((at, next)) = next else { break };
@@ -375,17 +449,26 @@ fn worded(written: &str, message: &str) -> String {
         None if message.starts_with("wanted ") => {
             "expected \"all\", { random = 4 } or { named = [\"n001\", \"n002\"] }".to_owned()
         }
-        None => PLAIN.iter().fold(message.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours)),
+        None => PLAIN
+            .iter()
+            .fold(message.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours)),
     };
 
-    if written.is_empty() { message } else { format!("{written}: {message}") }
+    if written.is_empty() {
+        message
+    } else {
+        format!("{written}: {message}")
+    }
 }
 
 /// Phrases of the parser, and their replacements for authors of plans.
 const PLAIN: [(&str, &str); 12] = [
     ("unknown field", "unknown key"),
     ("unknown variant", "unknown value"),
-    ("invalid type: map, expected a sequence", "expected a list: write [[…]] with double brackets"),
+    (
+        "invalid type: map, expected a sequence",
+        "expected a list: write [[…]] with double brackets",
+    ),
     ("expected a sequence", "expected a list such as [8, 16]"),
     ("expected a string", "expected a text in quotes such as \"200ms\""),
     ("expected u8", "expected a whole number from 0 to 255"),

@@ -95,8 +95,10 @@ pub(super) fn draw_sparing(
             Nodes::All => names.to_vec(),
             Nodes::Named(chosen) => chosen.clone(),
             Nodes::Random(count) => {
-                let free: Vec<&String> =
-                    names.iter().filter(|name| !is_exclusive(&action) || !taken.contains(*name)).collect();
+                let free: Vec<&String> = names
+                    .iter()
+                    .filter(|name| !is_exclusive(&action) || !taken.contains(*name))
+                    .collect();
                 let count = *count as usize;
                 if count > free.len() {
                     return Err(ScheduleError::TooFew {
@@ -107,7 +109,10 @@ pub(super) fn draw_sparing(
                 }
 
                 let mut rng = stream(seed, key, &format!("victims/{index}"));
-                sample(&mut rng, free.len(), count).into_iter().map(|i| free[i].clone()).collect()
+                sample(&mut rng, free.len(), count)
+                    .into_iter()
+                    .map(|i| free[i].clone())
+                    .collect()
             }
         };
 
@@ -116,7 +121,13 @@ pub(super) fn draw_sparing(
         if is_exclusive(&action) {
             taken.extend(victims.iter().cloned());
         }
-        strikes.push(Strike { fault: index, text: fault.to_string(), at: fault.at.get(), action, victims });
+        strikes.push(Strike {
+            fault: index,
+            text: fault.to_string(),
+            at: fault.at.get(),
+            action,
+            victims,
+        });
     }
 
     strikes.sort_by_key(|strike| strike.at);
@@ -148,9 +159,11 @@ pub enum Turn {
 #[must_use]
 pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arrival> {
     let mut arrivals = Vec::new();
-    for (turn, name, rate) in
-        [(Turn::Join, "join", churn.joins), (Turn::Leave, "leave", churn.leaves), (Turn::Crash, "crash", churn.crashes)]
-    {
+    for (turn, name, rate) in [
+        (Turn::Join, "join", churn.joins),
+        (Turn::Leave, "leave", churn.leaves),
+        (Turn::Crash, "crash", churn.crashes),
+    ] {
         if rate <= 0.0 {
             continue;
         }
@@ -164,7 +177,10 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
             if seconds >= churn.duration.get().as_secs_f64() {
                 break;
             }
-            arrivals.push(Arrival { at: Duration::from_nanos((seconds * 1e9) as u64), turn });
+            arrivals.push(Arrival {
+                at: Duration::from_nanos((seconds * 1e9) as u64),
+                turn,
+            });
         }
     }
 
@@ -180,7 +196,10 @@ pub(super) fn unit(rng: &mut impl Rng) -> f64 {
 /// Returns true for faults that make a node unreachable. A node suffers at most one of these at a time.
 #[must_use]
 pub fn is_exclusive(action: &Action) -> bool {
-    matches!(action, Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_))
+    matches!(
+        action,
+        Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_)
+    )
 }
 
 /// Returns the random number generator for `purpose` in the run `key`.
@@ -222,7 +241,9 @@ pub fn below(rng: &mut impl Rng, bound: usize) -> usize {
 }
 
 fn action_of(fault: &Fault, setting: &Setting) -> Result<Action, ScheduleError> {
-    fault.action().map_err(|reason| ScheduleError::Fault { setting: setting.name.clone(), reason })
+    fault
+        .action()
+        .map_err(|reason| ScheduleError::Fault { setting: setting.name.clone(), reason })
 }
 
 /// The maximum number of seed nodes, the existing members through which a new node joins.
@@ -285,11 +306,19 @@ mod tests {
     }
 
     fn sleep(nodes: Nodes) -> Fault {
-        Fault { sleep: Some(Sleep { duration: Span::from_millis(10) }), nodes, ..Fault::default() }
+        Fault {
+            sleep: Some(Sleep { duration: Span::from_millis(10) }),
+            nodes,
+            ..Fault::default()
+        }
     }
 
     fn crash(nodes: Nodes) -> Fault {
-        Fault { crash: Some(Crash::default()), nodes, ..Fault::default() }
+        Fault {
+            crash: Some(Crash::default()),
+            nodes,
+            ..Fault::default()
+        }
     }
 
     fn setting(faults: Vec<Fault>) -> Setting {
@@ -300,7 +329,11 @@ mod tests {
     fn sleepers_leavers_crashers_and_partitioned_are_disjoint_for_every_seed() {
         let faults = vec![
             sleep(Nodes::Random(3)),
-            Fault { leave: Some(Leave {}), nodes: Nodes::Random(2), ..Fault::default() },
+            Fault {
+                leave: Some(Leave {}),
+                nodes: Nodes::Random(2),
+                ..Fault::default()
+            },
             crash(Nodes::Random(1)),
             Fault {
                 partition: Some(Partition { duration: Span::from_millis(5) }),
@@ -349,7 +382,10 @@ mod tests {
         for seed in 0..2_000 {
             let strikes = draw(seed, &key(), &setting(vec![sleep(Nodes::Random(2))]), &names(10)).expect("valid");
             for victim in &strikes[0].victims {
-                hits[names(10).iter().position(|name| name == victim).expect("a victim is a node")] += 1;
+                hits[names(10)
+                    .iter()
+                    .position(|name| name == victim)
+                    .expect("a victim is a node")] += 1;
             }
         }
 
@@ -368,16 +404,28 @@ mod tests {
 
     #[test]
     fn comings_and_goings_are_poisson_processes_that_do_not_move_each_other() {
-        let churn = Churn { joins: 2.0, leaves: 0.5, crashes: 0.0, duration: Span::from_millis(1_000_000) };
+        let churn = Churn {
+            joins: 2.0,
+            leaves: 0.5,
+            crashes: 0.0,
+            duration: Span::from_millis(1_000_000),
+        };
         let all = arrivals(3, &key(), 0, &churn);
         let of = |turn: Turn| -> Vec<f64> {
-            all.iter().filter(|arrival| arrival.turn == turn).map(|arrival| arrival.at.as_secs_f64()).collect()
+            all.iter()
+                .filter(|arrival| arrival.turn == turn)
+                .map(|arrival| arrival.at.as_secs_f64())
+                .collect()
         };
 
         let joins = of(Turn::Join);
         // 2,000 joins and 500 leaves are expected, with standard deviations of 45 and 22. The limits allow four
         // standard deviations on either side.
-        assert!(joins.len().abs_diff(2_000) < 180 && of(Turn::Leave).len().abs_diff(500) < 90, "{}", joins.len());
+        assert!(
+            joins.len().abs_diff(2_000) < 180 && of(Turn::Leave).len().abs_diff(500) < 90,
+            "{}",
+            joins.len()
+        );
 
         // The gaps of a Poisson process are exponential, so their standard deviation equals their mean.
         let gaps: Vec<f64> = joins.windows(2).map(|pair| pair[1] - pair[0]).collect();
@@ -387,19 +435,33 @@ mod tests {
 
         assert!(all.is_sorted_by_key(|arrival| arrival.at));
         let fewer = arrivals(3, &key(), 0, &Churn { leaves: 0.0, ..churn });
-        assert_eq!(fewer.iter().map(|arrival| arrival.at.as_secs_f64()).collect::<Vec<_>>(), joins);
+        assert_eq!(
+            fewer.iter().map(|arrival| arrival.at.as_secs_f64()).collect::<Vec<_>>(),
+            joins
+        );
     }
 
     #[test]
     fn impossible_victims_are_refused_by_name() {
-        let unknown = draw(1, &key(), &setting(vec![crash(Nodes::Named(vec!["n011".to_owned()]))]), &names(10));
+        let unknown = draw(
+            1,
+            &key(),
+            &setting(vec![crash(Nodes::Named(vec!["n011".to_owned()]))]),
+            &names(10),
+        );
         assert_eq!(
             unknown.map_err(|error| error.to_string()),
             Err("setting \"s\", crash of n011: n011 is not in the cluster".to_owned())
         );
 
-        let twice = vec![crash(Nodes::Named(vec!["n001".to_owned()])), sleep(Nodes::Named(vec!["n001".to_owned()]))];
-        assert!(matches!(draw(1, &key(), &setting(twice), &names(10)), Err(ScheduleError::Victim { .. })));
+        let twice = vec![
+            crash(Nodes::Named(vec!["n001".to_owned()])),
+            sleep(Nodes::Named(vec!["n001".to_owned()])),
+        ];
+        assert!(matches!(
+            draw(1, &key(), &setting(twice), &names(10)),
+            Err(ScheduleError::Victim { .. })
+        ));
 
         let many = draw(1, &key(), &setting(vec![crash(Nodes::Random(11))]), &names(10));
         assert!(matches!(many, Err(ScheduleError::TooFew { free: 10, .. })));

@@ -122,7 +122,11 @@ impl Topology {
     pub fn neighbours(&self, size: u32) -> Vec<Vec<u32>> {
         let side = size.saturating_sub(1).isqrt() + 1;
         let edges: Vec<(u32, u32)> = match self {
-            Self::Total => return (0..size).map(|own| (0..size).filter(|other| *other != own).collect()).collect(),
+            Self::Total => {
+                return (0..size)
+                    .map(|own| (0..size).filter(|other| *other != own).collect())
+                    .collect();
+            }
             Self::Grid => {
                 let beside = (1..size).filter(|node| node % side != 0).map(|node| (node - 1, node));
                 beside.chain((side..size).map(|node| (node - side, node))).collect()
@@ -156,10 +160,14 @@ impl Topology {
     /// Checks that the largest of `sizes` has room for all nodes of a file, and that the graph is connected at every
     /// size. The built-in shapes need no check.
     pub(super) fn check(&self, sizes: &[u32]) -> Result<(), String> {
-        let Self::File(edges @ EdgeFile { file, .. }) = self else { return Ok(()) };
+        let Self::File(edges @ EdgeFile { file, .. }) = self else {
+            return Ok(());
+        };
         let nodes = edges.nodes();
         if sizes.iter().all(|size| *size < nodes) {
-            return Err(format!("{file} has {nodes} nodes, and no cluster is as large: add {nodes} to the sizes"));
+            return Err(format!(
+                "{file} has {nodes} nodes, and no cluster is as large: add {nodes} to the sizes"
+            ));
         }
 
         for &size in sizes {
@@ -187,35 +195,63 @@ impl Topology {
 /// Parses a file with one edge per line, and returns the edges with node indices from 0. The file's nodes count from 0
 /// if it has a node 0, and otherwise from 1. An error consists of a line number and a message.
 fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
-    let number = |cell: &str| cell.strip_prefix(['n', 'N']).unwrap_or(cell).parse::<u16>().ok().map(u32::from);
+    let number = |cell: &str| {
+        cell.strip_prefix(['n', 'N'])
+            .unwrap_or(cell)
+            .parse::<u16>()
+            .ok()
+            .map(u32::from)
+    };
     let mut edges = BTreeSet::new();
     // Excel may write a line such as `sep=;` to declare the separator.
-    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start_matches('"').starts_with("sep="));
+    let lines = (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| !line.trim_start_matches('"').starts_with("sep="));
     let mut is_first = true;
 
     for (line_number, line) in lines {
         // A spreadsheet's error values begin with `#`, but must be reported instead of being skipped as comments.
-        let is_error = ["#N/A", "#REF!", "#VALUE!", "#NAME?"].iter().any(|error| line.starts_with(error));
-        let line = if is_error { line } else { line.split('#').next().unwrap_or_default() };
-        let cells: Vec<&str> =
-            line.split(|c: char| c.is_whitespace() || ",;|\"".contains(c)).filter(|cell| !cell.is_empty()).collect();
+        let is_error = ["#N/A", "#REF!", "#VALUE!", "#NAME?"]
+            .iter()
+            .any(|error| line.starts_with(error));
+        let line = if is_error {
+            line
+        } else {
+            line.split('#').next().unwrap_or_default()
+        };
+        let cells: Vec<&str> = line
+            .split(|c: char| c.is_whitespace() || ",;|\"".contains(c))
+            .filter(|cell| !cell.is_empty())
+            .collect();
         let Some(first) = cells.first() else { continue };
 
         let is_heading = std::mem::take(&mut is_first) && cells.iter().all(|cell| number(cell).is_none());
         if is_heading && line.trim_start().starts_with([',', ';']) {
-            return Err((line_number, "the first column is an index: save the edges without it".to_owned()));
+            return Err((
+                line_number,
+                "the first column is an index: save the edges without it".to_owned(),
+            ));
         } else if is_heading {
             continue;
         }
 
         // NetworkX writes the attributes of an edge after its nodes, as in `0 1 {'weight': 2}`.
         let has_more = cells.get(2).is_some_and(|cell| !cell.starts_with('{'));
-        let Some((a, b)) = number(first).zip(cells.get(1).and_then(|cell| number(cell))).filter(|_| !has_more) else {
+        let Some((a, b)) = number(first)
+            .zip(cells.get(1).and_then(|cell| number(cell)))
+            .filter(|_| !has_more)
+        else {
             let start: String = line.trim().chars().take(40).collect();
-            return Err((line_number, format!("{start:?} is not an edge: expected two nodes, as in 0,1 or n001,n002")));
+            return Err((
+                line_number,
+                format!("{start:?} is not an edge: expected two nodes, as in 0,1 or n001,n002"),
+            ));
         };
         if a == b {
-            return Err((line_number, format!("this edge leads from {first} to itself: remove it")));
+            return Err((
+                line_number,
+                format!("this edge leads from {first} to itself: remove it"),
+            ));
         }
 
         edges.insert((a.min(b), a.max(b)));
@@ -225,7 +261,10 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
     }
 
     let Some(first) = edges.first().map(|(lowest, _)| (*lowest).min(1)) else {
-        return Err((1, "there is no edge: expected two nodes on each line, as in 0,1".to_owned()));
+        return Err((
+            1,
+            "there is no edge: expected two nodes on each line, as in 0,1".to_owned(),
+        ));
     };
     Ok(edges.into_iter().map(|(a, b)| (a - first, b - first)).collect())
 }
@@ -240,9 +279,18 @@ mod tests {
     fn the_shapes_have_their_neighbours() {
         assert_eq!(Topology::Total.neighbours(3), [vec![1, 2], vec![0, 2], vec![0, 1]]);
         assert_eq!(Topology::Line.neighbours(3), [vec![1], vec![0, 2], vec![1]]);
-        assert_eq!(Topology::Tree.neighbours(5), [vec![1, 2], vec![0, 3, 4], vec![0], vec![1], vec![1]]);
-        assert_eq!(Topology::Grid.neighbours(4), [vec![1, 2], vec![0, 3], vec![0, 3], vec![1, 2]]);
-        assert_eq!(Topology::Grid.neighbours(5), [vec![1, 3], vec![0, 2, 4], vec![1], vec![0, 4], vec![1, 3]]);
+        assert_eq!(
+            Topology::Tree.neighbours(5),
+            [vec![1, 2], vec![0, 3, 4], vec![0], vec![1], vec![1]]
+        );
+        assert_eq!(
+            Topology::Grid.neighbours(4),
+            [vec![1, 2], vec![0, 3], vec![0, 3], vec![1, 2]]
+        );
+        assert_eq!(
+            Topology::Grid.neighbours(5),
+            [vec![1, 3], vec![0, 2, 4], vec![1], vec![0, 4], vec![1, 3]]
+        );
     }
 
     #[test]
@@ -266,16 +314,23 @@ mod tests {
             ("0 1\n1 1\n", 2, "to itself"),
             (",a,b\n0,0,1\n", 1, "index"),
         ] {
-            assert!(parse(text).is_err_and(|error| error.0 == line && error.1.contains(part)), "{text}");
+            assert!(
+                parse(text).is_err_and(|error| error.0 == line && error.1.contains(part)),
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn no_text_breaks_the_parser() {
-        let pieces = ["0", "1", "n2", "65535", "65536", " ", ",", "\n", "\n", "#", "{", "é", "\""];
+        let pieces = [
+            "0", "1", "n2", "65535", "65536", " ", ",", "\n", "\n", "#", "{", "é", "\"",
+        ];
         let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
         for _ in 0..20_000 {
-            let text: String = (0..7).map(|_| pieces[crate::plan::schedule::below(&mut rng, pieces.len())]).collect();
+            let text: String = (0..7)
+                .map(|_| pieces[crate::plan::schedule::below(&mut rng, pieces.len())])
+                .collect();
             assert!(parse(&text).unwrap_or_default().iter().all(|(a, b)| a < b), "{text}");
         }
     }

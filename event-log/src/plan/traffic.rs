@@ -66,9 +66,17 @@ pub enum Partners {
 impl fmt::Display for Traffic {
     /// Formats the traffic as in reports: `5 requests per node and second to uniform partners`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let partners = if self.partners == Partners::Uniform { "uniform" } else { "skewed" };
+        let partners = if self.partners == Partners::Uniform {
+            "uniform"
+        } else {
+            "skewed"
+        };
         let only = if self.exclusive { ", which alone carry news" } else { "" };
-        write!(f, "{} requests per node and second to {partners} partners{only}", self.rate)
+        write!(
+            f,
+            "{} requests per node and second to {partners} partners{only}",
+            self.rate
+        )
     }
 }
 
@@ -121,9 +129,15 @@ impl Traffic {
         }
 
         let most = gossip_core::event_payload_max::<std::net::SocketAddr>(config);
-        for (key, bytes) in [("request_bytes", self.request_bytes), ("response_bytes", self.response_bytes)] {
+        for (key, bytes) in [
+            ("request_bytes", self.request_bytes),
+            ("response_bytes", self.response_bytes),
+        ] {
             if !(1..=most).contains(&bytes.into()) {
-                return Err((key, format!("{key} = {bytes} must be 1 to {most}, to fit into a datagram")));
+                return Err((
+                    key,
+                    format!("{key} = {bytes} must be 1 to {most}, to fit into a datagram"),
+                ));
             }
         }
         Ok(())

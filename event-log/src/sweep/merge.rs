@@ -77,21 +77,34 @@ fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
 fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io::Result<()> {
     let mut log = Assembly::create_extended(path, &manifest)?;
     let is_simulated = manifest.manifest.backend == Backend::Sim;
-    let mut timeline =
-        Timeline { machine: &sources[0].manifest.manifest.machine, end_ns: None, shift_ns: 0, number: 0 };
+    let mut timeline = Timeline {
+        machine: &sources[0].manifest.manifest.machine,
+        end_ns: None,
+        shift_ns: 0,
+        number: 0,
+    };
 
     for run in manifest.runs() {
         // The runs are dealt to the parts in turn, and `sources` is sorted by part.
         let source = &sources[run.index as usize % sources.len()];
         if is_simulated {
-            source.runs[&run.index].bytes.iter().try_for_each(|bytes| log.append(open(&source.log, bytes)?))?;
+            source.runs[&run.index]
+                .bytes
+                .iter()
+                .try_for_each(|bytes| log.append(open(&source.log, bytes)?))?;
         } else {
             timeline.append(&mut log, source, run.index)?;
         }
     }
 
     if is_simulated {
-        let mut sum = Simulation { records: log.records(), virtual_ns: 0, steps: 0, wall_ns: 0, threads: 0 };
+        let mut sum = Simulation {
+            records: log.records(),
+            virtual_ns: 0,
+            steps: 0,
+            wall_ns: 0,
+            threads: 0,
+        };
         for part in sources.iter().filter_map(|source| source.manifest.manifest.simulation) {
             sum.virtual_ns = sum.virtual_ns.saturating_add(part.virtual_ns);
             sum.steps = sum.steps.saturating_add(part.steps);
@@ -139,9 +152,15 @@ impl Timeline<'_> {
         let mut buffer = Vec::new();
         let Machine { cpu, cores, .. } = &source.manifest.manifest.machine;
         if (cpu, cores) != (&self.machine.cpu, &self.machine.cores) {
-            let text =
-                format!("this run is from part {}, made on another machine: {cpu}, {cores} cores", source.part());
-            let record = Record { number: 0, at_ns: first, what: RecordBody::Warning { text } };
+            let text = format!(
+                "this run is from part {}, made on another machine: {cpu}, {cores} cores",
+                source.part()
+            );
+            let record = Record {
+                number: 0,
+                at_ns: first,
+                what: RecordBody::Warning { text },
+            };
             self.put(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
         }
 

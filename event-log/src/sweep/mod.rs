@@ -27,12 +27,24 @@ pub fn create_folder(
     plan_text: &str,
     started: SystemTime,
 ) -> Result<PathBuf, StoreError> {
-    let part = manifest.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
-    let base = format!("{}-{}-{}{part}", manifest.manifest.plan.name, manifest.manifest.backend, stamp(started));
+    let part = manifest
+        .part
+        .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
+        .unwrap_or_default();
+    let base = format!(
+        "{}-{}-{}{part}",
+        manifest.manifest.plan.name,
+        manifest.manifest.backend,
+        stamp(started)
+    );
 
     let mut number = 1;
     loop {
-        let name = if number == 1 { base.clone() } else { format!("{base}-{number}") };
+        let name = if number == 1 {
+            base.clone()
+        } else {
+            format!("{base}-{number}")
+        };
         match folder::create(out, &name, plan_text) {
             Ok(folder) => {
                 manifest.manifest.name = name;
@@ -51,12 +63,21 @@ pub fn create_folder(
 #[must_use]
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |it: &ExtendedManifest| {
-        let program = it.node_program.as_ref().map(|it| format!("{} (SHA-256 {:.12})", it.name, it.sha256));
+        let program = it
+            .node_program
+            .as_ref()
+            .map(|it| format!("{} (SHA-256 {:.12})", it.name, it.sha256));
         let backend = it.awaited.as_ref().map(|_| "--await-nodes".to_owned());
         let it = &it.manifest;
         let backend = backend.unwrap_or_else(|| it.backend.to_string());
         let program = program.unwrap_or_else(|| "hearsay-node".to_owned());
-        [it.seed.to_string(), backend, it.version.clone(), it.commit.clone(), program]
+        [
+            it.seed.to_string(),
+            backend,
+            it.version.clone(),
+            it.commit.clone(),
+            program,
+        ]
     };
 
     let plan = |it: &ExtendedManifest| {
@@ -91,7 +112,10 @@ fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<Stri
     match (found, wanted) {
         _ if found == wanted => {}
         (Value::Object(ours), Value::Object(theirs)) => {
-            for name in ours.keys().chain(theirs.keys().filter(|name| !ours.contains_key(*name))) {
+            for name in ours
+                .keys()
+                .chain(theirs.keys().filter(|name| !ours.contains_key(*name)))
+            {
                 differing_keys(&format!("{path}.{name}"), &found[name], &wanted[name], keys);
             }
         }

@@ -58,15 +58,27 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
     let mut problems = Vec::new();
 
     for path in paths {
-        let log = if path.is_dir() { path.join(RECORDS) } else { path.clone() };
+        let log = if path.is_dir() {
+            path.join(RECORDS)
+        } else {
+            path.clone()
+        };
         let manifest = extended_manifest_of(&log)?;
         // A shell pattern such as `results/*` finds one part a second time, through the link `latest`.
         if !seen.insert(log.canonicalize().unwrap_or_else(|_| log.clone())) {
             continue;
         }
         match manifest.part {
-            Some(_) => sources.push(Source { name: path.clone(), log, manifest, runs: BTreeMap::new() }),
-            None => problems.push(format!("{} is a whole result, not a part: leave it out", path.display())),
+            Some(_) => sources.push(Source {
+                name: path.clone(),
+                log,
+                manifest,
+                runs: BTreeMap::new(),
+            }),
+            None => problems.push(format!(
+                "{} is a whole result, not a part: leave it out",
+                path.display()
+            )),
         }
     }
 
@@ -75,7 +87,10 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
     problems.extend(gaps(&sources));
 
     for source in &mut sources {
-        let io = |source_error| ReadError::Io { file: source.name.display().to_string(), source: source_error };
+        let io = |source_error| ReadError::Io {
+            file: source.name.display().to_string(),
+            source: source_error,
+        };
         source.runs = index(&source.log, io)?;
         problems.extend(source.unfinished().map_err(io)?);
     }
@@ -83,7 +98,11 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
     if sources.is_empty() && problems.is_empty() {
         problems.push("there are none: name the result folders of all parts".to_owned());
     }
-    if problems.is_empty() { Ok(sources) } else { Err(MergeError::Parts(problems)) }
+    if problems.is_empty() {
+        Ok(sources)
+    } else {
+        Err(MergeError::Parts(problems))
+    }
 }
 
 /// Keeps the parts of the sweep to which most of `sources` belong. Removes all other parts, and returns a message for
@@ -103,33 +122,54 @@ fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
 
     let foreign = |other: Source| {
         let why = other.differences(&sources[0]).join("; ");
-        format!("{} belongs to another sweep than {}: it has {why}", other.name.display(), sources[0].name.display())
+        format!(
+            "{} belongs to another sweep than {}: it has {why}",
+            other.name.display(),
+            sources[0].name.display()
+        )
     };
     sweeps.flatten().map(foreign).collect()
 }
 
 /// Returns messages about the parts that are missing or given twice. `sources` must be sorted by part.
 fn gaps(sources: &[Source]) -> Vec<String> {
-    let Some(count) = sources.first().map(|source| source.part().count()) else { return Vec::new() };
-    let twice = sources.windows(2).filter(|pair| pair[0].part() == pair[1].part()).map(|pair| {
-        let [one, other] = [&pair[0], &pair[1]].map(|source| source.name.display());
-        format!("part {} is there twice, as {one} and {other}: leave one out", pair[0].part())
-    });
+    let Some(count) = sources.first().map(|source| source.part().count()) else {
+        return Vec::new();
+    };
+    let twice = sources
+        .windows(2)
+        .filter(|pair| pair[0].part() == pair[1].part())
+        .map(|pair| {
+            let [one, other] = [&pair[0], &pair[1]].map(|source| source.name.display());
+            format!(
+                "part {} is there twice, as {one} and {other}: leave one out",
+                pair[0].part()
+            )
+        });
 
     // Pair each part number with the next, with 0 and `count + 1` as the outer bounds.
     let numbers = || sources.iter().map(|source| u64::from(source.part().number()));
-    let holes = [0].into_iter().chain(numbers()).zip(numbers().chain([u64::from(count) + 1]));
+    let holes = [0]
+        .into_iter()
+        .chain(numbers())
+        .zip(numbers().chain([u64::from(count) + 1]));
     // The missing numbers are written as `sbatch --array` takes them, such as `3,5-7`.
     let missing: Vec<String> = holes
         .filter(|(before, after)| before + 1 < *after)
-        .map(
-            |(before, after)| {
-                if before + 2 == after { (before + 1).to_string() } else { format!("{}-{}", before + 1, after - 1) }
-            },
-        )
+        .map(|(before, after)| {
+            if before + 2 == after {
+                (before + 1).to_string()
+            } else {
+                format!("{}-{}", before + 1, after - 1)
+            }
+        })
         .collect();
-    let missing = (!missing.is_empty())
-        .then(|| format!("missing parts: {} of {count}; run each with --part N/{count}", missing.join(",")));
+    let missing = (!missing.is_empty()).then(|| {
+        format!(
+            "missing parts: {} of {count}; run each with --part N/{count}",
+            missing.join(",")
+        )
+    });
 
     twice.chain(missing).collect()
 }
@@ -144,7 +184,11 @@ fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32
 
     for line in 2.. {
         buffer.clear();
-        let len = input.by_ref().take(LINE_LENGTH_MAX as u64).read_until(b'\n', &mut buffer).map_err(&io)?;
+        let len = input
+            .by_ref()
+            .take(LINE_LENGTH_MAX as u64)
+            .read_until(b'\n', &mut buffer)
+            .map_err(&io)?;
         if buffer.last() != Some(&b'\n') {
             break;
         }
@@ -196,16 +240,23 @@ impl Source {
         let manifest = &self.manifest.manifest;
         let name = self.name.display();
         let wanted = self.manifest.runs();
-        let done = wanted.iter().filter(|run| self.runs.get(&run.index).is_some_and(|it| it.is_complete)).count();
+        let done = wanted
+            .iter()
+            .filter(|run| self.runs.get(&run.index).is_some_and(|it| it.is_complete))
+            .count();
         if done < wanted.len() || (manifest.backend == Backend::Sim && manifest.trace_hash.is_none()) {
             let runs = format!("{done} of its {} runs are complete", wanted.len());
-            return Ok(Some(format!("part {} is unfinished, {runs}: continue it with --resume {name}", self.part())));
+            return Ok(Some(format!(
+                "part {} is unfinished, {runs}: continue it with --resume {name}",
+                self.part()
+            )));
         }
 
         Ok(match &manifest.trace_hash {
-            Some(hash) if *hash != trace::hash_of(&self.log)?.0 => {
-                Some(format!("the records of {name} do not have their hash: copy or run part {} again", self.part()))
-            }
+            Some(hash) if *hash != trace::hash_of(&self.log)?.0 => Some(format!(
+                "the records of {name} do not have their hash: copy or run part {} again",
+                self.part()
+            )),
             _ => None,
         })
     }

@@ -34,15 +34,23 @@ fn run() -> bool {
         };
         Node::new(at(0), config.clone(), &setup)
     };
-    let (Ok(mut one), Ok(mut two)) = (new(1), new(2)) else { return false };
+    let (Ok(mut one), Ok(mut two)) = (new(1), new(2)) else {
+        return false;
+    };
 
-    let joined = two.handle(at(1), Input::Command(Command::Join { seeds: vec![1] })).is_ok();
+    let joined = two
+        .handle(at(1), Input::Command(Command::Join { seeds: vec![1] }))
+        .is_ok();
     let started = one.handle(at(1), Input::Command(Command::event(b"proof"))).is_ok();
 
     let mut buffer = [0; 1400];
     for now in 2..3_000 {
         for turn in 0..2 {
-            let (from, to) = if turn == 0 { (&mut one, &mut two) } else { (&mut two, &mut one) };
+            let (from, to) = if turn == 0 {
+                (&mut one, &mut two)
+            } else {
+                (&mut two, &mut one)
+            };
             let _ = from.handle(at(now), Input::Timeout);
             while let Some(transmit) = from.poll_transmit(at(now), &mut buffer) {
                 let bytes = &buffer[..transmit.len];
@@ -118,7 +126,10 @@ unsafe impl GlobalAlloc for Bump {
 }
 
 #[global_allocator]
-static ALLOCATOR: Bump = Bump { block: UnsafeCell::new([0; HEAP]), used: AtomicUsize::new(0) };
+static ALLOCATOR: Bump = Bump {
+    block: UnsafeCell::new([0; HEAP]),
+    used: AtomicUsize::new(0),
+};
 
 /// Copies `len` bytes. `core` calls this and the following memory functions of the C library, which is not linked here.
 ///

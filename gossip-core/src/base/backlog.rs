@@ -97,7 +97,9 @@ impl Backlog {
     pub(crate) fn insert_sent(&mut self, slot: u32, transmissions: u8) {
         if self.entries > 2 * self.len() + OUTDATED_MAX {
             let tickets = &self.tickets;
-            self.queues.iter_mut().for_each(|queue| queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket)));
+            self.queues
+                .iter_mut()
+                .for_each(|queue| queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket)));
             self.entries = self.len();
         }
 
@@ -152,7 +154,9 @@ impl Backlog {
             let mut ended = false;
 
             for _ in 0..count {
-                let Some(entry) = self.queues[sent].pop_front() else { break };
+                let Some(entry) = self.queues[sent].pop_front() else {
+                    break;
+                };
                 let (slot, ticket) = entry;
                 if self.tickets.get(&slot) != Some(&ticket) {
                     self.entries -= 1;
@@ -186,7 +190,10 @@ impl Backlog {
             }
 
             // Skipped items return to the front of their queue, in their original order.
-            skipped[first_skip..skips].iter().rev().for_each(|&entry| self.queues[sent].push_front(entry));
+            skipped[first_skip..skips]
+                .iter()
+                .rev()
+                .for_each(|&entry| self.queues[sent].push_front(entry));
 
             if ended {
                 return;

@@ -37,7 +37,11 @@ impl<const DOUBLINGS: u8> Backoff<DOUBLINGS> {
 
     /// Returns the wait that follows the last allowed action.
     fn wait(&self, unit: Duration) -> Duration {
-        if self.allowed < FREE { Duration::ZERO } else { unit.saturating_mul(1 << (self.allowed - FREE)) }
+        if self.allowed < FREE {
+            Duration::ZERO
+        } else {
+            unit.saturating_mul(1 << (self.allowed - FREE))
+        }
     }
 }
 
@@ -53,8 +57,13 @@ mod tests {
         let at = |second| Instant::from_millis(second * 1_000);
         let mut backoff = Backoff::<12>::default();
 
-        let allowed: Vec<u64> = (0..100).filter(|&second| backoff.allows(at(1_000 + second), unit)).collect();
+        let allowed: Vec<u64> = (0..100)
+            .filter(|&second| backoff.allows(at(1_000 + second), unit))
+            .collect();
         assert_eq!(allowed, [0, 1, 2, 3, 5, 9, 17, 33, 65]);
-        assert!(backoff.allows(at(2_000), unit) && backoff.allows(at(2_000), unit), "a quiet time resets it");
+        assert!(
+            backoff.allows(at(2_000), unit) && backoff.allows(at(2_000), unit),
+            "a quiet time resets it"
+        );
     }
 }

@@ -36,13 +36,21 @@ mod tests {
 
     #[test]
     fn log2_is_right_to_four_digits() {
-        for (value, expected) in
-            [(1, 0.0), (2, 1.0), (3, 1.584_96), (11, 3.459_43), (1000, 9.965_78), (65_535, 15.999_98)]
-        {
+        for (value, expected) in [
+            (1, 0.0),
+            (2, 1.0),
+            (3, 1.584_96),
+            (11, 3.459_43),
+            (1000, 9.965_78),
+            (65_535, 15.999_98),
+        ] {
             let got = log2_fixed(value) as f64 / 65_536.0;
             assert!((got - expected).abs() < 1e-4, "log2 {value} = {got}");
         }
 
-        assert_eq!([digits(0), digits(1), digits(9), digits(10), digits(99), digits(100)], [1, 1, 1, 2, 2, 3]);
+        assert_eq!(
+            [digits(0), digits(1), digits(9), digits(10), digits(99), digits(100)],
+            [1, 1, 1, 2, 2, 3]
+        );
     }
 }

@@ -26,7 +26,11 @@ impl Permutation {
         let bits = 32 - len.saturating_sub(1).leading_zeros();
         let half_bits = bits.div_ceil(2).max(1);
         let (a, b) = (rng.next_u64(), rng.next_u64());
-        Self { len, half_bits, keys: [a as u32, (a >> 32) as u32, b as u32, (b >> 32) as u32] }
+        Self {
+            len,
+            half_bits,
+            keys: [a as u32, (a >> 32) as u32, b as u32, (b >> 32) as u32],
+        }
     }
 
     pub(crate) fn len(&self) -> u32 {

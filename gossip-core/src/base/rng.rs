@@ -47,7 +47,10 @@ mod tests {
         }
 
         // 20.5 is the 99.9 % quantile of the chi-square distribution with 5 degrees of freedom.
-        let chi2: f64 = counts.iter().map(|&c| (f64::from(c) - 10_000.0).powi(2) / 10_000.0).sum();
+        let chi2: f64 = counts
+            .iter()
+            .map(|&c| (f64::from(c) - 10_000.0).powi(2) / 10_000.0)
+            .sum();
         assert!(chi2 < 20.5, "chi² = {chi2}, counts {counts:?}");
     }
 }

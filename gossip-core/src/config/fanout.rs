@@ -112,8 +112,18 @@ mod tests {
     /// The expected values were computed from the formula with another program.
     #[test]
     fn the_growing_fanout_is_that_of_the_formula() {
-        let table =
-            [(1, 1), (4, 1), (5, 2), (64, 2), (65, 3), (450, 3), (451, 4), (1_967, 4), (10_000, 6), (1_000_000, 12)];
+        let table = [
+            (1, 1),
+            (4, 1),
+            (5, 2),
+            (64, 2),
+            (65, 3),
+            (450, 3),
+            (451, 4),
+            (1_967, 4),
+            (10_000, 6),
+            (1_000_000, 12),
+        ];
         for (members, calls) in table {
             assert_eq!(Fanout::Growing.calls(&0_u16, members), calls, "{members} members");
         }
@@ -122,9 +132,17 @@ mod tests {
 
     #[test]
     fn the_logarithmic_fanout_is_one_more_than_the_logarithm() {
-        for (members, calls) in
-            [(0, 1), (1, 1), (2, 2), (7, 3), (8, 4), (100, 6), (150, 7), (1_000, 8), (1_000_000, 15)]
-        {
+        for (members, calls) in [
+            (0, 1),
+            (1, 1),
+            (2, 2),
+            (7, 3),
+            (8, 4),
+            (100, 6),
+            (150, 7),
+            (1_000, 8),
+            (1_000_000, 15),
+        ] {
             assert_eq!(Fanout::Logarithmic.calls(&0_u16, members), calls, "{members} members");
         }
         assert_eq!(Fanout::Logarithmic.calls_max(u32::MAX), 24);
@@ -144,7 +162,10 @@ mod tests {
         assert!(fanouts.iter().all(|calls| calls.is_power_of_two()));
         assert_eq!(law.calls(&7_u16, 1_000_000), fanouts[7]);
 
-        assert!((0..60_000_u16).all(|local| law.calls(&local, 1_000) <= 100), "1000^(1/1.5) is 100");
+        assert!(
+            (0..60_000_u16).all(|local| law.calls(&local, 1_000) <= 100),
+            "1000^(1/1.5) is 100"
+        );
         assert_eq!((law.calls_max(1_000), law.calls_max(10_000)), (99, 464));
     }
 
@@ -160,7 +181,11 @@ mod tests {
             assert!(valid.is_valid(), "{valid:?}");
         }
 
-        for nonsense in [Fanout::Fixed(0), Fanout::Fixed(65), Fanout::HeavyTail { beta_hundredths: 149 }] {
+        for nonsense in [
+            Fanout::Fixed(0),
+            Fanout::Fixed(65),
+            Fanout::HeavyTail { beta_hundredths: 149 },
+        ] {
             assert!(!nonsense.is_valid(), "{nonsense:?}");
         }
     }

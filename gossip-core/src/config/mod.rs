@@ -278,12 +278,28 @@ impl Config {
             )?;
         }
         let sync = (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(&self.sync_interval);
-        rule(sync || self.sync_interval.is_zero(), "sync_interval", "must be 1 ms to 1 day, or 0 for no anti-entropy")?;
+        rule(
+            sync || self.sync_interval.is_zero(),
+            "sync_interval",
+            "must be 1 ms to 1 day, or 0 for no anti-entropy",
+        )?;
 
-        rule(self.probe_timeout < self.probe_interval, "probe_timeout", "must be less than probe_interval")?;
-        rule(self.probe_timeout_min <= self.probe_timeout, "probe_timeout_min", "must be at most probe_timeout")?;
+        rule(
+            self.probe_timeout < self.probe_interval,
+            "probe_timeout",
+            "must be less than probe_interval",
+        )?;
+        rule(
+            self.probe_timeout_min <= self.probe_timeout,
+            "probe_timeout_min",
+            "must be at most probe_timeout",
+        )?;
 
-        rule(self.fanout.is_valid(), "fanout", "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10")?;
+        rule(
+            self.fanout.is_valid(),
+            "fanout",
+            "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10",
+        )?;
         for (name, value) in [
             ("retransmit_multiplier", self.retransmit_multiplier),
             ("suspicion_multiplier", self.suspicion_multiplier),
@@ -292,9 +308,17 @@ impl Config {
             rule((1..=64).contains(&value), name, "must be 1 to 64")?;
         }
 
-        rule(usize::from(self.indirect_probes) <= HELPERS_MAX, "indirect_probes", "must be 0 to 8")?;
+        rule(
+            usize::from(self.indirect_probes) <= HELPERS_MAX,
+            "indirect_probes",
+            "must be 0 to 8",
+        )?;
         rule((1..=16).contains(&self.probe_pings), "probe_pings", "must be 1 to 16")?;
-        rule(usize::from(self.suspicion_confirmations) < ACCUSERS_MAX, "suspicion_confirmations", "must be 0 to 8")?;
+        rule(
+            usize::from(self.suspicion_confirmations) < ACCUSERS_MAX,
+            "suspicion_confirmations",
+            "must be 0 to 8",
+        )?;
 
         self.check_bounds()
     }
@@ -302,7 +326,11 @@ impl Config {
     /// Returns the time for which an event counts as recent: `sync_interval`, or ten gossip intervals if anti-entropy
     /// is off.
     pub(crate) fn recent_span(&self) -> Duration {
-        if self.sync_interval.is_zero() { self.gossip_interval * 10 } else { self.sync_interval }
+        if self.sync_interval.is_zero() {
+            self.gossip_interval * 10
+        } else {
+            self.sync_interval
+        }
     }
 
     /// Returns the minimum time before a message is repeated: G of RFC 6298.
@@ -312,22 +340,62 @@ impl Config {
 
     /// Checks the settings that limit sizes, counts and rates.
     fn check_bounds(&self) -> Result<(), ConfigError> {
-        rule((2..=1 << 24).contains(&self.members_max), "members_max", "must be 2 to 16,777,216")?;
-        rule((1..=1 << 20).contains(&self.events_max), "events_max", "must be 1 to 1,048,576")?;
+        rule(
+            (2..=1 << 24).contains(&self.members_max),
+            "members_max",
+            "must be 2 to 16,777,216",
+        )?;
+        rule(
+            (1..=1 << 20).contains(&self.events_max),
+            "events_max",
+            "must be 1 to 1,048,576",
+        )?;
         rule(self.changes_max <= 1 << 20, "changes_max", "must be at most 1,048,576")?;
 
-        rule(self.event_ids_max >= self.events_max, "event_ids_max", "must be at least events_max")?;
-        rule(self.event_ids_max <= 1 << 24, "event_ids_max", "must be at most 16,777,216")?;
+        rule(
+            self.event_ids_max >= self.events_max,
+            "event_ids_max",
+            "must be at least events_max",
+        )?;
+        rule(
+            self.event_ids_max <= 1 << 24,
+            "event_ids_max",
+            "must be at most 16,777,216",
+        )?;
 
-        rule((1..=1024).contains(&self.queries_max), "queries_max", "must be 1 to 1,024")?;
+        rule(
+            (1..=1024).contains(&self.queries_max),
+            "queries_max",
+            "must be 1 to 1,024",
+        )?;
         let answers = (1..=1_000_000).contains(&self.answers_per_second_max);
         rule(answers, "answers_per_second_max", "must be 1 to 1,000,000")?;
 
-        rule((1..=1 << 20).contains(&self.outbox_max), "outbox_max", "must be 1 to 1,048,576")?;
-        rule(self.datagrams_per_second_max <= 1_000_000, "datagrams_per_second_max", "must be at most 1,000,000")?;
-        rule((512..=65_000).contains(&self.datagram_max), "datagram_max", "must be 512 to 65,000 bytes")?;
-        rule(self.coordinates_max <= 1 << 24, "coordinates_max", "must be at most 16,777,216")?;
-        rule(self.metadata_max <= METADATA_MAX, "metadata_max", "must be at most 256 bytes")
+        rule(
+            (1..=1 << 20).contains(&self.outbox_max),
+            "outbox_max",
+            "must be 1 to 1,048,576",
+        )?;
+        rule(
+            self.datagrams_per_second_max <= 1_000_000,
+            "datagrams_per_second_max",
+            "must be at most 1,000,000",
+        )?;
+        rule(
+            (512..=65_000).contains(&self.datagram_max),
+            "datagram_max",
+            "must be 512 to 65,000 bytes",
+        )?;
+        rule(
+            self.coordinates_max <= 1 << 24,
+            "coordinates_max",
+            "must be at most 16,777,216",
+        )?;
+        rule(
+            self.metadata_max <= METADATA_MAX,
+            "metadata_max",
+            "must be at most 256 bytes",
+        )
     }
 }
 
@@ -361,5 +429,7 @@ impl core::error::Error for ConfigError {}
 #[must_use]
 pub fn event_payload_max<A: Address>(config: &Config) -> usize {
     let headers = wire::SEALED_HEADER_LEN + wire::TAG_LEN + wire::message_max::<A>();
-    config.datagram_max.saturating_sub(headers + wire::notice_max::<A>() + wire::rumor_overhead_max::<A>())
+    config
+        .datagram_max
+        .saturating_sub(headers + wire::notice_max::<A>() + wire::rumor_overhead_max::<A>())
 }

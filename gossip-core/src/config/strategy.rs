@@ -19,7 +19,10 @@ use super::{Config, Fanout};
 /// Under every strategy, events also travel on probes and on messages between applications, and anti-entropy finds the
 /// events that a node missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[cfg_attr(any(feature = "protocol", feature = "typed"), derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(
+    any(feature = "protocol", feature = "typed"),
+    derive(serde::Serialize, serde::Deserialize)
+)]
 #[cfg_attr(any(feature = "protocol", feature = "typed"), serde(rename_all = "kebab-case"))]
 pub enum Strategy {
     /// A node with news calls random members in each round.
@@ -59,7 +62,12 @@ impl Strategy {
             Self::PushPull => (None, true, true, false),
             Self::Eager => (None, true, true, true),
         };
-        Rules { calls_without_news, asks_for_answer, calls_carry_events, forwards_at_once }
+        Rules {
+            calls_without_news,
+            asks_for_answer,
+            calls_carry_events,
+            forwards_at_once,
+        }
     }
 }
 

@@ -64,7 +64,14 @@ pub(crate) struct Ledger {
 
 impl<A: Address> Ledgers<A> {
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { ledgers: BTreeMap::new(), ranges: 0, complete_since: now, next_sweep: now, period: now, active: [0; 2] }
+        Self {
+            ledgers: BTreeMap::new(),
+            ranges: 0,
+            complete_since: now,
+            next_sweep: now,
+            period: now,
+            active: [0; 2],
+        }
     }
 
     /// Returns the time for which the ledgers have been complete. This is the node's uptime, unless a ledger was
@@ -126,7 +133,10 @@ impl<A: Address> Ledgers<A> {
 
         let mut latest: BTreeMap<A, Instant> = BTreeMap::new();
         for (&(origin, _), ledger) in &mut self.ledgers {
-            latest.entry(origin).and_modify(|used| *used = ledger.used.max(*used)).or_insert(ledger.used);
+            latest
+                .entry(origin)
+                .and_modify(|used| *used = ledger.used.max(*used))
+                .or_insert(ledger.used);
             ledger.expire(now, config);
             if ledger.missed > 0 {
                 missed.push((origin, core::mem::take(&mut ledger.missed)));
@@ -148,7 +158,16 @@ impl<A: Address> Ledgers<A> {
 impl Ledger {
     fn new(now: Instant) -> Self {
         let settled = Ranges::default();
-        Self { settled, owed: None, young: None, floor: 0, expiry: None, used: now, last_event: None, missed: 0 }
+        Self {
+            settled,
+            owed: None,
+            young: None,
+            floor: 0,
+            expiry: None,
+            used: now,
+            last_event: None,
+            missed: 0,
+        }
     }
 
     /// Returns the number of ranges after the first, which count against `RANGES_MAX`.

@@ -77,7 +77,13 @@ impl Log {
         let (life, number) = split(sequence);
         let follows = (life, number) == (self.life, self.end());
         if !follows {
-            *self = Self { life, floor: number, confirmed: number, handed_over: number, ..Self::default() };
+            *self = Self {
+                life,
+                floor: number,
+                confirmed: number,
+                handed_over: number,
+                ..Self::default()
+            };
         }
 
         let (events, bytes) = &mut self.unconfirmed[entry.attributes.priority as usize];
@@ -134,7 +140,10 @@ impl Log {
     /// Returns the number of the first event that was started at `time` or later. If that event has left the log, the
     /// result may be the number of a later event.
     pub(crate) fn first_since(&self, time: Instant) -> u64 {
-        self.timeline.first_since(time).unwrap_or(u64::MAX).min(self.first_held_since(time))
+        self.timeline
+            .first_since(time)
+            .unwrap_or(u64::MAX)
+            .min(self.first_held_since(time))
     }
 
     /// Like `first_since`, but considers only the events that are still in the log.
@@ -144,7 +153,9 @@ impl Log {
 
     /// Returns an event in the form in which it is sent, together with its stamp, or `None` if it is not in the log.
     pub(crate) fn get<A>(&self, now: Instant, origin: A, number: u64) -> Option<Stamped<'_, A>> {
-        let entry = self.entries.get(usize::try_from(number.checked_sub(self.floor)?).ok()?)?;
+        let entry = self
+            .entries
+            .get(usize::try_from(number.checked_sub(self.floor)?).ok()?)?;
         let rumor = Rumor {
             origin,
             sequence: self.sequence(number),

@@ -34,7 +34,9 @@ impl Ranges {
         let end = self.0.partition_point(|range| range.start <= new.end);
         let touched = &self.0[first..end];
         let known: u64 = touched.iter().map(|range| range.end - range.start).sum();
-        let merged = touched.iter().fold(new, |all, range| all.start.min(range.start)..all.end.max(range.end));
+        let merged = touched
+            .iter()
+            .fold(new, |all, range| all.start.min(range.start)..all.end.max(range.end));
         let added = merged.end - merged.start - known;
 
         self.0.splice(first..end, [merged]);
@@ -48,7 +50,10 @@ impl Ranges {
     /// Returns the parts of a range that are not in the set.
     pub(super) fn holes(&self, Range { mut start, end }: Range<u64>) -> impl Iterator<Item = Range<u64>> + '_ {
         let first = self.0.partition_point(|range| range.end <= start);
-        let inside = self.0[first..].iter().take_while(move |range| range.start < end).cloned();
+        let inside = self.0[first..]
+            .iter()
+            .take_while(move |range| range.start < end)
+            .cloned();
         inside
             // The empty range at the end produces the hole after the last stored range.
             .chain(core::iter::once(end..end))
@@ -75,10 +80,18 @@ mod tests {
             for _ in 0..40 {
                 let start = draw(100);
                 let new = start..start + draw(6);
-                assert_eq!(ranges.insert(new.clone()), new.filter(|&number| set.insert(number)).count() as u64);
+                assert_eq!(
+                    ranges.insert(new.clone()),
+                    new.filter(|&number| set.insert(number)).count() as u64
+                );
 
                 let asked = draw(110)..draw(110);
-                assert!(ranges.holes(asked.clone()).flatten().eq(asked.filter(|number| !set.contains(number))));
+                assert!(
+                    ranges
+                        .holes(asked.clone())
+                        .flatten()
+                        .eq(asked.filter(|number| !set.contains(number)))
+                );
 
                 assert!(ranges.0.windows(2).all(|pair| pair[0].end < pair[1].start));
             }

@@ -53,7 +53,9 @@ impl Timeline {
 
     /// Returns the number of the first event that is known to have started at `time` or later.
     pub(super) fn first_since(&self, time: Instant) -> Option<u64> {
-        self.runs.get(self.runs.partition_point(|run| run.from < time)).map(|run| run.first)
+        self.runs
+            .get(self.runs.partition_point(|run| run.from < time))
+            .map(|run| run.first)
     }
 }
 
@@ -70,7 +72,10 @@ mod tests {
         assert!(timeline.runs.len() < 2_000, "{}", timeline.runs.len());
         for number in (0..EVENTS).step_by(997) {
             let first = timeline.first_since(Instant::from_millis(number * 10)).unwrap();
-            assert!((number..=number + (EVENTS - number) / 64).contains(&first), "{first} for {number}");
+            assert!(
+                (number..=number + (EVENTS - number) / 64).contains(&first),
+                "{first} for {number}"
+            );
         }
     }
 }

@@ -65,7 +65,10 @@ impl<A> IndirectProbe<A> {
 
     /// Returns the time of the next action.
     pub(crate) fn deadline(&self) -> Instant {
-        [self.retry, self.nack, self.verdict].into_iter().flatten().fold(self.expires, Instant::min)
+        [self.retry, self.nack, self.verdict]
+            .into_iter()
+            .flatten()
+            .fold(self.expires, Instant::min)
     }
 
     /// Returns an action that is due, and schedules what follows it.
@@ -112,10 +115,22 @@ mod tests {
 
         while actions.last().is_none_or(|(_, action)| *action != Action::Forget) {
             let now = probe.deadline();
-            actions.extend(probe.take_due(now, &config).map(|action| (now.as_nanos() / 1_000_000, action)));
+            actions.extend(
+                probe
+                    .take_due(now, &config)
+                    .map(|action| (now.as_nanos() / 1_000_000, action)),
+            );
         }
 
-        assert_eq!(actions[..4], [(125, Action::Ping), (250, Action::Ping), (375, Action::Ping), (400, Action::Nack)]);
+        assert_eq!(
+            actions[..4],
+            [
+                (125, Action::Ping),
+                (250, Action::Ping),
+                (375, Action::Ping),
+                (400, Action::Nack)
+            ]
+        );
         assert_eq!(actions[8..], [(1_000, Action::Fail), (2_000, Action::Forget)]);
         assert!(probe.has_failed());
     }

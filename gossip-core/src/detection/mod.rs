@@ -69,7 +69,10 @@ impl<A: Copy + Eq> Detector<A> {
     pub(crate) fn start_probe(&mut self, now: Instant, target: Slot, addr: A, config: &Config) -> (u32, ProbeTimeouts) {
         let Config { probe_timeout, probe_pings, .. } = *config;
         let least = config.retransmission_min();
-        let rto = self.round_trips.retransmission_timeout(target, least).filter(|_| measures(config));
+        let rto = self
+            .round_trips
+            .retransmission_timeout(target, least)
+            .filter(|_| measures(config));
         let rto = rto.map(|rto| self.awareness.scale(rto));
         let timeouts = ProbeTimeouts::new(self.awareness.scale(probe_timeout), probe_pings, rto);
 

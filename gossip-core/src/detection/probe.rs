@@ -141,7 +141,9 @@ impl<A: Copy + Eq> Probe<A> {
 
     /// Returns the index of a member in `helpers`, or `None` if it was not asked.
     fn place(&self, helper: Slot) -> Option<usize> {
-        self.helpers[..usize::from(self.asked)].iter().position(|&asked| asked == helper)
+        self.helpers[..usize::from(self.asked)]
+            .iter()
+            .position(|&asked| asked == helper)
     }
 
     /// Returns the index of the ping with this sequence number, counted from 0, or `None` if this probe sent no such
@@ -186,7 +188,11 @@ mod tests {
 
     #[test]
     fn hand_worked_timeouts() {
-        let timeouts = |first, repeat, help| ProbeTimeouts { first: MS(first), repeat: MS(repeat), help: MS(help) };
+        let timeouts = |first, repeat, help| ProbeTimeouts {
+            first: MS(first),
+            repeat: MS(repeat),
+            help: MS(help),
+        };
         let new = |rto: Option<u64>| ProbeTimeouts::new(MS(500), 4, rto.map(MS));
 
         assert_eq!(new(None), timeouts(125, 125, 500), "nothing known: as configured");
@@ -204,11 +210,22 @@ mod tests {
         let mut probe = new();
         let numbers = [125, 250, 375].map(|ms| probe.repeat(at(ms)).unwrap());
         assert_eq!(numbers, [SEQUENCES - 1, 0, 1], "the numbers begin again");
-        assert!([SEQUENCES - 2, SEQUENCES - 1, 0, 1].iter().all(|&seq| probe.expects(seq)));
-        assert!(![SEQUENCES - 3, 2, SEQUENCES, u32::MAX].iter().any(|&seq| probe.expects(seq)));
+        assert!(
+            [SEQUENCES - 2, SEQUENCES - 1, 0, 1]
+                .iter()
+                .all(|&seq| probe.expects(seq))
+        );
+        assert!(
+            ![SEQUENCES - 3, 2, SEQUENCES, u32::MAX]
+                .iter()
+                .any(|&seq| probe.expects(seq))
+        );
 
         probe.ask(5);
-        assert!(probe.asked(5) && !probe.asked(6) && !probe.asked(0), "only helpers can pass on an answer");
+        assert!(
+            probe.asked(5) && !probe.asked(6) && !probe.asked(0),
+            "only helpers can pass on an answer"
+        );
         [5, 5, 6].iter().for_each(|&helper| probe.on_nack(helper));
         assert_eq!((probe.helpers(), probe.nacks()), (1, 1));
 
@@ -219,6 +236,9 @@ mod tests {
         let mut probe = new();
         let last = probe.repeat(at(125)).unwrap();
         assert_eq!(probe.measure(last, at(130)), Some(MS(5)));
-        assert_eq!(core::iter::from_fn(|| probe.repeat(at(131))).count() as u32, PINGS_MAX - 2);
+        assert_eq!(
+            core::iter::from_fn(|| probe.repeat(at(131))).count() as u32,
+            PINGS_MAX - 2
+        );
     }
 }

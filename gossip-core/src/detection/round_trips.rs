@@ -44,7 +44,10 @@ impl RoundTrips {
         }
 
         let known = &mut self.0[slot as usize];
-        let sample = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX).div_ceil(UNIT).clamp(1, u16::MAX.into()) as u16;
+        let sample = u64::try_from(rtt.as_micros())
+            .unwrap_or(u64::MAX)
+            .div_ceil(UNIT)
+            .clamp(1, u16::MAX.into()) as u16;
         *known = if known.srtt == 0 {
             RoundTrip { srtt: sample, rttvar: sample.div_ceil(2) }
         } else {
@@ -95,12 +98,18 @@ mod tests {
     #[test]
     fn hand_worked_estimates() {
         let mut trips = RoundTrips::default();
-        assert_eq!((trips.smoothed(3), trips.retransmission_timeout(3, MS(1))), (None, None));
+        assert_eq!(
+            (trips.smoothed(3), trips.retransmission_timeout(3, MS(1))),
+            (None, None)
+        );
 
         // R = 100: SRTT 100, RTTVAR 50, RTO 300. R = 140: RTTVAR 47.5, SRTT 105, RTO 295.
         trips.sample(3, MS(100));
         let near = |got: Duration, expected: f64| {
-            assert!((got.as_secs_f64() * 1e3 - expected).abs() < 0.5, "{got:?}, expected {expected} ms");
+            assert!(
+                (got.as_secs_f64() * 1e3 - expected).abs() < 0.5,
+                "{got:?}, expected {expected} ms"
+            );
         };
         near(trips.smoothed(3).unwrap(), 100.0);
         near(trips.retransmission_timeout(3, MS(1)).unwrap(), 300.0);

@@ -46,8 +46,13 @@ impl<A: Address> Suspicion<A> {
     pub(crate) fn new(now: Instant, accuser: A, members: u32, config: &Config) -> Self {
         // The accuser and the suspect cannot confirm.
         let possible = members.saturating_sub(2).min(u32::from(config.suspicion_confirmations));
-        let min = scaled(config.probe_interval.saturating_mul(u32::from(config.suspicion_multiplier)), members)
-            .max(config.suspicion_min);
+        let min = scaled(
+            config
+                .probe_interval
+                .saturating_mul(u32::from(config.suspicion_multiplier)),
+            members,
+        )
+        .max(config.suspicion_min);
 
         Self {
             started: now,
@@ -155,7 +160,12 @@ fn timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duratio
 /// Returns `span` · max(1, log10 `members`).
 fn scaled(span: Duration, members: u32) -> Duration {
     let factor = (log2_fixed(members.max(1)) * 65_536 / LOG2_10).max(65_536);
-    Duration::from_micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX).saturating_mul(factor) / 65_536)
+    Duration::from_micros(
+        u64::try_from(span.as_micros())
+            .unwrap_or(u64::MAX)
+            .saturating_mul(factor)
+            / 65_536,
+    )
 }
 
 #[cfg(test)]
@@ -168,7 +178,10 @@ mod tests {
     fn hand_worked_timeouts() {
         // α = 4, β = 3, T′ = 1 s: N = 100 gives min 8 s and max 24 s; with K = 3 the log2 steps are 0, ½, 0.79, 1.
         let within = |got: Duration, expected: f64| {
-            assert!((got.as_secs_f64() - expected).abs() < 0.02, "{got:?}, expected {expected} s");
+            assert!(
+                (got.as_secs_f64() - expected).abs() < 0.02,
+                "{got:?}, expected {expected} s"
+            );
         };
 
         within(timeout(0, 3, S(8), S(24)), 24.0);
@@ -223,6 +236,9 @@ mod tests {
     #[test]
     fn two_nodes_cannot_wait_for_confirmations() {
         let config = Config::lan();
-        assert_eq!(Suspicion::<u16>::new(Instant::ZERO, 1, 2, &config).deadline(), Instant::ZERO + S(3));
+        assert_eq!(
+            Suspicion::<u16>::new(Instant::ZERO, 1, 2, &config).deadline(),
+            Instant::ZERO + S(3)
+        );
     }
 }

@@ -22,7 +22,10 @@ impl Cycle {
     /// Returns the next slot, which may have no member. `rows` is the size of the table.
     pub(crate) fn next(&mut self, rows: u32, rng: &mut Rng) -> Slot {
         if self.next == self.order.len() || rows > self.order.len() {
-            *self = Self { order: Permutation::new((rows + 1).next_power_of_two(), rng), next: 0 };
+            *self = Self {
+                order: Permutation::new((rows + 1).next_power_of_two(), rng),
+                next: 0,
+            };
         }
 
         self.next += 1;

@@ -68,7 +68,10 @@ impl<A: Address> MemberTable<A> {
 
 /// Returns the claim that a member is alive, with the incarnation capped at `INCARNATION_MAX`.
 fn alive(incarnation: u32) -> Claim {
-    Claim { incarnation: incarnation.min(INCARNATION_MAX), state: MemberState::Alive }
+    Claim {
+        incarnation: incarnation.min(INCARNATION_MAX),
+        state: MemberState::Alive,
+    }
 }
 
 /// Returns a member's initial metadata, with version 1, or `None` if they are empty.
@@ -107,8 +110,10 @@ impl<A: Address> Members<A> {
         hash_seed: u64,
         shared: Option<&MemberTable<A>>,
     ) -> Self {
-        let table =
-            shared.map_or_else(|| Arc::new(Table::new(FixedState::with_seed(hash_seed))), |table| table.0.clone());
+        let table = shared.map_or_else(
+            || Arc::new(Table::new(FixedState::with_seed(hash_seed))),
+            |table| table.0.clone(),
+        );
         let found = table.find(&local);
         let cycle = Cycle::NEW;
         let mut members = Self {
@@ -190,7 +195,11 @@ impl<A: Address> Members<A> {
     /// Like [`find`](Self::find), but faster if the address is that of the last sender, as it is for a response.
     #[inline(always)]
     pub(crate) fn find_receiver(&self, addr: &A) -> Option<Slot> {
-        if self.get(self.sender).is_some_and(|row| row.addr == *addr) { Some(self.sender) } else { self.find(addr) }
+        if self.get(self.sender).is_some_and(|row| row.addr == *addr) {
+            Some(self.sender)
+        } else {
+            self.find(addr)
+        }
     }
 
     pub(crate) fn get(&self, slot: Slot) -> Option<&Row<A>> {
@@ -293,7 +302,8 @@ impl<A: Address> Members<A> {
     pub(crate) fn keep_names(&mut self, wanted: bool) {
         self.names = wanted.then(|| {
             let mut names = NameIndex::new(FixedState::with_seed(self.hash_seed));
-            self.slots().for_each(|slot| names.replace(slot, &[], self.metadata(slot).bytes));
+            self.slots()
+                .for_each(|slot| names.replace(slot, &[], self.metadata(slot).bytes));
             names
         });
     }
@@ -345,7 +355,9 @@ impl<A: Address> Members<A> {
     /// Returns the live members other than this node in an order that depends on `random`.
     pub(crate) fn shuffled_peers(&self, random: u64) -> impl Iterator<Item = Slot> + '_ {
         let order = Permutation::new(self.table.rows(), &mut Rng::new(random));
-        (0..order.len()).map(move |position| order.at(position)).filter(|&slot| self.is_peer(slot))
+        (0..order.len())
+            .map(move |position| order.at(position))
+            .filter(|&slot| self.is_peer(slot))
     }
 
     /// Returns the next member to probe: round-robin in a random order (SWIM §4.3).

@@ -35,14 +35,18 @@ pub const fn is_same_process(before: u32, after: u32) -> bool {
 /// [`NAME_LEN_MAX`].
 #[must_use]
 pub fn with_name(name: &str, rest: &[u8]) -> Option<Vec<u8>> {
-    let len = u8::try_from(name.len()).ok().filter(|&len| (1..=NAME_LEN_MAX).contains(&usize::from(len)))?;
+    let len = u8::try_from(name.len())
+        .ok()
+        .filter(|&len| (1..=NAME_LEN_MAX).contains(&usize::from(len)))?;
     Some([&[len], name.as_bytes(), rest].concat())
 }
 
 /// Splits metadata into the name and the rest. Returns `None` if they do not begin with a name.
 #[must_use]
 pub fn split_name(metadata: &[u8]) -> Option<(&str, &[u8])> {
-    let (&len, rest) = metadata.split_first().filter(|(len, _)| (1..=NAME_LEN_MAX).contains(&usize::from(**len)))?;
+    let (&len, rest) = metadata
+        .split_first()
+        .filter(|(len, _)| (1..=NAME_LEN_MAX).contains(&usize::from(**len)))?;
     let (name, rest) = rest.split_at_checked(usize::from(len))?;
     Some((core::str::from_utf8(name).ok()?, rest))
 }

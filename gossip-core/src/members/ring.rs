@@ -22,7 +22,9 @@ impl Ring {
 
     /// Updates the cache after the member in slot `changed` was added, removed or changed its state.
     pub(super) fn update<A: Address>(&mut self, table: &Table<A>, me: Slot, changed: Slot) {
-        self.0 = self.0.and_then(|known| nearest(table, me, [known, changed].into_iter()));
+        self.0 = self
+            .0
+            .and_then(|known| nearest(table, me, [known, changed].into_iter()));
     }
 }
 
@@ -30,7 +32,9 @@ impl Ring {
 fn nearest<A: Address>(table: &Table<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
     let local = table.get(me)?.addr;
     let place = |slot| {
-        let row = table.get(slot).filter(|row| slot != me && row.state == MemberState::Alive)?;
+        let row = table
+            .get(slot)
+            .filter(|row| slot != me && row.state == MemberState::Alive)?;
         // `false` sorts first, so addresses above the local one come before those that wrap around.
         Some((row.addr < local, row.addr, slot))
     };

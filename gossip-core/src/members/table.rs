@@ -107,14 +107,19 @@ impl<A: Address> Table<A> {
     #[inline]
     pub(crate) fn metadata(&self, slot: Slot) -> Metadata<'_> {
         let own = self.metadata.get(&slot);
-        own.map_or(Metadata::default(), |(version, bytes)| Metadata { version: *version, bytes })
+        own.map_or(Metadata::default(), |(version, bytes)| Metadata {
+            version: *version,
+            bytes,
+        })
     }
 
     /// Returns the occupied slots from `start` on. The cost grows with the size of the table.
     pub(crate) fn slots_from(&self, start: Slot) -> impl Iterator<Item = Slot> + '_ {
         let rows = self.rows.get(start as usize..).unwrap_or_default();
         // The rows come first in the `zip`, because advancing `start..` would overflow if `start` is `Slot::MAX`.
-        rows.iter().zip(start..).filter_map(|(row, slot)| row.as_ref().map(|_| slot))
+        rows.iter()
+            .zip(start..)
+            .filter_map(|(row, slot)| row.as_ref().map(|_| slot))
     }
 
     /// Returns the item that represents a member in anti-entropy's digests and sketches, or `None` if the member is not
@@ -133,8 +138,12 @@ impl<A: Address> Table<A> {
         });
 
         // The row starts as `Left`, so that `set` below accounts for it as a member that was not live before.
-        self.rows[slot as usize] =
-            Some(Row { addr, incarnation: claim.incarnation, state: MemberState::Left, answers: 0 });
+        self.rows[slot as usize] = Some(Row {
+            addr,
+            incarnation: claim.incarnation,
+            state: MemberState::Left,
+            answers: 0,
+        });
 
         let Self { index, hasher, rows, .. } = self;
         let rehash = |&slot: &Slot| hash(hasher, &rows[slot as usize].as_ref().expect("a member").addr);
@@ -153,11 +162,18 @@ impl<A: Address> Table<A> {
         (row.incarnation, row.state) = (claim.incarnation, claim.state);
 
         let known = self.metadata(slot);
-        let item =
-            |claim: Claim, metadata| claim.state.is_live().then(|| member_item(identity, claim.incarnation, metadata));
+        let item = |claim: Claim, metadata| {
+            claim
+                .state
+                .is_live()
+                .then(|| member_item(identity, claim.incarnation, metadata))
+        };
         let before = item(old, known);
         let after = item(claim, metadata.unwrap_or(known));
-        before.into_iter().chain(after).for_each(|item| self.digests.toggle(item));
+        before
+            .into_iter()
+            .chain(after)
+            .for_each(|item| self.digests.toggle(item));
         self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
 
         match metadata {
@@ -173,10 +189,15 @@ impl<A: Address> Table<A> {
             self.digests.toggle(item);
         }
 
-        let Some(row) = self.rows[slot as usize].take() else { return };
+        let Some(row) = self.rows[slot as usize].take() else {
+            return;
+        };
         self.live -= u32::from(row.state.is_live());
         self.metadata.remove(&slot);
-        if let Ok(found) = self.index.find_entry(hash(&self.hasher, &row.addr), |&other| other == slot) {
+        if let Ok(found) = self
+            .index
+            .find_entry(hash(&self.hasher, &row.addr), |&other| other == slot)
+        {
             found.remove();
         }
 
@@ -204,9 +225,20 @@ impl<A: Address> Table<A> {
         }
 
         assert_eq!((self.len(), self.live), (self.index.len(), live));
-        assert!(self.free.iter().all(|&slot| slot < self.rows() && self.get(slot).is_none()));
-        assert!(self.rows.last().is_none_or(Option::is_some), "free rows at the end are dropped");
-        assert!(self.metadata.iter().all(|(&slot, (version, _))| *version > 0 && self.get(slot).is_some()));
+        assert!(
+            self.free
+                .iter()
+                .all(|&slot| slot < self.rows() && self.get(slot).is_none())
+        );
+        assert!(
+            self.rows.last().is_none_or(Option::is_some),
+            "free rows at the end are dropped"
+        );
+        assert!(
+            self.metadata
+                .iter()
+                .all(|(&slot, (version, _))| *version > 0 && self.get(slot).is_some())
+        );
         assert_eq!(self.digests, digests, "the digests are those of the live members");
     }
 }

@@ -70,7 +70,11 @@ fn a_shared_table_is_copied_by_the_first_node_that_learns_something_else() {
     assert!(Arc::ptr_eq(&five.table, &shared.0) && Arc::ptr_eq(&six.table, &shared.0));
     assert_eq!((five.local(), six.local(), six.peers()), (5, 6, 2));
 
-    five.set(five.find(&7).unwrap(), Claim { incarnation: 0, state: MemberState::Dead }, None);
+    five.set(
+        five.find(&7).unwrap(),
+        Claim { incarnation: 0, state: MemberState::Dead },
+        None,
+    );
     assert_eq!((five.live(), six.live()), (2, 3));
     six.check();
     five.check();
@@ -83,7 +87,11 @@ fn a_shared_table_is_copied_by_the_first_node_that_learns_something_else() {
     );
 
     let reborn = Members::new(6, 0, &[], 3, Some(&shared));
-    assert_eq!(reborn.metadata(reborn.me()), Metadata::default(), "a node knows itself better than the table");
+    assert_eq!(
+        reborn.metadata(reborn.me()),
+        Metadata::default(),
+        "a node knows itself better than the table"
+    );
 }
 
 #[test]
@@ -100,7 +108,10 @@ fn every_member_is_probed_once_in_a_cycle() {
 
     members.next_probe(&mut rng);
     let joined = members.insert(11, ALIVE, None);
-    assert!((0..21).any(|_| members.next_probe(&mut rng) == Some(joined)), "within two cycles");
+    assert!(
+        (0..21).any(|_| members.next_probe(&mut rng) == Some(joined)),
+        "within two cycles"
+    );
 }
 
 #[test]
@@ -125,11 +136,17 @@ fn nodes_that_learnt_the_members_in_the_same_order_probe_them_in_different_order
         }
 
         let most = *probes[0].iter().max().unwrap();
-        assert!(most <= 14, "{early}: {most} of {NODES} nodes probe the same member at the same time, 4 on average");
+        assert!(
+            most <= 14,
+            "{early}: {most} of {NODES} nodes probe the same member at the same time, 4 on average"
+        );
 
         // 256 nodes send 31 probes each, so each of the 64 members expects 124.
         let last = probes[1][64];
-        assert!(last >= 80, "{early}: the last to join is probed {last} times in half a cycle");
+        assert!(
+            last >= 80,
+            "{early}: the last to join is probed {last} times in half a cycle"
+        );
     }
 }
 
@@ -189,7 +206,11 @@ fn arb_step() -> impl Strategy<Value = Step> {
 type Model = BTreeMap<u16, (Claim, (u32, Vec<u8>))>;
 
 fn live(model: &Model) -> BTreeSet<u16> {
-    model.iter().filter(|(_, (claim, _))| claim.state.is_live()).map(|(&addr, _)| addr).collect()
+    model
+        .iter()
+        .filter(|(_, (claim, _))| claim.state.is_live())
+        .map(|(&addr, _)| addr)
+        .collect()
 }
 
 /// Asserts that the table is consistent and has the same contents as the model.

@@ -90,7 +90,11 @@ impl Address for SocketAddr {
 
     #[inline]
     fn canonical(self) -> Self {
-        if self.is_ipv4() { self } else { Self::new(self.ip().to_canonical(), self.port()) }
+        if self.is_ipv4() {
+            self
+        } else {
+            Self::new(self.ip().to_canonical(), self.port())
+        }
     }
 
     #[inline]

@@ -104,6 +104,10 @@ mod tests {
         }
 
         assert!(Low < Normal && Normal < High && High < Urgent);
-        assert_eq!(Priority::default().bits(), 0, "an event without options has the shortest form");
+        assert_eq!(
+            Priority::default().bits(),
+            0,
+            "an event without options has the shortest form"
+        );
     }
 }

@@ -214,12 +214,18 @@ mod tests {
         assert_eq!(Keyring::new(&twice), Err(KeyringError::RepeatedId(3)));
 
         let keyring = Keyring::new(&keys[..16]).unwrap();
-        assert_eq!((keyring.sealing().id(), keyring.find(15), keyring.find(16)), (0, Some(&keys[15]), None));
+        assert_eq!(
+            (keyring.sealing().id(), keyring.find(15), keyring.find(16)),
+            (0, Some(&keys[15]), None)
+        );
     }
 
     #[test]
     fn no_secret_is_printed() {
         let keyring = Keyring::new(&[Key::new(7, [0xab; KEY_LEN])]).unwrap();
-        assert_eq!(alloc::format!("{keyring:?}"), "Keyring { keys: [Key { id: 7, .. }], plain: Refused }");
+        assert_eq!(
+            alloc::format!("{keyring:?}"),
+            "Keyring { keys: [Key { id: 7, .. }], plain: Refused }"
+        );
     }
 }

@@ -50,7 +50,9 @@ const INCARNATIONS_PER_LIFE: u32 = 256;
 
 /// Returns the first incarnation of the life that follows the life of `incarnation`.
 pub(crate) fn next_life(incarnation: u32) -> u32 {
-    (life_of(incarnation) + 1).saturating_mul(INCARNATIONS_PER_LIFE).min(INCARNATION_MAX)
+    (life_of(incarnation) + 1)
+        .saturating_mul(INCARNATIONS_PER_LIFE)
+        .min(INCARNATION_MAX)
 }
 
 /// Returns the number of the life to which an incarnation belongs.
@@ -120,7 +122,11 @@ mod tests {
                 let known = Claim { incarnation: 5, state: known };
                 let claim = |incarnation| Claim { incarnation, state };
                 assert!(!claim(4).supersedes(known), "{state:?} 4 against {known:?}");
-                assert_eq!(claim(5).supersedes(known), same[row][column], "{state:?} 5 against {known:?}");
+                assert_eq!(
+                    claim(5).supersedes(known),
+                    same[row][column],
+                    "{state:?} 5 against {known:?}"
+                );
                 assert!(claim(6).supersedes(known), "{state:?} 6 against {known:?}");
             }
         }

@@ -136,7 +136,9 @@ impl<A> AntiEntropy<A> {
     /// Returns true if the running exchange is likely to continue, because symbols have just arrived or responses tend
     /// to be late.
     fn awaits_response(&self, now: Instant, config: &Config) -> bool {
-        let Some(Exchange { heard, .. }) = self.running else { return false };
+        let Some(Exchange { heard, .. }) = self.running else {
+            return false;
+        };
 
         let is_recent = |at: Option<Instant>, span| at.is_some_and(|at| now.since(at) < span);
         let is_slow = self.late > 0 && !self.answered;
@@ -237,7 +239,9 @@ impl<A: Address> Node<A> {
     /// datagram.
     pub(super) fn on_short_news(&mut self) {
         let state = &mut self.anti_entropy;
-        state.short_news = state.short_news.saturating_add(u8::from(is_short(state.fruitless, state.unanswered)));
+        state.short_news = state
+            .short_news
+            .saturating_add(u8::from(is_short(state.fruitless, state.unanswered)));
         self.counters.syncs_shortened += u64::from(state.short_news == 2);
     }
 
@@ -282,7 +286,14 @@ impl<A: Address> Node<A> {
         } else {
             self.send_sketch(
                 from,
-                SketchBatch { bits, buckets, first: 0, symbols, datagrams: 1, computed: Vec::new() },
+                SketchBatch {
+                    bits,
+                    buckets,
+                    first: 0,
+                    symbols,
+                    datagrams: 1,
+                    computed: Vec::new(),
+                },
             );
         }
     }
@@ -332,8 +343,14 @@ impl<A: Address> Node<A> {
         }
 
         let held = exchange.symbols.len();
-        exchange.early.push((first, symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect()));
-        while let Some(next) = exchange.early.iter().position(|&(first, _)| first as usize == exchange.symbols.len()) {
+        exchange
+            .early
+            .push((first, symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect()));
+        while let Some(next) = exchange
+            .early
+            .iter()
+            .position(|&(first, _)| first as usize == exchange.symbols.len())
+        {
             let (_, symbols) = exchange.early.swap_remove(next);
             exchange.symbols.extend(symbols);
         }
@@ -348,7 +365,8 @@ impl<A: Address> Node<A> {
         }
 
         let mut difference = exchange.symbols.clone();
-        self.items_in(bits, buckets).for_each(|item| sketch::take(&mut difference, 0, item));
+        self.items_in(bits, buckets)
+            .for_each(|item| sketch::take(&mut difference, 0, item));
         if let Some(difference) = sketch::peel(difference) {
             self.exchange(from, &difference);
         } else if more_expected {
@@ -400,7 +418,17 @@ impl<A: Address> Node<A> {
         let datagrams = datagrams.min(DATAGRAMS_MAX);
         if datagrams > 0 && self.grant(datagrams) {
             let symbols = self.symbols_per_datagram();
-            self.send_sketch(from, SketchBatch { bits, buckets, first, symbols, datagrams, computed: Vec::new() });
+            self.send_sketch(
+                from,
+                SketchBatch {
+                    bits,
+                    buckets,
+                    first,
+                    symbols,
+                    datagrams,
+                    computed: Vec::new(),
+                },
+            );
         }
     }
 
@@ -422,13 +450,25 @@ impl<A: Address> Node<A> {
             events = kept;
         }
 
-        self.send_missing(from, MissingItems { wanted: Vec::new(), members, events, event_datagrams: 0 });
+        self.send_missing(
+            from,
+            MissingItems {
+                wanted: Vec::new(),
+                members,
+                events,
+                event_datagrams: 0,
+            },
+        );
     }
 
     /// Handles a `SyncList`, which ends a running exchange with its sender. Replies with this node's own list if `want`
     /// is set.
     pub(super) fn on_sync_list(&mut self, from: A, bits: u8, want: bool, buckets: u64) {
-        let requested = self.anti_entropy.running.take_if(|exchange| exchange.peer == from).is_some();
+        let requested = self
+            .anti_entropy
+            .running
+            .take_if(|exchange| exchange.peer == from)
+            .is_some();
         self.anti_entropy.answered |= requested;
         if want && (requested || self.grant(LIST_GRANTS)) {
             self.send_list(from, bits, buckets, false);
@@ -438,7 +478,10 @@ impl<A: Address> Node<A> {
     /// Returns the slots of the members and the slots of the events whose items satisfy `condition`.
     fn select(&self, condition: impl Fn(Item) -> bool) -> (Vec<Slot>, Vec<u32>) {
         let selected = |(slot, item)| condition(item).then_some(slot);
-        (self.members.items().filter_map(selected).collect(), self.rumors.items().filter_map(selected).collect())
+        (
+            self.members.items().filter_map(selected).collect(),
+            self.rumors.items().filter_map(selected).collect(),
+        )
     }
 
     fn send_missing(&mut self, to: A, missing: MissingItems) {
@@ -448,7 +491,13 @@ impl<A: Address> Node<A> {
     }
 
     fn send_list(&mut self, to: A, bits: u8, buckets: u64, want: bool) {
-        self.enqueue(to, Content::List { list: List::Buckets { bits, want, buckets }, cursor: Cursor::default() });
+        self.enqueue(
+            to,
+            Content::List {
+                list: List::Buckets { bits, want, buckets },
+                cursor: Cursor::default(),
+            },
+        );
     }
 
     fn send_sketch(&mut self, to: A, batch: SketchBatch) {
@@ -477,7 +526,8 @@ impl<A: Address> Node<A> {
     /// Computes and encodes `count` symbols of the sketch of the selected buckets, starting at index `first`.
     pub(super) fn symbols(&self, bits: u8, buckets: u64, first: u32, count: u32) -> Vec<u8> {
         let mut symbols = alloc::vec![Symbol::default(); count.min(SYMBOLS_MAX.saturating_sub(first)) as usize];
-        self.items_in(bits, buckets).for_each(|item| sketch::add(&mut symbols, first, item));
+        self.items_in(bits, buckets)
+            .for_each(|item| sketch::add(&mut symbols, first, item));
         symbols.into_iter().flat_map(Symbol::to_bytes).collect()
     }
 

@@ -42,7 +42,10 @@ impl<A: Address> Node<A> {
             Request::Forget { member } => self.forget_early(&member)?,
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
-                self.send_payload(to, payload, |body| Content::Extension { kind: KIND_SERVICE, body: body.into() })?;
+                self.send_payload(to, payload, |body| Content::Extension {
+                    kind: KIND_SERVICE,
+                    body: body.into(),
+                })?;
             }
         }
         Ok(())
@@ -104,7 +107,8 @@ impl<A: Address> Node<A> {
 
         let me = self.members.me();
         let version = self.members.metadata(me).version.saturating_add(1);
-        self.members.set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
+        self.members
+            .set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
 
         self.updates.insert(me);
         self.check_name(me);

@@ -96,7 +96,13 @@ impl<A: Address> Node<A> {
         self.counters.events_too_long += 1;
         if asks_origin && self.live_peer(&origin).is_some() {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
-            let receipt = Receipt { token: 0, uptime_ms, wants_owed: false, wants_polls: true, holes: Vec::new() };
+            let receipt = Receipt {
+                token: 0,
+                uptime_ms,
+                wants_owed: false,
+                wants_polls: true,
+                holes: Vec::new(),
+            };
             self.enqueue_request(now, origin, false, || Content::Extension {
                 kind: KIND_RECEIPT,
                 body: receipt.to_bytes(),
@@ -115,7 +121,8 @@ impl<A: Address> Node<A> {
         // The event is young if it started during this node's life. Ages do not include the time in transit, so one
         // probe interval is added as a margin.
         let is_young = self.age_at_most(now, rumor) + self.config.probe_interval < self.ledgers.uptime(now);
-        self.with_ledger(now, (rumor.origin, life), |ledger| ledger.receive(number, is_young)).unwrap_or(true)
+        self.with_ledger(now, (rumor.origin, life), |ledger| ledger.receive(number, is_young))
+            .unwrap_or(true)
     }
 
     /// Returns true if a resent event is to be delivered although the store refused it. The store refuses every event
@@ -178,11 +185,20 @@ impl<A: Address> Node<A> {
             let wants_owed = ledger.owed().is_none() && ledger.holes(0..floor.max(asked.end)).next().is_some();
             (wants_owed, ledger.holes(asked).take(HOLES_MAX).collect::<Vec<_>>())
         };
-        let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else { return };
+        let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else {
+            return;
+        };
 
         if token != 0 || wants_owed {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
-            let body = Receipt { token, uptime_ms, wants_owed, wants_polls: false, holes }.to_bytes();
+            let body = Receipt {
+                token,
+                uptime_ms,
+                wants_owed,
+                wants_polls: false,
+                holes,
+            }
+            .to_bytes();
             self.enqueue(stream.0, Content::Extension { kind: KIND_RECEIPT, body });
         }
     }

@@ -47,19 +47,29 @@ impl<A: Address> Node<A> {
     /// Sends a direct query to the live addressees that have not confirmed it, and schedules the next repetition with
     /// exponential backoff. Drops the query's state if no such addressee is left.
     pub(super) fn on_ask_timeout(&mut self, now: Instant, sequence: u64) {
-        let Some(mut asking) = self.asking.remove(&sequence) else { return };
-        asking.members.retain(|to| self.live_peer(to).is_some_and(|slot| self.queries.awaits(now, sequence, slot)));
+        let Some(mut asking) = self.asking.remove(&sequence) else {
+            return;
+        };
+        asking.members.retain(|to| {
+            self.live_peer(to)
+                .is_some_and(|slot| self.queries.awaits(now, sequence, slot))
+        });
 
         let mut pause = None;
         for &to in &asking.members {
-            self.enqueue_request(now, to, asking.attempts > 0, || Content::Ask(Box::new(asking.ask.clone())));
+            self.enqueue_request(now, to, asking.attempts > 0, || {
+                Content::Ask(Box::new(asking.ask.clone()))
+            });
             pause = pause.max(Some(self.response_timeout(&to)));
         }
 
         if let Some(pause) = pause {
-            let pause = pause.saturating_mul(1 << asking.attempts.min(16)).min(self.config.probe_timeout);
+            let pause = pause
+                .saturating_mul(1 << asking.attempts.min(16))
+                .min(self.config.probe_timeout);
             self.timers.set(Timer::Ask(sequence), now + pause);
-            self.asking.insert(sequence, Asking { attempts: asking.attempts + 1, ..asking });
+            self.asking
+                .insert(sequence, Asking { attempts: asking.attempts + 1, ..asking });
         }
     }
 
@@ -84,7 +94,14 @@ impl<A: Address> Node<A> {
         let age_ms = u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX);
         let origin = self.local();
         let attributes = entry.attributes;
-        let rumor = Rumor { origin, sequence: *sequence, age_ms, hops: 1, attributes, payload: &entry.payload };
+        let rumor = Rumor {
+            origin,
+            sequence: *sequence,
+            age_ms,
+            hops: 1,
+            attributes,
+            payload: &entry.payload,
+        };
         encoder.push_rumor((rumor, entry.stamp)).then(|| encoder.finish())
     }
 }

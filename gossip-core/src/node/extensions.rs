@@ -47,7 +47,9 @@ impl<A: Address> Node<A> {
     /// messages. Returns false for a member from which nothing was received.
     #[must_use]
     pub fn lacks_extensions(&self, member: &A) -> bool {
-        self.members.find(&member.canonical()).is_some_and(|slot| self.old_members.contains(&slot))
+        self.members
+            .find(&member.canonical())
+            .is_some_and(|slot| self.old_members.contains(&slot))
     }
 
     /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
@@ -90,7 +92,8 @@ impl<A: Address> Node<A> {
         extras: &Extras<'_>,
     ) -> bool {
         if let Some(payload) = extras.service {
-            self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
+            self.events
+                .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
         }
 
         if let Some((life, floor)) = extras.progress {
@@ -110,7 +113,8 @@ impl<A: Address> Node<A> {
                 self.on_owed(now, from, owed);
             }
             Message::Extension { kind: KIND_SERVICE, body } => {
-                self.events.push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
+                self.events
+                    .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
             }
             Message::Extension { kind: KIND_RELAY, body }
                 if self.is_current

@@ -96,7 +96,14 @@ pub(super) struct Former<A> {
 
 impl<A: Copy + PartialEq> Former<A> {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { entries: Vec::new(), turn: 0, periods: 0, doubts: 0, aged_at: now, inherits_until: Instant::ZERO }
+        Self {
+            entries: Vec::new(),
+            turn: 0,
+            periods: 0,
+            doubts: 0,
+            aged_at: now,
+            inherits_until: Instant::ZERO,
+        }
     }
 
     /// Adds a former member. If the list is full, the entry with the fewest answers is dropped, which may be the new
@@ -114,8 +121,14 @@ impl<A: Copy + PartialEq> Former<A> {
     /// (reservoir sampling). Their states are not known.
     pub(super) fn restore(&mut self, members: impl Iterator<Item = A>, rng: &mut Rng) {
         for (seen, addr) in (1..).zip(members) {
-            let entry =
-                Entry { addr, incarnation: 0, state: MemberState::Alive, answers: 1, calls: 0, minutes: UNLIMITED };
+            let entry = Entry {
+                addr,
+                incarnation: 0,
+                state: MemberState::Alive,
+                answers: 1,
+                calls: 0,
+                minutes: UNLIMITED,
+            };
 
             let place = rng.below(seen) as usize;
             if self.entries.len() < FORMER_MAX {
@@ -135,10 +148,21 @@ impl<A: Copy + PartialEq> Former<A> {
     /// claim. A member that is already in the list keeps its number of answers and gets the listed state; if that is
     /// `Left`, `limits_calls` ends the calls to it.
     pub(super) fn inherit(&mut self, addr: A, Claim { incarnation, state }: Claim, limits_calls: bool) {
-        let minutes = if state == MemberState::Left && limits_calls { 0 } else { UNLIMITED };
+        let minutes = if state == MemberState::Left && limits_calls {
+            0
+        } else {
+            UNLIMITED
+        };
         let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
         let (state, answers) = self.get(&addr).map_or(unknown, |entry| (state, entry.answers));
-        self.insert(Entry { addr, incarnation, state, answers, calls: CALLS_MAX, minutes });
+        self.insert(Entry {
+            addr,
+            incarnation,
+            state,
+            answers,
+            calls: CALLS_MAX,
+            minutes,
+        });
     }
 
     /// Limits the calls to a dead member to `GRACE` minutes, because an application has removed it.
@@ -161,10 +185,15 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Returns the former members that are passed on to a joining node.
     pub(super) fn inheritance(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
-        let entries = self.entries.iter().filter(|entry| entry.answers > 0 && !entry.state.is_live());
+        let entries = self
+            .entries
+            .iter()
+            .filter(|entry| entry.answers > 0 && !entry.state.is_live());
         // Removed members are left out, because the receiver would inherit them as dead and call them for ever.
         let entries = entries.filter(|entry| entry.state == MemberState::Left || entry.minutes == UNLIMITED);
-        entries.take(INHERITED_MAX).map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
+        entries
+            .take(INHERITED_MAX)
+            .map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
     }
 
     pub(super) fn get(&self, addr: &A) -> Option<&Entry<A>> {
@@ -190,7 +219,9 @@ impl<A: Copy + PartialEq> Former<A> {
         // Members that left or were removed are omitted, except for `LEFT_TOGETHER`: a snapshot stores no states, so
         // the restored node would call them for ever.
         let expected = self.entries.iter().filter(|entry| entry.minutes >= LEFT_TOGETHER);
-        let kept = expected.enumerate().filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
+        let kept = expected
+            .enumerate()
+            .filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
         kept.map(|(_, entry)| entry.addr)
     }
 
@@ -204,7 +235,9 @@ impl<A: Copy + PartialEq> Former<A> {
         let has_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
         let current = || self.entries.iter().filter(|entry| entry.minutes > 0);
         let next = current().nth(FAVOURITES_MAX);
-        let favourites = next.map_or(called, |next| current().take_while(|entry| has_more(entry, next)).count());
+        let favourites = next.map_or(called, |next| {
+            current().take_while(|entry| has_more(entry, next)).count()
+        });
 
         let first = seeds.len() + favourites;
         let others = called - favourites;
@@ -255,7 +288,11 @@ impl<A: Address> Node<A> {
         }
 
         self.former.periods += 1;
-        let is_live = |seed: &A| self.members.find(seed).is_some_and(|slot| self.members.row(slot).state.is_live());
+        let is_live = |seed: &A| {
+            self.members
+                .find(seed)
+                .is_some_and(|slot| self.members.row(slot).state.is_live())
+        };
         let seeds: Vec<A> = self.seeds.iter().copied().filter(|seed| !is_live(seed)).collect();
         let all = self.former.entries.len() + seeds.len();
 
@@ -289,7 +326,13 @@ impl<A: Address> Node<A> {
     pub(super) fn doubt(&mut self, now: Instant, reported_by: A, addr: A) {
         if self.former.doubts < DOUBTS_MAX {
             self.former.doubts += 1;
-            self.enqueue(reported_by, Content::Bare { message: Message::SyncWant { identities: &[] }, about: addr });
+            self.enqueue(
+                reported_by,
+                Content::Bare {
+                    message: Message::SyncWant { identities: &[] },
+                    about: addr,
+                },
+            );
             self.ask_to_join(now, addr);
         }
     }
@@ -300,7 +343,14 @@ mod tests {
     use super::*;
 
     fn entry(addr: u16, answers: u8) -> Entry<u16> {
-        Entry { addr, incarnation: 0, state: MemberState::Dead, answers, calls: 0, minutes: UNLIMITED }
+        Entry {
+            addr,
+            incarnation: 0,
+            state: MemberState::Dead,
+            answers,
+            calls: 0,
+            minutes: UNLIMITED,
+        }
     }
 
     #[test]
@@ -324,7 +374,13 @@ mod tests {
 
         let called: Vec<u16> = (0..1_300).filter_map(|_| former.next(&[])).collect();
         let times = |addr| called.iter().filter(|&&to| to == addr).count();
-        let holds = |addr| if addr % 100 == 0 { times(addr) == 100 } else { (1..=2).contains(&times(addr)) };
+        let holds = |addr| {
+            if addr % 100 == 0 {
+                times(addr) == 100
+            } else {
+                (1..=2).contains(&times(addr))
+            }
+        };
         assert!((0..500).all(holds));
 
         let mut equal = Former::new(Instant::ZERO);
@@ -349,7 +405,11 @@ mod tests {
         (1_000..2_000).for_each(|addr| former.insert(entry(addr, 0)));
 
         assert_eq!(former.entries.len(), FORMER_MAX);
-        assert!((0..1_000).filter(|addr| addr % 10 > 2).all(|addr| former.claim(&addr).is_some()));
+        assert!(
+            (0..1_000)
+                .filter(|addr| addr % 10 > 2)
+                .all(|addr| former.claim(&addr).is_some())
+        );
         assert!(FORMER_MAX * size_of::<Entry<core::net::SocketAddr>>() <= 30 * 1024);
     }
 }

@@ -55,7 +55,11 @@ struct Feedback<A> {
 
 impl<A> GossipRound<A> {
     pub(super) const fn new() -> Self {
-        Self { parts: 0, forwards: 0, feedback: Feedback { digest: 0, members: 0, last: None } }
+        Self {
+            parts: 0,
+            forwards: 0,
+            feedback: Feedback { digest: 0, members: 0, last: None },
+        }
     }
 }
 
@@ -64,8 +68,15 @@ impl<A: Address> Node<A> {
     pub(super) fn on_gossip_round(&mut self, now: Instant, deadline: Instant) {
         let calls = self.config.fanout.calls(&self.local(), self.members.live());
         let leaving = matches!(self.phase, Phase::Leaving(_));
-        let parts = if leaving || self.config.synchronous_rounds { 1 } else { calls.div_ceil(CALLS_AT_ONCE) };
-        self.timers.set(Timer::Gossip, next_tick(now, deadline, self.config.gossip_interval / parts));
+        let parts = if leaving || self.config.synchronous_rounds {
+            1
+        } else {
+            calls.div_ceil(CALLS_AT_ONCE)
+        };
+        self.timers.set(
+            Timer::Gossip,
+            next_tick(now, deadline, self.config.gossip_interval / parts),
+        );
         self.synchronise(now);
 
         self.round.parts += 1;
@@ -85,7 +96,8 @@ impl<A: Address> Node<A> {
         }
 
         if self.has_news() || self.config.calls_without_news() {
-            self.members.random_peers(calls.div_ceil(parts) as usize, None, &mut self.rng, &mut self.drawn);
+            self.members
+                .random_peers(calls.div_ceil(parts) as usize, None, &mut self.rng, &mut self.drawn);
             self.call_drawn(self.config.strategy.rules().asks_for_answer);
         }
     }
@@ -93,7 +105,9 @@ impl<A: Address> Node<A> {
     /// With `synchronous_rounds`, moves the next round to the next multiple of the gossip interval.
     pub(super) fn synchronise(&mut self, now: Instant) {
         if self.config.synchronous_rounds && self.timers.get(Timer::Gossip).is_some() {
-            let interval = u64::try_from(self.config.gossip_interval.as_nanos()).unwrap_or(u64::MAX).max(1);
+            let interval = u64::try_from(self.config.gossip_interval.as_nanos())
+                .unwrap_or(u64::MAX)
+                .max(1);
             let rest = Duration::from_nanos(interval - now.as_nanos() % interval);
             self.timers.set(Timer::Gossip, now + rest);
         }
@@ -131,7 +145,9 @@ impl<A: Address> Node<A> {
     /// Random calls alone often miss some node, which would then wait for a round. With the ring, its predecessor
     /// always calls it. Returns false if there is no successor, or if it is `except`.
     fn draw_successor(&mut self, except: Option<Slot>) -> bool {
-        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else { return false };
+        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else {
+            return false;
+        };
         match self.drawn.iter().position(|&slot| slot == successor) {
             Some(place) => self.drawn.swap(0, place),
             None => self.drawn[0] = successor,
@@ -165,7 +181,10 @@ impl<A: Address> Node<A> {
 
     /// Returns λ·⌈log10(N + 1)⌉, the number of transmissions of an update or event (SWIM §4.1).
     pub(super) fn retransmit_limit(&self) -> u8 {
-        self.config.retransmit_multiplier.saturating_mul(digits(self.members.live())).min(TRANSMISSIONS_MAX)
+        self.config
+            .retransmit_multiplier
+            .saturating_mul(digits(self.members.live()))
+            .min(TRANSMISSIONS_MAX)
     }
 
     /// Returns true if more updates are waiting than fit into one datagram.
@@ -193,8 +212,10 @@ impl<A: Address> Node<A> {
 
         // Only these messages count, because their senders are a random sample. Other kinds may come from one member
         // again and again.
-        let drawn =
-            matches!(message, Message::Gossip { .. } | Message::Answer | Message::Ping { .. } | Message::Ack { .. });
+        let drawn = matches!(
+            message,
+            Message::Gossip { .. } | Message::Answer | Message::Ping { .. } | Message::Ack { .. }
+        );
         if differs || !drawn || feedback.last == Some(from) || !self.overflows_datagram() {
             return;
         }
@@ -219,7 +240,8 @@ impl<A: Address> Node<A> {
     pub(super) fn begin_leave(&mut self) {
         let me = self.members.me();
         let incarnation = self.members.row(me).incarnation;
-        self.members.set(me, Claim { incarnation, state: MemberState::Left }, None);
+        self.members
+            .set(me, Claim { incarnation, state: MemberState::Left }, None);
         self.updates.insert(me);
 
         self.detector.probe = None;
@@ -255,7 +277,8 @@ impl<A: Address> Node<A> {
     pub(super) fn come_back(&mut self, now: Instant) {
         let me = self.members.me();
         let incarnation = next_incarnation(self.members.row(me).incarnation);
-        self.members.set(me, Claim { incarnation, state: MemberState::Alive }, None);
+        self.members
+            .set(me, Claim { incarnation, state: MemberState::Alive }, None);
         self.updates.insert(me);
         self.phase = Phase::Alone;
 
@@ -263,8 +286,12 @@ impl<A: Address> Node<A> {
         self.extend_suspicions(now, self.detector.stall.silence(now));
         self.detector.stall.on_datagram(now);
 
-        let overdue: Vec<Slot> =
-            self.timers.tombstones().filter(|&(_, deadline)| deadline <= now).map(|(slot, _)| slot).collect();
+        let overdue: Vec<Slot> = self
+            .timers
+            .tombstones()
+            .filter(|&(_, deadline)| deadline <= now)
+            .map(|(slot, _)| slot)
+            .collect();
         overdue.into_iter().for_each(|slot| self.forget(slot));
 
         self.start_timers(now);
@@ -272,6 +299,9 @@ impl<A: Address> Node<A> {
 
     /// Returns the header fields that describe this node as the sender of a datagram.
     pub(super) fn sender(&self) -> Sender {
-        Sender { incarnation: self.members.row(self.members.me()).incarnation, digest: self.digest() }
+        Sender {
+            incarnation: self.members.row(self.members.me()).incarnation,
+            digest: self.digest(),
+        }
     }
 }

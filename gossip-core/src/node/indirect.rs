@@ -45,7 +45,9 @@ impl<A: Address> Node<A> {
 
     /// Carries out the due actions of the indirect probe whose pings have the number `seq`, and sets its timer again.
     pub(super) fn on_indirect_probe(&mut self, now: Instant, seq: u32) {
-        let Some(i) = self.detector.indirect.iter().position(|probe| probe.seq == seq) else { return };
+        let Some(i) = self.detector.indirect.iter().position(|probe| probe.seq == seq) else {
+            return;
+        };
 
         while let Some(action) = self.detector.indirect[i].take_due(now, &self.config) {
             let IndirectProbe { target, asker, asker_seq, .. } = self.detector.indirect[i];
@@ -64,7 +66,8 @@ impl<A: Address> Node<A> {
             }
         }
 
-        self.timers.set(Timer::IndirectProbe(seq), self.detector.indirect[i].deadline());
+        self.timers
+            .set(Timer::IndirectProbe(seq), self.detector.indirect[i].deadline());
     }
 
     pub(super) fn drop_indirect_probes(&mut self) {
@@ -80,7 +83,11 @@ impl<A: Address> Node<A> {
         let state = self.members.row(slot).state;
         if state == MemberState::Suspect
             && self.detector.awareness.score() == 0
-            && self.detector.indirect.iter().any(|probe| probe.target == addr && probe.has_failed())
+            && self
+                .detector
+                .indirect
+                .iter()
+                .any(|probe| probe.target == addr && probe.has_failed())
         {
             let local = self.local();
             self.counters.suspicions_corroborated += u64::from(self.confirm_suspicion(slot, local, None));

@@ -23,7 +23,10 @@ impl<A: Address> Node<A> {
         self.check_failure_detection();
 
         for (slot, _) in self.updates.iter() {
-            assert!(self.members.get(slot).is_some(), "an update about slot {slot} without a member");
+            assert!(
+                self.members.get(slot).is_some(),
+                "an update about slot {slot} without a member"
+            );
         }
 
         let own = self.members.row(self.members.me());
@@ -41,8 +44,16 @@ impl<A: Address> Node<A> {
 
     fn check_bounds(&self) {
         let config = &self.config;
-        assert!(self.members.len() <= config.members_max, "{} members", self.members.len());
-        assert!(self.outbox.len() <= config.outbox_max, "{} messages wait", self.outbox.len());
+        assert!(
+            self.members.len() <= config.members_max,
+            "{} members",
+            self.members.len()
+        );
+        assert!(
+            self.outbox.len() <= config.outbox_max,
+            "{} messages wait",
+            self.outbox.len()
+        );
         assert!(self.detector.indirect.len() <= INDIRECT_MAX && self.seeds.len() <= SEEDS_MAX);
         assert!(self.round.forwards <= config.forwards_max);
         assert!(self.detector.awareness.score() <= config.awareness_max);
@@ -62,9 +73,16 @@ impl<A: Address> Node<A> {
         );
 
         let suspects = in_state(|state| state == MemberState::Suspect);
-        assert!(self.detector.suspicions.keys().eq(&suspects), "there is a suspicion for each suspect");
+        assert!(
+            self.detector.suspicions.keys().eq(&suspects),
+            "there is a suspicion for each suspect"
+        );
         for (&slot, suspicion) in &self.detector.suspicions {
-            assert_eq!(self.timers.get(Timer::Suspicion(slot)), Some(suspicion.deadline()), "suspicion of slot {slot}");
+            assert_eq!(
+                self.timers.get(Timer::Suspicion(slot)),
+                Some(suspicion.deadline()),
+                "suspicion of slot {slot}"
+            );
         }
 
         for probe in &self.detector.indirect {
@@ -73,7 +91,10 @@ impl<A: Address> Node<A> {
 
         if let Some(probe) = &self.detector.probe {
             let target = self.members.get(probe.target).expect("the target is in the table");
-            assert!(target.addr == probe.addr && target.state.is_live(), "{target:?} is probed");
+            assert!(
+                target.addr == probe.addr && target.state.is_live(),
+                "{target:?} is probed"
+            );
         }
     }
 }

@@ -61,11 +61,13 @@ impl<A: Address> Node<A> {
         // The highest incarnation is no sign of a restart, because only forged claims lead to it.
         let is_true = claim.state.is_live() && claim.incarnation < INCARNATION_MAX;
         if is_true && life_of(claim.incarnation) > life_of(old.incarnation) {
-            self.events.push_back(Event::MemberRestarted { addr: self.members.row(slot).addr });
+            self.events
+                .push_back(Event::MemberRestarted { addr: self.members.row(slot).addr });
         }
 
         if changed && old.state == claim.state {
-            self.events.push_back(Event::MetadataChanged { addr: self.members.row(slot).addr });
+            self.events
+                .push_back(Event::MetadataChanged { addr: self.members.row(slot).addr });
         }
         if changed || !old.state.is_live() {
             self.check_name(slot);
@@ -89,12 +91,15 @@ impl<A: Address> Node<A> {
         let own = self.members.metadata(me);
         let is_first = self.members.row(me).incarnation == 0;
 
-        let version = incarnation.checked_mul(TAKEOVER_STEP).filter(|&version| version < INCARNATION_MAX);
+        let version = incarnation
+            .checked_mul(TAKEOVER_STEP)
+            .filter(|&version| version < INCARNATION_MAX);
         let version = version.filter(|&version| self.is_current && is_first && (1..version).contains(&own.version));
         let bytes = version.map(|_| Vec::from(own.bytes)).unwrap_or_default();
         let metadata = version.map(|version| Metadata { version, bytes: &bytes });
 
-        self.members.set(me, Claim { incarnation, state: MemberState::Alive }, metadata);
+        self.members
+            .set(me, Claim { incarnation, state: MemberState::Alive }, metadata);
         self.updates.insert(me);
     }
 
@@ -117,7 +122,12 @@ impl<A: Address> Node<A> {
         // The rest of the cluster already knows the members in a member list. So their updates are queued as if nearly
         // all transmissions were done, and are sent only once, after all other updates.
         let known = source.is_listed && claim.state == MemberState::Alive;
-        let all_but_one = self.config.retransmit_multiplier.saturating_mul(DIGITS_MAX).min(TRANSMISSIONS_MAX) - 1;
+        let all_but_one = self
+            .config
+            .retransmit_multiplier
+            .saturating_mul(DIGITS_MAX)
+            .min(TRANSMISSIONS_MAX)
+            - 1;
         self.updates.insert_sent(slot, if known { all_but_one } else { 0 });
 
         self.after_change(now, slot, None, source);
@@ -158,9 +168,17 @@ impl<A: Address> Node<A> {
                 self.members.set_answers(slot, former.answers);
             }
         } else {
-            self.timers.set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
+            self.timers
+                .set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
             let minutes = self.minutes_to_call(state);
-            self.former.insert(Entry { addr, incarnation, state, answers, calls: 0, minutes });
+            self.former.insert(Entry {
+                addr,
+                incarnation,
+                state,
+                answers,
+                calls: 0,
+                minutes,
+            });
 
             self.detector.detours.remove(&slot);
             self.polls.peers.remove(&slot);
@@ -176,17 +194,20 @@ impl<A: Address> Node<A> {
         if old.map(|old| old.state) != Some(claim.state) {
             let (accuser, confirmations) = match claim.state {
                 MemberState::Suspect => (Some(accuser), 0),
-                MemberState::Dead => {
-                    (ended.as_ref().map(Suspicion::first_accuser), ended.as_ref().map_or(0, Suspicion::confirmations))
-                }
+                MemberState::Dead => (
+                    ended.as_ref().map(Suspicion::first_accuser),
+                    ended.as_ref().map_or(0, Suspicion::confirmations),
+                ),
                 MemberState::Alive | MemberState::Left => (None, 0),
             };
             self.events.push_back(Event::MemberChanged {
                 addr,
                 state,
                 incarnation,
-                reported_by: reported_by
-                    .or(ended.as_ref().and_then(Suspicion::declared_by).filter(|_| state == MemberState::Dead)),
+                reported_by: reported_by.or(ended
+                    .as_ref()
+                    .and_then(Suspicion::declared_by)
+                    .filter(|_| state == MemberState::Dead)),
                 accuser,
                 confirmations,
             });
@@ -207,7 +228,9 @@ impl<A: Address> Node<A> {
     /// Reports a `NameConflict` if this member is live and another live member has the same name.
     pub(super) fn check_name(&mut self, slot: Slot) {
         let is_live = |slot| self.members.row(slot).state.is_live();
-        let Some((name, _)) = split_name(self.members.metadata(slot).bytes).filter(|_| is_live(slot)) else { return };
+        let Some((name, _)) = split_name(self.members.metadata(slot).bytes).filter(|_| is_live(slot)) else {
+            return;
+        };
 
         if let Some(other) = self.members.named(name).find(|&other| other != slot && is_live(other)) {
             let [addr, other] = [slot, other].map(|slot| self.members.row(slot).addr);

@@ -244,7 +244,15 @@ impl<A: Address> Node<A> {
             return transmit;
         }
 
-        [transmit, self.timers.first(), self.rumors.next_expiry(), self.queries.next_wake()].into_iter().flatten().min()
+        [
+            transmit,
+            self.timers.first(),
+            self.rumors.next_expiry(),
+            self.queries.next_wake(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Serves all timers that are due, then expires events and serves queries.
@@ -257,7 +265,9 @@ impl<A: Address> Node<A> {
         // The loop is bounded because time saturates: at the maximum `Instant`, a timer that is set again is due at
         // once.
         for _ in 0..self.timers.len() {
-            let Some((timer, deadline)) = self.timers.take_due(now) else { break };
+            let Some((timer, deadline)) = self.timers.take_due(now) else {
+                break;
+            };
             match timer {
                 Timer::ProbeRetry => self.on_probe_retry(now),
                 Timer::ProbeTimeout => self.on_probe_timeout(now, deadline),

@@ -32,7 +32,12 @@ pub(super) struct Outbox<A: 'static> {
 
 impl<A> Outbox<A> {
     pub(super) const fn new() -> Self {
-        Self { ack: None, urgent: VecDeque::new(), others: VecDeque::new(), paid: Instant::ZERO }
+        Self {
+            ack: None,
+            urgent: VecDeque::new(),
+            others: VecDeque::new(),
+            paid: Instant::ZERO,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -82,14 +87,22 @@ impl<A> Outbox<A> {
     #[inline]
     pub(super) fn pop(&mut self, now: Instant, rate: Rate) -> Option<Outgoing<A>> {
         if let Some((to, seq)) = self.pop_ack() {
-            return Some(Outgoing { to, content: Content::Plain(Message::Ack { seq }), is_short: false });
+            return Some(Outgoing {
+                to,
+                content: Content::Plain(Message::Ack { seq }),
+                is_short: false,
+            });
         }
 
         if self.due(rate).is_some_and(|due| due > now) {
             return None;
         }
 
-        if self.urgent.is_empty() { self.others.pop_front() } else { self.urgent.pop_back() }
+        if self.urgent.is_empty() {
+            self.others.pop_front()
+        } else {
+            self.urgent.pop_back()
+        }
     }
 
     /// Charges one sent datagram against the rate limit.
@@ -136,11 +149,19 @@ mod tests {
     }
 
     fn gossip() -> Outgoing<u16> {
-        Outgoing { to: 2, content: Content::Plain(Message::Gossip { answer: true }), is_short: false }
+        Outgoing {
+            to: 2,
+            content: Content::Plain(Message::Gossip { answer: true }),
+            is_short: false,
+        }
     }
 
     fn ack() -> Outgoing<u16> {
-        Outgoing { to: 3, content: Content::Plain(Message::Ack { seq: 0 }), is_short: false }
+        Outgoing {
+            to: 3,
+            content: Content::Plain(Message::Ack { seq: 0 }),
+            is_short: false,
+        }
     }
 
     /// Sends all that the limit allows at `now`. Returns the number of failure detection messages and the number of
@@ -149,7 +170,11 @@ mod tests {
         let mut sent = (0, 0);
         while let Some(outgoing) = outbox.pop(now, rate) {
             outbox.pay(now, rate);
-            if outgoing.detects_failure() { sent.0 += 1 } else { sent.1 += 1 }
+            if outgoing.detects_failure() {
+                sent.0 += 1
+            } else {
+                sent.1 += 1
+            }
         }
         sent
     }
@@ -176,10 +201,18 @@ mod tests {
         assert_eq!(send(&mut outbox, at(1_100), RATE), (3, 0));
 
         (0..10).for_each(|_| _ = outbox.push_back(ack(), RATE));
-        assert_eq!(send(&mut outbox, at(9_000), RATE), (10, 0), "a quiet time allows another burst, and no more");
+        assert_eq!(
+            send(&mut outbox, at(9_000), RATE),
+            (10, 0),
+            "a quiet time allows another burst, and no more"
+        );
 
         outbox.urgent.clear();
-        assert_eq!(send(&mut outbox, at(9_025), RATE), (0, 0), "half of the burst is left to failure detection");
+        assert_eq!(
+            send(&mut outbox, at(9_025), RATE),
+            (0, 0),
+            "half of the burst is left to failure detection"
+        );
         assert_eq!(outbox.due(RATE), Some(Instant::from_nanos(9_137_500_000)));
         assert_eq!(send(&mut outbox, at(12_000), RATE), (0, 5));
 
@@ -190,11 +223,15 @@ mod tests {
     #[test]
     fn too_many_messages_of_failure_detection_do_not_delay_the_newest() {
         let mut outbox = Outbox::new();
-        let kept = (0..100).filter(|&to| outbox.push_back(Outgoing { to, ..ack() }, RATE)).count();
+        let kept = (0..100)
+            .filter(|&to| outbox.push_back(Outgoing { to, ..ack() }, RATE))
+            .count();
         assert_eq!((kept, outbox.len()), (20, 20));
 
-        let sent: Vec<u16> =
-            (1..=20).filter_map(|second| outbox.pop(at(1_000 * second), RATE)).map(|it| it.to).collect();
+        let sent: Vec<u16> = (1..=20)
+            .filter_map(|second| outbox.pop(at(1_000 * second), RATE))
+            .map(|it| it.to)
+            .collect();
         assert_eq!(sent, (80..100).rev().collect::<Vec<_>>());
     }
 

@@ -29,7 +29,11 @@ impl<A: Address> Node<A> {
         // The period of a node without other members is not scaled: it has no probes that could lower its score, and
         // must keep contacting seeds and former members.
         let interval = self.config.probe_interval;
-        let period = if self.members.peers() == 0 { interval } else { self.detector.awareness.scale(interval) };
+        let period = if self.members.peers() == 0 {
+            interval
+        } else {
+            self.detector.awareness.scale(interval)
+        };
         self.timers.set(Timer::Probe, next_tick(now, deadline, period));
 
         if matches!(self.phase, Phase::Leaving(_)) {
@@ -39,9 +43,14 @@ impl<A: Address> Node<A> {
 
         // An accused member that cannot refute is probed out of turn, but only in every second probe, so that forged
         // accusations cannot take up all probes.
-        let accused = self.detector.accused.take_if(|_| self.counters.probes.is_multiple_of(2));
+        let accused = self
+            .detector
+            .accused
+            .take_if(|_| self.counters.probes.is_multiple_of(2));
         let accused = accused.filter(|&slot| self.members.get(slot).is_some_and(|row| row.state.is_live()));
-        let Some(target) = accused.or_else(|| self.members.next_probe(&mut self.rng)) else { return };
+        let Some(target) = accused.or_else(|| self.members.next_probe(&mut self.rng)) else {
+            return;
+        };
 
         let addr = self.members.row(target).addr;
         let (seq, timeouts) = self.detector.start_probe(now, target, addr, &self.config);
@@ -56,7 +65,9 @@ impl<A: Address> Node<A> {
 
     /// Repeats the ping of a probe that has no answer yet.
     pub(super) fn on_probe_retry(&mut self, now: Instant) {
-        let Some((to, seq, next)) = self.detector.repeat_ping(now) else { return };
+        let Some((to, seq, next)) = self.detector.repeat_ping(now) else {
+            return;
+        };
         self.timers.set(Timer::ProbeRetry, now + next);
         self.counters.probes_retried += 1;
         self.enqueue_short(to, Content::Plain(Message::Ping { seq }));
@@ -64,7 +75,9 @@ impl<A: Address> Node<A> {
 
     /// Asks helpers to probe the target, because its direct answer is overdue.
     pub(super) fn on_probe_timeout(&mut self, now: Instant, deadline: Instant) {
-        let Some(probe) = self.detector.probe.as_mut().filter(|probe| !probe.acked) else { return };
+        let Some(probe) = self.detector.probe.as_mut().filter(|probe| !probe.acked) else {
+            return;
+        };
 
         let timeout = self.detector.awareness.scale(self.config.probe_timeout);
         let configured = ProbeTimeouts::new(timeout, self.config.probe_pings, None);
@@ -72,7 +85,8 @@ impl<A: Address> Node<A> {
         // If a shortened timeout is served late, the answer may have arrived and be waiting unread. So the probe falls
         // back to the configured timeout before it asks helpers.
         if was_shortened && now.since(deadline) >= configured.repeat {
-            self.timers.set(Timer::ProbeTimeout, (probe.sent() + configured.help).max(now));
+            self.timers
+                .set(Timer::ProbeTimeout, (probe.sent() + configured.help).max(now));
             return;
         }
 
@@ -89,7 +103,10 @@ impl<A: Address> Node<A> {
             if let Some(probe) = &mut self.detector.probe {
                 probe.ask(self.drawn[i]);
             }
-            self.send(self.members.row(self.drawn[i]).addr, Message::PingReq { seq, target: addr });
+            self.send(
+                self.members.row(self.drawn[i]).addr,
+                Message::PingReq { seq, target: addr },
+            );
         }
     }
 
@@ -100,10 +117,21 @@ impl<A: Address> Node<A> {
     /// as many helpers as possible are asked. Without a known helper, the node includes one that has reached another
     /// unreachable member, because it is likely to reach this target too.
     fn draw_helpers(&mut self, target: Slot) {
-        let detour = self.detector.detours.get(&target).copied().filter(|_| self.config.indirect_probes > 0);
+        let detour = self
+            .detector
+            .detours
+            .get(&target)
+            .copied()
+            .filter(|_| self.config.indirect_probes > 0);
         let is_live = |helper: &Slot| self.members.get(*helper).is_some_and(|row| row.state.is_live());
         let known = detour.flatten().filter(is_live);
-        let likely = self.detector.detours.values().flatten().copied().find(|other| *other != target && is_live(other));
+        let likely = self
+            .detector
+            .detours
+            .values()
+            .flatten()
+            .copied()
+            .find(|other| *other != target && is_live(other));
 
         let count = match (detour, known) {
             (_, Some(_)) => 1,
@@ -111,7 +139,8 @@ impl<A: Address> Node<A> {
             (None, None) => usize::from(self.config.indirect_probes),
         };
 
-        self.members.random_peers(count, Some(target), &mut self.rng, &mut self.drawn);
+        self.members
+            .random_peers(count, Some(target), &mut self.rng, &mut self.drawn);
         if let Some(helper) = known {
             self.drawn.retain(|&other| other != helper);
             self.drawn.push(helper);
@@ -128,13 +157,18 @@ impl<A: Address> Node<A> {
     /// Ends the probe of the past period. If it was not answered, updates the health score and suspects the target.
     fn finish_probe(&mut self, now: Instant) {
         self.clear_probe_timers();
-        let Some(probe) = self.detector.probe.take().filter(|probe| !probe.acked) else { return };
+        let Some(probe) = self.detector.probe.take().filter(|probe| !probe.acked) else {
+            return;
+        };
 
         self.counters.probes_failed += 1;
         let helpers = probe.helpers();
         let nacks = probe.nacks();
-        self.detector.awareness.on_probe_failure(helpers, helpers - nacks, self.config.awareness_max);
-        self.events.push_back(Event::ProbeFailed { addr: probe.addr, helpers, nacks });
+        self.detector
+            .awareness
+            .on_probe_failure(helpers, helpers - nacks, self.config.awareness_max);
+        self.events
+            .push_back(Event::ProbeFailed { addr: probe.addr, helpers, nacks });
 
         // Another member may have taken the slot since the probe started.
         if self.members.get(probe.target).is_some_and(|row| row.addr == probe.addr) {
@@ -174,14 +208,20 @@ impl<A: Address> Node<A> {
 
     /// Applies a claim that this node itself makes about a member: that it is suspect or dead.
     fn accuse(&mut self, now: Instant, slot: Slot, claim: Claim) {
-        let source = Source { reported_by: None, accuser: self.local(), is_listed: false };
+        let source = Source {
+            reported_by: None,
+            accuser: self.local(),
+            is_listed: false,
+        };
         self.apply(now, slot, claim, None, source);
     }
 
     /// Records that `accuser` also suspects a member that is already a suspect. Returns true if this is a new
     /// confirmation.
     pub(super) fn confirm_suspicion(&mut self, slot: Slot, accuser: A, reported_by: Option<A>) -> bool {
-        let Some(suspicion) = self.detector.suspicions.get_mut(&slot) else { return false };
+        let Some(suspicion) = self.detector.suspicions.get_mut(&slot) else {
+            return false;
+        };
         if !suspicion.confirm(accuser) {
             return false;
         }
@@ -189,7 +229,8 @@ impl<A: Address> Node<A> {
         self.timers.set(Timer::Suspicion(slot), suspicion.deadline());
         let addr = self.members.row(slot).addr;
         let confirmations = suspicion.confirmations();
-        self.events.push_back(Event::SuspicionConfirmed { addr, accuser, confirmations, reported_by });
+        self.events
+            .push_back(Event::SuspicionConfirmed { addr, accuser, confirmations, reported_by });
 
         self.updates.insert(slot);
         self.review_suspicions();
@@ -211,12 +252,19 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let end = detector.suspicions.values().map(|it| it.earliest_end() + config.probe_interval).max();
+        let end = detector
+            .suspicions
+            .values()
+            .map(|it| it.earliest_end() + config.probe_interval)
+            .max();
         let are_silent = detector.suspicions.values().all(|suspicion| !suspicion.is_heard);
         let end = end.filter(|_| are_silent && detector.awareness.was_healthy());
 
-        let is_witness =
-            |addr: &&A| members.find(addr).is_some_and(|slot| members.row(slot).state == MemberState::Alive);
+        let is_witness = |addr: &&A| {
+            members
+                .find(addr)
+                .is_some_and(|slot| members.row(slot).state == MemberState::Alive)
+        };
         for (&slot, suspicion) in &mut detector.suspicions {
             let before = suspicion.deadline();
             let accusers = suspicion.accusers().iter().filter(is_witness).count();
@@ -231,7 +279,12 @@ impl<A: Address> Node<A> {
     /// shortened timeouts are reviewed.
     #[cold]
     pub(super) fn on_suspect_heard(&mut self, slot: Slot) {
-        if self.detector.suspicions.get_mut(&slot).is_some_and(|it| !core::mem::replace(&mut it.is_heard, true)) {
+        if self
+            .detector
+            .suspicions
+            .get_mut(&slot)
+            .is_some_and(|it| !core::mem::replace(&mut it.is_heard, true))
+        {
             self.review_suspicions();
         }
     }
@@ -242,7 +295,11 @@ impl<A: Address> Node<A> {
     pub(super) fn on_reported_death(&mut self, now: Instant, slot: Slot, incarnation: u32, reported_by: A) {
         let claim = Claim { incarnation, state: MemberState::Suspect };
         if claim.supersedes(self.members.row(slot).claim()) {
-            let source = Source { reported_by: Some(reported_by), accuser: reported_by, is_listed: false };
+            let source = Source {
+                reported_by: Some(reported_by),
+                accuser: reported_by,
+                is_listed: false,
+            };
             self.apply(now, slot, claim, None, source);
         } else {
             self.counters.updates_stale += 1;
@@ -274,7 +331,9 @@ impl<A: Address> Node<A> {
     /// Returns true if this node hears from nobody, although not all other members are suspects. The fault is then
     /// likely its own, and a suspect's refutation could not reach it.
     fn is_cut_off(&self, now: Instant) -> bool {
-        self.detector.stall.is_silent(now, self.config.probe_interval.saturating_mul(2))
+        self.detector
+            .stall
+            .is_silent(now, self.config.probe_interval.saturating_mul(2))
             && self.members.peers() as usize > self.detector.suspicions.len()
     }
 
@@ -285,10 +344,15 @@ impl<A: Address> Node<A> {
     /// again.
     #[inline]
     pub(super) fn on_silence_ended(&mut self, now: Instant) {
-        let Some(silence) = self.detector.stall.on_datagram(now) else { return };
+        let Some(silence) = self.detector.stall.on_datagram(now) else {
+            return;
+        };
         if silence > self.config.probe_interval.saturating_mul(2) {
             self.extend_suspicions(now, silence);
-            self.detector.suspicions.keys().for_each(|&slot| self.updates.insert(slot));
+            self.detector
+                .suspicions
+                .keys()
+                .for_each(|&slot| self.updates.insert(slot));
         }
     }
 
@@ -304,7 +368,11 @@ impl<A: Address> Node<A> {
     /// swapped out. Answers may then have arrived in time and be waiting unread, so no member is accused for that time.
     /// `is_timeout` says whether the current input is `Input::Timeout`.
     pub(super) fn check_for_stall(&mut self, now: Instant, is_timeout: bool) {
-        let Some(deadline) = self.timers.first_periodic().filter(|&due| due <= now && self.phase != Phase::Left) else {
+        let Some(deadline) = self
+            .timers
+            .first_periodic()
+            .filter(|&due| due <= now && self.phase != Phase::Left)
+        else {
             return;
         };
 
@@ -329,7 +397,10 @@ impl<A: Address> Node<A> {
     /// Returns true if a message is the target's answer to the running probe.
     pub(super) fn answers_probe(&self, from: A, message: &Message<'_, A>) -> bool {
         let Message::Ack { seq } = *message else { return false };
-        self.detector.probe.as_ref().is_some_and(|probe| probe.addr == from && probe.expects(seq))
+        self.detector
+            .probe
+            .as_ref()
+            .is_some_and(|probe| probe.addr == from && probe.expects(seq))
     }
 
     /// Handles an `Ack`. It answers the running probe if it comes from the target or from a helper that was asked.
@@ -349,11 +420,16 @@ impl<A: Address> Node<A> {
 
         if !core::mem::replace(&mut probe.acked, true) {
             self.detector.awareness.on_probe_success();
-            self.members.set_answers(probe.target, self.members.row(probe.target).answers.saturating_add(1));
+            self.members
+                .set_answers(probe.target, self.members.row(probe.target).answers.saturating_add(1));
         }
 
         let target = probe.target;
-        let rtt = if probe.addr == from { probe.measure(seq, now) } else { None };
+        let rtt = if probe.addr == from {
+            probe.measure(seq, now)
+        } else {
+            None
+        };
         if probe.addr == from {
             self.detector.detours.remove(&target);
         } else {
@@ -398,7 +474,11 @@ impl<A: Address> Node<A> {
         // earlier process at its address.
         let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
         let is_new_life = self.is_current && is_young && known.incarnation == 0 && !claim.state.is_live();
-        let incarnation = if is_new_life { next_life(claim.incarnation) } else { next_incarnation(claim.incarnation) };
+        let incarnation = if is_new_life {
+            next_life(claim.incarnation)
+        } else {
+            next_incarnation(claim.incarnation)
+        };
 
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
         if leaving || !claim.supersedes(known) || incarnation == known.incarnation {
@@ -424,6 +504,7 @@ impl<A: Address> Node<A> {
 
         self.counters.refutations += 1;
         self.raise_incarnation(incarnation);
-        self.events.push_back(Event::Refuted { claim, reported_by, incarnation });
+        self.events
+            .push_back(Event::Refuted { claim, reported_by, incarnation });
     }
 }

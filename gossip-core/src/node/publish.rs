@@ -28,7 +28,9 @@ impl<A: Address> Node<A> {
         payload: Bytes,
         options: &EventOptions,
     ) -> Result<EventId<A>, CommandError> {
-        options.lifetime.map_or(Ok(()), |lifetime| self.check_lifetime(lifetime))?;
+        options
+            .lifetime
+            .map_or(Ok(()), |lifetime| self.check_lifetime(lifetime))?;
         self.check_room(&payload, options.priority)?;
 
         if !self.has_window(payload.len(), options.priority) {
@@ -38,13 +40,27 @@ impl<A: Address> Node<A> {
             return Err(CommandError::NoRoom);
         }
 
-        let lifetime = options.lifetime.filter(|&lifetime| lifetime < self.config.event_lifetime);
+        let lifetime = options
+            .lifetime
+            .filter(|&lifetime| lifetime < self.config.event_lifetime);
         let lifetime_ms = lifetime.map(|lifetime| u32::try_from(lifetime.as_millis()).unwrap_or(u32::MAX));
 
         let id = self.next_id(RumorKind::Event);
         self.counters.events_started += 1;
-        let attributes = RumorAttributes { priority: options.priority, lifetime_ms, kind: RumorKind::Event };
-        self.log_event(id.sequence, Entry { started: now, attributes, stamp: self.stamp, payload: payload.clone() });
+        let attributes = RumorAttributes {
+            priority: options.priority,
+            lifetime_ms,
+            kind: RumorKind::Event,
+        };
+        self.log_event(
+            id.sequence,
+            Entry {
+                started: now,
+                attributes,
+                stamp: self.stamp,
+                payload: payload.clone(),
+            },
+        );
         self.start_rumor(now, id, attributes, payload);
         Ok(id)
     }
@@ -78,7 +94,11 @@ impl<A: Address> Node<A> {
     pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
         let is_apart = kind != RumorKind::Event && self.has_extensions();
-        let next = if is_apart { &mut self.next_query } else { &mut self.next_sequence };
+        let next = if is_apart {
+            &mut self.next_query
+        } else {
+            &mut self.next_sequence
+        };
 
         loop {
             let id = EventId { origin, sequence: *next };
@@ -138,12 +158,20 @@ impl<A: Address> Node<A> {
         self.check_payload(payload)?;
         let to = to.canonical();
         self.live_peer(&to).ok_or(CommandError::NotAMember)?;
-        if self.outbox.len() >= self.config.outbox_max { Err(CommandError::Busy) } else { Ok(to) }
+        if self.outbox.len() >= self.config.outbox_max {
+            Err(CommandError::Busy)
+        } else {
+            Ok(to)
+        }
     }
 
     pub(super) fn check_payload(&self, payload: &[u8]) -> Result<(), CommandError> {
         let max = event_payload_max::<A>(&self.config);
-        if payload.len() > max { Err(CommandError::PayloadTooLong { len: payload.len(), max }) } else { Ok(()) }
+        if payload.len() > max {
+            Err(CommandError::PayloadTooLong { len: payload.len(), max })
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn count_evicted(&mut self, evicted: Evicted) {

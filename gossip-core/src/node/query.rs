@@ -24,7 +24,9 @@ impl<A: Address> Node<A> {
     /// Returns the origin of each query whose answer from this node has not been acknowledged yet, if that origin is a
     /// live member. Such an answer is still being repeated, and may be lost if this node leaves.
     pub fn answers_unconfirmed(&self) -> impl Iterator<Item = A> {
-        self.queries.awaiting_acknowledgement().filter(|origin| self.live_peer(origin).is_some())
+        self.queries
+            .awaiting_acknowledgement()
+            .filter(|origin| self.live_peer(origin).is_some())
     }
 
     /// Validates and starts a query, and returns its identity. The query is direct if a `Request::Address` preceded it.
@@ -52,7 +54,9 @@ impl<A: Address> Node<A> {
         let kind = RumorKind::Query { receipts: options.receipts || addressees.is_some() };
         let id = self.next_id(kind);
         self.counters.queries_started += 1;
-        let count = addressees.as_ref().map_or(self.members.peers(), |members| members.len() as u32);
+        let count = addressees
+            .as_ref()
+            .map_or(self.members.peers(), |members| members.len() as u32);
         self.queries.start(id, now + deadline, count);
 
         let attributes = RumorAttributes {
@@ -63,7 +67,12 @@ impl<A: Address> Node<A> {
 
         if let Some(members) = addressees {
             self.counters.event_ids_evicted += self.rumors.note_identity(now, id, Duration::ZERO, &self.config);
-            let entry = Entry { started: now, attributes, stamp: self.stamp, payload };
+            let entry = Entry {
+                started: now,
+                attributes,
+                stamp: self.stamp,
+                payload,
+            };
             self.ask_directly(now, Ask { sequence: id.sequence, entry }, members);
         } else {
             self.start_rumor(now, id, attributes, payload);
@@ -122,7 +131,9 @@ impl<A: Address> Node<A> {
         };
 
         let member = self.members.find(&from).filter(|_| sender_is_live);
-        let noted = member.map_or(Noted::Unknown, |slot| self.queries.note(now, sequence, slot, payload.is_some()));
+        let noted = member.map_or(Noted::Unknown, |slot| {
+            self.queries.note(now, sequence, slot, payload.is_some())
+        });
         match noted {
             Noted::New => {
                 if let Some(payload) = payload {
@@ -131,7 +142,10 @@ impl<A: Address> Node<A> {
                     let payload = Bytes::copy_from_slice(payload);
                     self.events.push_back(Event::QueryAnswer { id, from, payload });
                 } else if self.has_extensions() {
-                    self.events.push_back(Event::QueryReceipt { id: EventId { origin: self.local(), sequence }, from });
+                    self.events.push_back(Event::QueryReceipt {
+                        id: EventId { origin: self.local(), sequence },
+                        from,
+                    });
                 }
             }
             Noted::Duplicate => self.counters.answers_duplicate += 1,
@@ -151,17 +165,24 @@ impl<A: Address> Node<A> {
         let local = self.local();
         loop {
             let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
-            let Some(due) = self.queries.take_due(local, now, &mut draw) else { return };
+            let Some(due) = self.queries.take_due(local, now, &mut draw) else {
+                return;
+            };
 
             match due {
                 Due::Closed { id, received, answered, members } => {
                     self.stop_asking(id.sequence);
-                    self.events.push_back(Event::QueryClosed { id, received, answered, members });
+                    self.events
+                        .push_back(Event::QueryClosed { id, received, answered, members });
                 }
                 Due::Respond { id, answer, again } => {
                     // Responses go only to live members, so that a query cannot make this node send datagrams to
                     // arbitrary addresses.
-                    if self.members.find(&id.origin).is_some_and(|slot| self.members.row(slot).state.is_live()) {
+                    if self
+                        .members
+                        .find(&id.origin)
+                        .is_some_and(|slot| self.members.row(slot).state.is_live())
+                    {
                         self.counters.responses_repeated += u64::from(again);
                         let response = || Content::Response { sequence: id.sequence, answer: answer.clone() };
                         self.enqueue_request(now, id.origin, again, response);

@@ -107,7 +107,9 @@ impl<A: Address> Node<A> {
     /// the member last failed to answer, or if the configuration disables measurements ([`Config::probe_timeout_min`]).
     #[must_use]
     pub fn round_trip(&self, addr: &A) -> Option<Duration> {
-        self.members.find(&addr.canonical()).and_then(|slot| self.detector.round_trips.smoothed(slot))
+        self.members
+            .find(&addr.canonical())
+            .and_then(|slot| self.detector.round_trips.smoothed(slot))
     }
 
     /// Returns the network coordinate of this node, or `None` if coordinates are switched off
@@ -122,8 +124,14 @@ impl<A: Address> Node<A> {
     pub fn coordinate_of(&self, addr: &A) -> Option<Coordinate> {
         let coordinates = self.coordinates.as_ref()?;
         let addr = addr.canonical();
-        self.members.find(&addr).filter(|&slot| self.members.row(slot).state.is_live())?;
-        if addr == self.local() { Some(coordinates.own()) } else { coordinates.of(&addr) }
+        self.members
+            .find(&addr)
+            .filter(|&slot| self.members.row(slot).state.is_live())?;
+        if addr == self.local() {
+            Some(coordinates.own())
+        } else {
+            coordinates.of(&addr)
+        }
     }
 
     /// Returns the digest, a hash of the live members and the kept events. Two nodes with equal digests know the same

@@ -131,7 +131,13 @@ impl<A: Address> Node<A> {
         datagram: &mut Datagram<'_, A>,
         is_other_life: bool,
     ) -> bool {
-        let Datagram { version, sender, wants_short, ref message, ref mut items } = *datagram;
+        let Datagram {
+            version,
+            sender,
+            wants_short,
+            ref message,
+            ref mut items,
+        } = *datagram;
         let proof = self.proof(now, &from, message);
         if let Message::Prove { to, .. } = *message
             && to != self.local()
@@ -205,7 +211,12 @@ impl<A: Address> Node<A> {
     ) -> (Vec<Slot>, Extras<'a>) {
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
         let is_direct = self.is_current && matches!(message, Message::Extension { kind: KIND_ASK, .. });
-        let arrival = Arrival { from, via: if is_repair { Via::Sync } else { via(message) }, is_repair, is_direct };
+        let arrival = Arrival {
+            from,
+            via: if is_repair { Via::Sync } else { via(message) },
+            is_repair,
+            is_direct,
+        };
         let mut extras = Extras::default();
 
         // No digest covers members that are dead or have left. So an anti-entropy exchange corrects a sender that still
@@ -273,7 +284,9 @@ impl<A: Address> Node<A> {
     ) -> bool {
         let claim = Claim { incarnation, state: MemberState::Alive };
         let source = Source { reported_by: None, accuser: from, is_listed: false };
-        let Some(slot) = slot else { return self.admit(now, from, claim, None, source) };
+        let Some(slot) = slot else {
+            return self.admit(now, from, claim, None, source);
+        };
 
         let known = self.members.row(slot).claim();
         // A member at the highest incarnation cannot refute a claim, so its response counts as a refutation.
@@ -304,7 +317,11 @@ impl<A: Address> Node<A> {
     /// Compares an update with what this node knows about the member, and applies, refutes or ignores it.
     fn weigh_update(&mut self, now: Instant, from: A, (update, slot): (&Update<'_, A>, Option<Slot>), is_listed: bool) {
         let Update { addr, claim, accuser, mut metadata } = *update;
-        let source = Source { reported_by: Some(from), accuser: accuser.unwrap_or(from), is_listed };
+        let source = Source {
+            reported_by: Some(from),
+            accuser: accuser.unwrap_or(from),
+            is_listed,
+        };
 
         if slot == Some(self.members.me()) {
             self.refute(now, claim, from);
@@ -403,8 +420,16 @@ impl<A: Address> Node<A> {
         let own = self.members.metadata(me);
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
-        let step = if self.is_current && name(theirs) != name(own) { TAKEOVER_STEP } else { 1 };
-        let version = if theirs.bytes == own.bytes { theirs.version } else { theirs.version.saturating_add(step) };
+        let step = if self.is_current && name(theirs) != name(own) {
+            TAKEOVER_STEP
+        } else {
+            1
+        };
+        let version = if theirs.bytes == own.bytes {
+            theirs.version
+        } else {
+            theirs.version.saturating_add(step)
+        };
 
         if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= own || version == own.version {
             return;
@@ -416,7 +441,11 @@ impl<A: Address> Node<A> {
         }
 
         let bytes = Vec::from(own.bytes);
-        self.members.set(me, self.members.row(me).claim(), Some(Metadata { version, bytes: &bytes }));
+        self.members.set(
+            me,
+            self.members.row(me).claim(),
+            Some(Metadata { version, bytes: &bytes }),
+        );
         self.counters.metadata_restated += 1;
         self.updates.insert(me);
     }
@@ -461,7 +490,8 @@ impl<A: Address> Node<A> {
             Message::Gossip { .. } | Message::Answer | Message::Extension { .. } => {}
             Message::Response(ref response) => self.on_response(now, from, response, sender_is_live),
             Message::App { payload } => {
-                self.events.push_back(Event::Message { from, payload: Bytes::copy_from_slice(payload) });
+                self.events
+                    .push_back(Event::Message { from, payload: Bytes::copy_from_slice(payload) });
             }
             Message::Prove { seq, echo, .. } => {
                 self.send(from, Message::Ack { seq });

@@ -23,21 +23,30 @@ impl<A: Address> Node<A> {
             return Err(ConfigError { name: "cluster", rule });
         }
         if self.members.metadata(self.members.me()).bytes.len() > config.metadata_max {
-            return Err(ConfigError { name: "metadata_max", rule: "must not be less than the node's own metadata" });
+            return Err(ConfigError {
+                name: "metadata_max",
+                rule: "must not be less than the node's own metadata",
+            });
         }
         // `peers` excludes this node, which keeps its slot in the member table even while it leaves.
         if self.members.peers() as usize + 1 > config.members_max {
-            return Err(ConfigError { name: "members_max", rule: "must not be less than the live members" });
+            return Err(ConfigError {
+                name: "members_max",
+                rule: "must not be less than the live members",
+            });
         }
 
         let config = Arc::new(config);
         let old = core::mem::replace(&mut self.config, config.clone());
 
-        self.timers.stretch(Timer::Gossip, now, [old.gossip_interval, config.gossip_interval]);
+        self.timers
+            .stretch(Timer::Gossip, now, [old.gossip_interval, config.gossip_interval]);
         self.synchronise(now);
-        self.timers.stretch(Timer::Probe, now, [old.probe_interval, config.probe_interval]);
+        self.timers
+            .stretch(Timer::Probe, now, [old.probe_interval, config.probe_interval]);
         for timer in [Timer::ProbeTimeout, Timer::ProbeRetry] {
-            self.timers.stretch(timer, now, [old.probe_timeout, config.probe_timeout]);
+            self.timers
+                .stretch(timer, now, [old.probe_timeout, config.probe_timeout]);
         }
 
         self.detector.awareness.limit(config.awareness_max);
@@ -71,8 +80,11 @@ impl<A: Address> Node<A> {
     fn shrink_members(&mut self, old: &Config) {
         let before = old.tombstone_lifetime;
         let after = self.config.tombstone_lifetime;
-        let mut tombstones: Vec<_> =
-            self.timers.tombstones().map(|(slot, deadline)| (deadline - before + after, slot)).collect();
+        let mut tombstones: Vec<_> = self
+            .timers
+            .tombstones()
+            .map(|(slot, deadline)| (deadline - before + after, slot))
+            .collect();
         tombstones.sort_unstable();
 
         let excess = self.members.len().saturating_sub(self.config.members_max);

@@ -41,7 +41,10 @@ impl<A: Address> Node<A> {
 
         // Relaying needs support at both ends: `old_members` speak wire version 1, and `is_current` is false if this
         // node emulates an earlier release.
-        let Some(slot) = self.live_peer(&to).filter(|slot| self.is_current && !self.old_members.contains(slot)) else {
+        let Some(slot) = self
+            .live_peer(&to)
+            .filter(|slot| self.is_current && !self.old_members.contains(slot))
+        else {
             return;
         };
 
@@ -55,16 +58,32 @@ impl<A: Address> Node<A> {
         // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
         // therefore use a random helper.
         let known = known.filter(|_| !is_repeated || self.rng.below(2) == 0);
-        let Some(helper) = known.or_else(|| self.draw_relay(slot)) else { return };
+        let Some(helper) = known.or_else(|| self.draw_relay(slot)) else {
+            return;
+        };
 
-        self.routes.insert(slot, Route { helper: None, until: now + self.config.probe_interval * ROUTE_PERIODS });
-        self.enqueue(to, Content::Detour { helper: self.members.row(helper).addr, content: Box::new(content()) });
+        self.routes.insert(
+            slot,
+            Route {
+                helper: None,
+                until: now + self.config.probe_interval * ROUTE_PERIODS,
+            },
+        );
+        self.enqueue(
+            to,
+            Content::Detour {
+                helper: self.members.row(helper).addr,
+                content: Box::new(content()),
+            },
+        );
     }
 
     /// Picks a random member that can relay messages to `receiver`.
     fn draw_relay(&mut self, receiver: Slot) -> Option<Slot> {
         let order = self.rng.next_u64();
-        self.members.shuffled_peers(order).find(|&helper| helper != receiver && self.can_relay(helper))
+        self.members
+            .shuffled_peers(order)
+            .find(|&helper| helper != receiver && self.can_relay(helper))
     }
 
     /// Returns true if the member is live and does not speak wire version 1, which has no relaying.
@@ -74,7 +93,9 @@ impl<A: Address> Node<A> {
 
     /// Returns the member table slot for `addr`, or `None` unless it is a live member other than this node.
     pub(super) fn live_peer(&self, addr: &A) -> Option<Slot> {
-        self.members.find(addr).filter(|&slot| slot != self.members.me() && self.members.row(slot).state.is_live())
+        self.members
+            .find(addr)
+            .filter(|&slot| slot != self.members.me() && self.members.row(slot).state.is_live())
     }
 
     /// Returns the actual receiver and content of the next datagram. If the message is to go through a helper, these
@@ -91,7 +112,11 @@ impl<A: Address> Node<A> {
             },
         };
 
-        let len = if let Content::Repair(repair) = &content { self.relayed_len(now, repair, len) } else { len };
+        let len = if let Content::Repair(repair) = &content {
+            self.relayed_len(now, repair, len)
+        } else {
+            len
+        };
         // Only the body is relayed. Without encryption, `encode` also writes a header, which is cut off here. With
         // encryption it writes none, and only the outer datagram is encrypted.
         let start = if self.seal_len() == 0 { HEADER_LEN } else { 0 };
@@ -105,8 +130,15 @@ impl<A: Address> Node<A> {
 
     /// Returns the helper's address if there is an unexpired route to `to` whose helper can still relay.
     fn helper_for(&self, now: Instant, to: &A) -> Option<A> {
-        let route = self.routes.get(&self.members.find(to)?).filter(|route| route.until > now)?;
-        Some(self.members.row(route.helper.filter(|&helper| self.can_relay(helper))?).addr)
+        let route = self
+            .routes
+            .get(&self.members.find(to)?)
+            .filter(|route| route.until > now)?;
+        Some(
+            self.members
+                .row(route.helper.filter(|&helper| self.can_relay(helper))?)
+                .addr,
+        )
     }
 
     /// Handles a live member's request to pass a message on to another member.
@@ -125,13 +157,18 @@ impl<A: Address> Node<A> {
         self.counters.datagrams_relayed += 1;
         self.enqueue(
             relay.peer,
-            Content::Extension { kind: KIND_RELAYED, body: Relay { peer: from, ..relay }.to_bytes() },
+            Content::Extension {
+                kind: KIND_RELAYED,
+                body: Relay { peer: from, ..relay }.to_bytes(),
+            },
         );
     }
 
     /// Handles a message from `peer` that the live member `helper` has passed on.
     pub(super) fn on_relayed(&mut self, now: Instant, helper: A, Relay { opens_route, peer, body }: Relay<'_, A>) {
-        let datagram = wire::decode_body::<A>(wire::VERSION, body).ok().filter(|it| is_relayed_kind(&it.message));
+        let datagram = wire::decode_body::<A>(wire::VERSION, body)
+            .ok()
+            .filter(|it| is_relayed_kind(&it.message));
         let (Some(mut datagram), Some(slot)) = (datagram, self.live_peer(&peer).filter(|_| peer != helper)) else {
             self.counters.detours_refused += 1;
             return;
@@ -139,7 +176,13 @@ impl<A: Address> Node<A> {
 
         let helper = self.members.find(&helper);
         if opens_route {
-            self.routes.insert(slot, Route { helper, until: now + self.config.probe_interval * ROUTE_PERIODS });
+            self.routes.insert(
+                slot,
+                Route {
+                    helper,
+                    until: now + self.config.probe_interval * ROUTE_PERIODS,
+                },
+            );
         } else if let Some(route) = self.routes.get_mut(&slot) {
             route.helper = helper;
         }
@@ -192,6 +235,9 @@ const fn is_relayed_kind<A>(message: &Message<'_, A>) -> bool {
         message,
         Message::Ping { .. }
             | Message::Response(_)
-            | Message::Extension { kind: KIND_REPAIR | KIND_RECEIPT | KIND_OWED | KIND_ASK, .. }
+            | Message::Extension {
+                kind: KIND_REPAIR | KIND_RECEIPT | KIND_OWED | KIND_ASK,
+                ..
+            }
     )
 }

@@ -26,7 +26,9 @@ impl<A: Address> Node<A> {
     /// Forgets a member that is dead or has left, without waiting for `tombstone_lifetime` to pass.
     pub(super) fn forget_early(&mut self, member: &A) -> Result<(), CommandError> {
         let slot = self.members.find(&member.canonical());
-        let slot = slot.filter(|&slot| !self.members.row(slot).state.is_live()).ok_or(CommandError::NotDead)?;
+        let slot = slot
+            .filter(|&slot| !self.members.row(slot).state.is_live())
+            .ok_or(CommandError::NotDead)?;
         self.queries.release(slot);
         self.forget(slot);
         Ok(())
@@ -35,12 +37,20 @@ impl<A: Address> Node<A> {
     /// Handles the report from another member that the dead member `addr` was removed.
     pub(super) fn on_removal(&mut self, now: Instant, from: A, addr: A, incarnation: u32) {
         let dead = Claim { incarnation, state: MemberState::Dead };
-        let known = self.members.find(&addr).map(|slot| (slot, self.members.row(slot).claim()));
+        let known = self
+            .members
+            .find(&addr)
+            .map(|slot| (slot, self.members.row(slot).claim()));
         match known {
             Some((slot, known)) if known.state == MemberState::Dead && incarnation >= known.incarnation => {
                 self.apply_removal(slot, incarnation, Some(from));
             }
-            _ => self.on_update(now, from, &Update { addr, claim: dead, accuser: None, metadata: None }, false),
+            _ => self.on_update(
+                now,
+                from,
+                &Update { addr, claim: dead, accuser: None, metadata: None },
+                false,
+            ),
         }
     }
 

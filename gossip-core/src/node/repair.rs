@@ -77,14 +77,17 @@ impl<A: Address> Node<A> {
     /// Returns those of the [`members_unconfirmed`](Self::members_unconfirmed) for which this node no longer waits,
     /// because they make no progress. They may miss events.
     pub fn members_out_of_contact(&self, now: Instant) -> impl Iterator<Item = A> + '_ {
-        self.peers_behind().filter(move |(_, peer)| peer.is_out_of_contact(now, &self.config)).map(|(addr, _)| addr)
+        self.peers_behind()
+            .filter(move |(_, peer)| peer.is_out_of_contact(now, &self.config))
+            .map(|(addr, _)| addr)
     }
 
     /// Returns the polled live members that have not reached the target, each with its polling state.
     fn peers_behind(&self) -> impl Iterator<Item = (A, &Peer)> + '_ {
         let behind = self.polls.peers.iter().filter(|(_, peer)| peer.has < self.polls.target);
         let rows = behind.map(|(&slot, peer)| (self.members.row(slot), peer));
-        rows.filter(|(row, _)| row.state.is_live()).map(|(row, peer)| (row.addr, peer))
+        rows.filter(|(row, _)| row.state.is_live())
+            .map(|(row, peer)| (row.addr, peer))
     }
 
     /// Returns the number of events and queries that this node still has to gossip.
@@ -113,8 +116,11 @@ impl<A: Address> Node<A> {
         let now = entry.started;
         // If the numbering has jumped, the log starts anew, and what the members confirmed no longer applies.
         if !self.log.push(sequence, entry) {
-            self.polls =
-                Polls { evictions: self.polls.evictions, evicted_at: self.polls.evicted_at, ..Polls::default() };
+            self.polls = Polls {
+                evictions: self.polls.evictions,
+                evicted_at: self.polls.evicted_at,
+                ..Polls::default()
+            };
         }
 
         if self.members.peers() == 0 {
@@ -133,7 +139,9 @@ impl<A: Address> Node<A> {
             self.polls.evicted_at = Some(now);
         }
 
-        let is_filling = !self.log.has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
+        let is_filling = !self
+            .log
+            .has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
         let is_overdue = self.is_store_full(now)
             && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.recent_span());
@@ -154,17 +162,21 @@ impl<A: Address> Node<A> {
 
     /// Returns true if the gossip store has evicted an event within the last `event_lifetime`.
     fn is_store_full(&self, now: Instant) -> bool {
-        self.polls.evicted_at.is_some_and(|at| now.since(at) < self.config.event_lifetime)
+        self.polls
+            .evicted_at
+            .is_some_and(|at| now.since(at) < self.config.event_lifetime)
     }
 
     /// Returns true if the gossip store still holds all unexpired events of this node from the number `first` on.
     fn store_holds(&self, now: Instant, first: u64) -> bool {
         let origin = self.local();
         let numbers = first.max(self.log.floor())..self.log.end();
-        numbers.filter_map(|number| self.log.get(now, origin, number)).all(|(rumor, _)| {
-            self.rumors.holds(&EventId { origin, sequence: rumor.sequence })
-                || Duration::from_millis(rumor.age_ms.into()) >= lifetime(&rumor.attributes, &self.config)
-        })
+        numbers
+            .filter_map(|number| self.log.get(now, origin, number))
+            .all(|(rumor, _)| {
+                self.rumors.holds(&EventId { origin, sequence: rumor.sequence })
+                    || Duration::from_millis(rumor.age_ms.into()) >= lifetime(&rumor.attributes, &self.config)
+            })
     }
 
     /// Handles a member's digest that equals this node's own. That member has all events of the gossip store, so this
@@ -193,9 +205,15 @@ impl<A: Address> Node<A> {
         let per_round = (config.gossip_interval * config.answers_per_second_max).as_secs();
         let budget = per_round.min(config.outbox_max as u64 / 2).max(1) as usize;
 
-        let is_due =
-            |slot: &Slot| polls.peers.get(slot).is_none_or(|peer| peer.has < polls.target && peer.is_due(now, config));
-        let in_turn = self.peer_slots(polls.cursor).chain(self.peer_slots(0).take_while(|&slot| slot < polls.cursor));
+        let is_due = |slot: &Slot| {
+            polls
+                .peers
+                .get(slot)
+                .is_none_or(|peer| peer.has < polls.target && peer.is_due(now, config))
+        };
+        let in_turn = self
+            .peer_slots(polls.cursor)
+            .chain(self.peer_slots(0).take_while(|&slot| slot < polls.cursor));
         for slot in in_turn.filter(is_due).take(budget).collect::<Vec<_>>() {
             self.polls.cursor = slot + 1;
             self.poll(now, slot);
@@ -205,7 +223,9 @@ impl<A: Address> Node<A> {
     /// Returns the slots of the other live members, from slot `first` on.
     fn peer_slots(&self, first: Slot) -> impl Iterator<Item = Slot> + '_ {
         let members = &self.members;
-        members.slots_from(first).filter(|&slot| slot != members.me() && members.row(slot).state.is_live())
+        members
+            .slots_from(first)
+            .filter(|&slot| slot != members.me() && members.row(slot).state.is_live())
     }
 
     /// Marks the events as confirmed that all members have, not counting the members that are out of contact. A node
@@ -229,7 +249,10 @@ impl<A: Address> Node<A> {
         if self.members.peers() > 0 {
             // Confirmed events need no more gossip, and later events should not queue behind them.
             for number in self.log.confirmed()..confirmed.min(self.log.handed_over()) {
-                self.rumors.stop_sending(&EventId { origin: self.local(), sequence: self.log.sequence(number) });
+                self.rumors.stop_sending(&EventId {
+                    origin: self.local(),
+                    sequence: self.log.sequence(number),
+                });
             }
         }
         self.log.confirm(confirmed);
@@ -242,8 +265,16 @@ impl<A: Address> Node<A> {
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
 
-        let repeated = peer.pending.filter(|pending| pending.carries_events == carries_events && pending.end > floor);
-        let new = Pending { token, end: self.polls.target, first_sent: now, sent: now, carries_events };
+        let repeated = peer
+            .pending
+            .filter(|pending| pending.carries_events == carries_events && pending.end > floor);
+        let new = Pending {
+            token,
+            end: self.polls.target,
+            first_sent: now,
+            sent: now,
+            carries_events,
+        };
         peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new) });
         peer.stalled_since.get_or_insert(now);
         peer.attempts = peer.attempts.wrapping_add(1);
@@ -267,7 +298,14 @@ impl<A: Address> Node<A> {
     /// Removes and returns the pending poll that a response with this token answers, together with the member's slot.
     fn take_pending(&mut self, from: A, token: u32) -> Option<(Slot, Pending)> {
         let slot = self.members.find(&from)?;
-        Some((slot, self.polls.peers.get_mut(&slot)?.pending.take_if(|pending| pending.token == token)?))
+        Some((
+            slot,
+            self.polls
+                .peers
+                .get_mut(&slot)?
+                .pending
+                .take_if(|pending| pending.token == token)?,
+        ))
     }
 
     /// Handles a member's `Receipt`: records what the member has, resends the events in its holes, and polls it again
@@ -287,9 +325,15 @@ impl<A: Address> Node<A> {
             self.enqueue(from, Content::Extension { kind: KIND_OWED, body });
         }
 
-        let Some((slot, Pending { end, first_sent, .. })) = self.take_pending(from, token) else { return };
+        let Some((slot, Pending { end, first_sent, .. })) = self.take_pending(from, token) else {
+            return;
+        };
         // A newcomer gets events from before its own start only if no other member has them.
-        let first = self.log.first_held_since(first_sent - uptime).min(self.log.handed_over()).max(self.log.floor());
+        let first = self
+            .log
+            .first_held_since(first_sent - uptime)
+            .min(self.log.handed_over())
+            .max(self.log.floor());
         // A receipt with `HOLES_MAX` holes may be truncated, so it says nothing about the events after its last hole.
         let covered = holes.get(HOLES_MAX - 1).map_or(end, |last| last.end.min(end));
         let holes = holes.into_iter().map(|hole| hole.start.max(first)..hole.end.min(end));
@@ -303,7 +347,9 @@ impl<A: Address> Node<A> {
         self.is_short |= attempts % ATTEMPTS == ATTEMPTS - 1;
         if !holes.is_empty() {
             // Each round without progress halves the burst, since the path may drop these events whenever they come.
-            let datagrams = (BURST / self.shares()).unbounded_shr((attempts / ATTEMPTS).into()).max(1);
+            let datagrams = (BURST / self.shares())
+                .unbounded_shr((attempts / ATTEMPTS).into())
+                .max(1);
             self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams })));
         }
         self.poll(now, slot);
@@ -315,7 +361,9 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let Some((slot, pending)) = self.take_pending(from, token) else { return };
+        let Some((slot, pending)) = self.take_pending(from, token) else {
+            return;
+        };
         let continues = if pending.carries_events {
             self.on_confirmed(now, slot, pending.end) == Some(0)
         } else {
@@ -409,7 +457,11 @@ impl<A: Address> Node<A> {
 
         repair.datagrams -= 1;
         if repair.datagrams > 0 && !repair.holes.is_empty() && encoder.room() < room {
-            self.outbox.push_front(Outgoing { to, content: Content::Repair(repair), is_short: self.is_short });
+            self.outbox.push_front(Outgoing {
+                to,
+                content: Content::Repair(repair),
+                is_short: self.is_short,
+            });
         }
         Some(encoder.finish())
     }
@@ -418,7 +470,11 @@ impl<A: Address> Node<A> {
     /// end of the range if all did.
     fn push_own(&mut self, now: Instant, encoder: &mut Encoder<'_>, numbers: Range<u64>) -> u64 {
         for number in numbers.start.max(self.log.floor())..numbers.end {
-            if !self.log.get(now, self.local(), number).is_some_and(|event| encoder.push_rumor(event)) {
+            if !self
+                .log
+                .get(now, self.local(), number)
+                .is_some_and(|event| encoder.push_rumor(event))
+            {
                 return number;
             }
             self.counters.events_resent += 1;

@@ -119,14 +119,25 @@ pub(crate) struct ReplayWindows<A> {
 
 impl<A: Address> ReplayWindows<A> {
     pub(crate) fn new(hash_seed: u64) -> Self {
-        Self { senders: Vec::new(), index: HashTable::new(), hasher: FixedState::with_seed(hash_seed), hand: 0 }
+        Self {
+            senders: Vec::new(),
+            index: HashTable::new(),
+            hasher: FixedState::with_seed(hash_seed),
+            hand: 0,
+        }
     }
 
     /// Classifies a datagram by its session and counter, without recording anything.
     pub(crate) fn check(&self, addr: &A, session: u64, counter: u64) -> Check {
-        let Some(sender) = self.find(addr).map(|at| &self.senders[at]) else { return Check::New };
+        let Some(sender) = self.find(addr).map(|at| &self.senders[at]) else {
+            return Check::New;
+        };
         let is_present = session == sender.present.session;
-        let known = if is_present { Some(&sender.present) } else { sender.former.as_deref() };
+        let known = if is_present {
+            Some(&sender.present)
+        } else {
+            sender.former.as_deref()
+        };
         match known.filter(|life| life.session == session) {
             Some(life) if !life.window.is_fresh(counter) => Check::Replay,
             _ if is_present => Check::New,
@@ -200,7 +211,10 @@ impl<A: Address> ReplayWindows<A> {
             self.hand = at + 1;
             let addr = self.senders[at].addr;
             if forgettable(&addr) {
-                if let Ok(entry) = self.index.find_entry(self.hasher.hash_one(addr), |&other| other as usize == at) {
+                if let Ok(entry) = self
+                    .index
+                    .find_entry(self.hasher.hash_one(addr), |&other| other as usize == at)
+                {
                     entry.remove();
                 }
                 return Some(at);
@@ -211,7 +225,9 @@ impl<A: Address> ReplayWindows<A> {
 
     fn find(&self, addr: &A) -> Option<usize> {
         let is_it = |&at: &u32| self.senders[at as usize].addr == *addr;
-        self.index.find(self.hasher.hash_one(addr), is_it).map(|&at| at as usize)
+        self.index
+            .find(self.hasher.hash_one(addr), is_it)
+            .map(|&at| at as usize)
     }
 }
 
@@ -238,8 +254,14 @@ mod tests {
         assert!(window.is_fresh(12 * 64) && !window.is_fresh(12 * 64 - 1));
 
         window.mark(16 * 64);
-        assert!(window.is_fresh(13 * 64) && !window.is_fresh(13 * 64 - 1), "moved on by a block");
-        assert!(!window.is_fresh(1_000) && !window.is_fresh(999) && window.is_fresh(998), "what came is still known");
+        assert!(
+            window.is_fresh(13 * 64) && !window.is_fresh(13 * 64 - 1),
+            "moved on by a block"
+        );
+        assert!(
+            !window.is_fresh(1_000) && !window.is_fresh(999) && window.is_fresh(998),
+            "what came is still known"
+        );
 
         window.mark(1_000_000);
         assert!(window.is_fresh(1_000_000 - WINDOW_MIN) && !window.is_fresh(16 * 64));
@@ -253,19 +275,33 @@ mod tests {
         let all = |senders: &ReplayWindows<u16>| {
             [(5, 100), (5, 101), (4, 0), (6, 0)].map(|(session, counter)| senders.check(&7, session, counter))
         };
-        assert_eq!(all(&senders), [Check::Replay, Check::New, Check::OtherLife, Check::OtherLife]);
+        assert_eq!(
+            all(&senders),
+            [Check::Replay, Check::New, Check::OtherLife, Check::OtherLife]
+        );
 
         senders.begin_life(&7, 4, 0);
-        assert_eq!(all(&senders), [Check::Replay, Check::OtherLife, Check::Replay, Check::OtherLife]);
+        assert_eq!(
+            all(&senders),
+            [Check::Replay, Check::OtherLife, Check::Replay, Check::OtherLife]
+        );
 
         senders.begin_life(&7, 5, 101);
-        assert_eq!(all(&senders), [Check::Replay, Check::Replay, Check::Replay, Check::OtherLife], "it remembers both");
+        assert_eq!(
+            all(&senders),
+            [Check::Replay, Check::Replay, Check::Replay, Check::OtherLife],
+            "it remembers both"
+        );
         assert_eq!(
             [(5, 102), (4, 1)].map(|(session, counter)| senders.check(&7, session, counter)),
             [Check::New, Check::OtherLife]
         );
 
-        assert_eq!(senders.check(&8, 5, 100), Check::New, "of another sender nothing is known");
+        assert_eq!(
+            senders.check(&8, 5, 100),
+            Check::New,
+            "of another sender nothing is known"
+        );
     }
 
     #[test]
@@ -285,7 +321,9 @@ mod tests {
         }
 
         assert!(
-            (0..100).step_by(2).all(|addr| senders.check(&addr, 1, 0) == Check::Replay),
+            (0..100)
+                .step_by(2)
+                .all(|addr| senders.check(&addr, 1, 0) == Check::Replay),
             "none of the others was forgotten"
         );
         assert_eq!(senders.senders.len(), 100);

@@ -33,7 +33,9 @@ impl<A: Address> Node<A> {
 
         composer.addresses(self.seeds.iter().copied());
         let members = self.members.slots().map(|slot| self.members.row(slot));
-        let live = members.filter(|row| row.state.is_live() && row.addr != own.addr).map(|row| row.addr);
+        let live = members
+            .filter(|row| row.state.is_live() && row.addr != own.addr)
+            .map(|row| row.addr);
         composer.addresses(live.chain(self.former.addresses()));
 
         let undelivered: BTreeSet<EventId<A>> = self
@@ -88,14 +90,24 @@ impl<A: Address> Node<A> {
             return Err(SnapshotError::Address.into());
         }
 
-        let setup = Setup { incarnation: setup.incarnation.max(next_life(snapshot.incarnation)), ..*setup };
+        let setup = Setup {
+            incarnation: setup.incarnation.max(next_life(snapshot.incarnation)),
+            ..*setup
+        };
         let mut node = Self::new(now, config, &setup)?;
         node.restore_metadata(snapshot.metadata);
 
         let local = node.local();
         node.seeds = snapshot.seeds().filter(|seed| *seed != local).take(SEEDS_MAX).collect();
-        node.former.restore(snapshot.members().filter(|member| *member != local), &mut node.rng);
-        let forgotten = node.rumors.restore(now, snapshot.forgotten_before, snapshot.events(), taken_ago, &node.config);
+        node.former
+            .restore(snapshot.members().filter(|member| *member != local), &mut node.rng);
+        let forgotten = node.rumors.restore(
+            now,
+            snapshot.forgotten_before,
+            snapshot.events(),
+            taken_ago,
+            &node.config,
+        );
         node.counters.event_ids_evicted += forgotten;
 
         node.call_seeds(now);
@@ -110,7 +122,11 @@ impl<A: Address> Node<A> {
         let version = former.version.saturating_add(u32::from(own.bytes != former.bytes));
         if version > own.version {
             let bytes = Vec::from(own.bytes);
-            self.members.set(me, self.members.row(me).claim(), Some(Metadata { version, bytes: &bytes }));
+            self.members.set(
+                me,
+                self.members.row(me).claim(),
+                Some(Metadata { version, bytes: &bytes }),
+            );
         }
     }
 }

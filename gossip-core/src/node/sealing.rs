@@ -65,9 +65,18 @@ impl<A: Address> Sealing<A> {
 
         let state = self.state.get_or_insert_with(|| {
             let windows = ReplayWindows::new(session);
-            Box::new(State { keyring: None, own: None, session, next_counter: 0, windows, opened: Vec::new() })
+            Box::new(State {
+                keyring: None,
+                own: None,
+                session,
+                next_counter: 0,
+                windows,
+                opened: Vec::new(),
+            })
         });
-        state.own = keyring.as_ref().map(|keyring| SenderKey::new(keyring.sealing(), local, session));
+        state.own = keyring
+            .as_ref()
+            .map(|keyring| SenderKey::new(keyring.sealing(), local, session));
         state.keyring = keyring;
         Ok(())
     }
@@ -83,7 +92,11 @@ impl<A: Address> Sealing<A> {
 
     /// Returns true if this node would have to seal a datagram, but has no counter left.
     pub(super) fn is_used_up(&self) -> bool {
-        self.seals() && self.state.as_ref().is_some_and(|state| state.next_counter > COUNTER_MAX)
+        self.seals()
+            && self
+                .state
+                .as_ref()
+                .is_some_and(|state| state.next_counter > COUNTER_MAX)
     }
 
     /// Returns true if this node has a keyring, but also sends or accepts plain datagrams. Such a node must not relay,
@@ -110,13 +123,21 @@ impl<A: Address> Node<A> {
         let end = buffer.len().checked_sub(TAG_LEN)?;
         let body = self.encode(now, buffer.get_mut(SEALED_HEADER_LEN..end)?, to, content)?;
 
-        let State { keyring: Some(keyring), own: Some(own), session, next_counter, .. } =
-            &mut **self.sealing.state.as_mut()?
+        let State {
+            keyring: Some(keyring),
+            own: Some(own),
+            session,
+            next_counter,
+            ..
+        } = &mut **self.sealing.state.as_mut()?
         else {
             return None;
         };
 
-        let seal = Seal { version: self.version, ..Seal::new(keyring.sealing().id(), *session, *next_counter) };
+        let seal = Seal {
+            version: self.version,
+            ..Seal::new(keyring.sealing().id(), *session, *next_counter)
+        };
         *next_counter += 1;
         own.seal(buffer, body, &seal, self.config.cluster, &to)
     }
@@ -133,8 +154,12 @@ impl<A: Address> Node<A> {
         }
 
         // The buffer is moved out of the node, so that the node can be changed while the datagram borrows the buffer.
-        let mut opened =
-            self.sealing.state.as_mut().map(|state| core::mem::take(&mut state.opened)).unwrap_or_default();
+        let mut opened = self
+            .sealing
+            .state
+            .as_mut()
+            .map(|state| core::mem::take(&mut state.opened))
+            .unwrap_or_default();
         let datagram = self.open(from, bytes, &mut opened);
         let decoded = datagram.and_then(|(seal, len, other_life)| {
             wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, other_life.then_some(seal)))
@@ -164,11 +189,18 @@ impl<A: Address> Node<A> {
     /// after a restart that this node already knows of. The new session then needs no handshake, which would lose that
     /// datagram.
     fn note_restart(&mut self, from: &A, incarnation: u32, is_other_life: bool) -> bool {
-        let known = self.members.find(from).map_or(0, |slot| life_of(self.members.row(slot).incarnation));
+        let known = self
+            .members
+            .find(from)
+            .map_or(0, |slot| life_of(self.members.row(slot).incarnation));
         let restarts = known.max(life_of(incarnation));
         restarts > 0
             && (!is_other_life || life_of(incarnation) == known)
-            && self.sealing.state.as_mut().is_some_and(|state| state.windows.raise_restarts(from, restarts))
+            && self
+                .sealing
+                .state
+                .as_mut()
+                .is_some_and(|state| state.windows.raise_restarts(from, restarts))
     }
 
     /// Decrypts a datagram into `opened`, and checks that it is not a replay. Returns its seal, the length of the
@@ -225,7 +257,11 @@ mod tests {
     const NOW: Instant = Instant::from_millis(1_000);
 
     fn node(addr: u16, keyring: &Keyring) -> Node<u16> {
-        let setup = Setup { life: 1, keyring: Some(keyring), ..Setup::new(addr) };
+        let setup = Setup {
+            life: 1,
+            keyring: Some(keyring),
+            ..Setup::new(addr)
+        };
         Node::new(NOW, Config { members_max: 12, ..Config::lan() }, &setup).unwrap()
     }
 
@@ -237,7 +273,11 @@ mod tests {
     fn joins(node: &mut Node<u16>, seeds: &[u16]) -> Vec<Vec<u8>> {
         command(node, Command::Join { seeds: seeds.to_vec() });
         let mut buffer = [0; 1400];
-        core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer).map(|sent| buffer[..sent.len].to_vec())).collect()
+        core::iter::from_fn(|| {
+            node.poll_transmit(NOW, &mut buffer)
+                .map(|sent| buffer[..sent.len].to_vec())
+        })
+        .collect()
     }
 
     #[test]
@@ -246,16 +286,33 @@ mod tests {
         let mut node = node(1, &keyring);
         node.sealing.state.as_mut().unwrap().next_counter = COUNTER_MAX - 1;
         let counters = |sent: Vec<Vec<u8>>| -> Vec<u64> {
-            sent.iter().map(|bytes| Seal::read(bytes, Config::lan().cluster).unwrap().counter).collect()
+            sent.iter()
+                .map(|bytes| Seal::read(bytes, Config::lan().cluster).unwrap().counter)
+                .collect()
         };
 
-        assert_eq!(counters(joins(&mut node, &[2, 3, 4, 5])), [COUNTER_MAX - 1, COUNTER_MAX]);
-        assert_eq!((node.counters().transmits_unsealed, node.counters().transmits_unencodable), (2, 0));
+        assert_eq!(
+            counters(joins(&mut node, &[2, 3, 4, 5])),
+            [COUNTER_MAX - 1, COUNTER_MAX]
+        );
+        assert_eq!(
+            (
+                node.counters().transmits_unsealed,
+                node.counters().transmits_unencodable
+            ),
+            (2, 0)
+        );
 
         command(&mut node, Command::SetKeyring { keyring: Some(keyring.clone()) });
-        assert!(joins(&mut node, &[2]).is_empty(), "a new keyring does not reset the counter");
+        assert!(
+            joins(&mut node, &[2]).is_empty(),
+            "a new keyring does not reset the counter"
+        );
 
-        command(&mut node, Command::SetKeyring { keyring: Some(keyring.with_plain(Plain::Sent)) });
+        command(
+            &mut node,
+            Command::SetKeyring { keyring: Some(keyring.with_plain(Plain::Sent)) },
+        );
         assert_eq!(joins(&mut node, &[2]).len(), 1);
     }
 
@@ -274,8 +331,15 @@ mod tests {
         for addr in 13..=15 {
             let _ = receive(&mut node, NOW, addr, &from(addr));
         }
-        assert_eq!((node.counters().members_refused, node.counters().senders_evicted), (3, 2));
-        assert_eq!(node.counters().senders_refused, 0, "a sender that is no member is forgotten for another");
+        assert_eq!(
+            (node.counters().members_refused, node.counters().senders_evicted),
+            (3, 2)
+        );
+        assert_eq!(
+            node.counters().senders_refused,
+            0,
+            "a sender that is no member is forgotten for another"
+        );
 
         for addr in 2..=12 {
             let replay = receive(&mut node, NOW, addr, &from(addr));

@@ -74,7 +74,10 @@ impl<A> Setup<'_, A> {
             return Err(ConfigError { name: "incarnation", rule: "must be at most 2^30" });
         }
         if self.metadata.len() > config.metadata_max {
-            return Err(ConfigError { name: "metadata_max", rule: "must not be less than the node's own metadata" });
+            return Err(ConfigError {
+                name: "metadata_max",
+                rule: "must not be less than the node's own metadata",
+            });
         }
         Ok(())
     }
@@ -107,7 +110,10 @@ impl<A: Address> Node<A> {
     ) -> Result<Self, ConfigError> {
         let mut node = Self::start(now, config.into(), setup, Some(table))?;
         if node.members.len() > node.config.members_max {
-            return Err(ConfigError { name: "members_max", rule: "must not be less than the members of the table" });
+            return Err(ConfigError {
+                name: "members_max",
+                rule: "must not be less than the members of the table",
+            });
         }
 
         if node.members.peers() > 0 {
@@ -121,10 +127,15 @@ impl<A: Address> Node<A> {
     #[cfg(feature = "keyring")]
     fn first_sealing(local: A, setup: &Setup<'_, A>) -> Result<super::sealing::Sealing<A>, ConfigError> {
         let mut sealing = super::sealing::Sealing::new();
-        sealing.set_keyring(&local, setup.life, setup.keyring.cloned()).map_err(|error| match error {
-            CommandError::NoSecrets => ConfigError { name: "keyring", rule: "must have the secrets of its keys" },
-            _ => ConfigError { name: "life", rule: "must be given with a keyring" },
-        })?;
+        sealing
+            .set_keyring(&local, setup.life, setup.keyring.cloned())
+            .map_err(|error| match error {
+                CommandError::NoSecrets => ConfigError {
+                    name: "keyring",
+                    rule: "must have the secrets of its keys",
+                },
+                _ => ConfigError { name: "life", rule: "must be given with a keyring" },
+            })?;
         Ok(sealing)
     }
 
@@ -197,9 +208,10 @@ impl<A: Address> Node<A> {
 
     /// Starts the periodic timers at random phases, so that the nodes of a cluster do not act together.
     pub(super) fn start_timers(&mut self, now: Instant) {
-        for (timer, interval) in
-            [(Timer::Gossip, self.config.gossip_interval), (Timer::Probe, self.config.probe_interval)]
-        {
+        for (timer, interval) in [
+            (Timer::Gossip, self.config.gossip_interval),
+            (Timer::Probe, self.config.probe_interval),
+        ] {
             let phase = u64::from(self.rng.below(1 << 16)) * (interval.as_nanos() as u64 >> 16);
             self.timers.set(timer, now + Duration::from_nanos(phase));
         }

@@ -65,7 +65,10 @@ impl Proofs {
     /// Returns true if `number` is the validation number for this address in the current or the previous period.
     fn is_valid<A: Address>(&self, now: Instant, addr: &A, number: u32) -> bool {
         let flags = number & LIST;
-        number & MARK != 0 && [now, now - PERIOD].iter().any(|&then| self.number(then, addr, flags) == number)
+        number & MARK != 0
+            && [now, now - PERIOD]
+                .iter()
+                .any(|&then| self.number(then, addr, flags) == number)
     }
 }
 
@@ -80,7 +83,9 @@ impl<A: Address> Node<A> {
     /// Returns the validation number that a message echoes, or `None` if it echoes no valid number for `from`.
     #[inline]
     pub(super) fn proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
-        let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else { return None };
+        let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else {
+            return None;
+        };
         Some(number).filter(|&number| self.proofs.is_valid(now, from, number))
     }
 
@@ -177,7 +182,12 @@ impl<A: Address> Node<A> {
             self.former.inherits_until = now + PERIOD;
         }
 
-        if let Some(probe) = self.detector.probe.as_mut().filter(|probe| probe.addr == from && !probe.acked) {
+        if let Some(probe) = self
+            .detector
+            .probe
+            .as_mut()
+            .filter(|probe| probe.addr == from && !probe.acked)
+        {
             probe.acked = true;
             self.detector.awareness.on_probe_success();
             self.clear_probe_timers();
@@ -202,7 +212,10 @@ mod tests {
         assert!(proofs.is_valid(at(100), &7_u16, number) && proofs.is_valid(at(103), &7_u16, number));
         assert!(!proofs.is_valid(at(110), &7_u16, number), "outdated");
         assert!(!proofs.is_valid(at(100), &8_u16, number), "of another address");
-        assert!(!proofs.is_valid(at(100), &7_u16, number ^ LIST), "the flag is part of it");
+        assert!(
+            !proofs.is_valid(at(100), &7_u16, number ^ LIST),
+            "the flag is part of it"
+        );
         assert!(!Proofs::new(2).is_valid(at(100), &7_u16, number), "of another node");
     }
 }

@@ -47,7 +47,12 @@ pub(super) struct Unconfirmed<A> {
 
 impl<A> Unconfirmed<A> {
     pub(super) const fn new() -> Self {
-        Self { since: None, later: None, first: NUMBERS.start, pings: Vec::new() }
+        Self {
+            since: None,
+            later: None,
+            first: NUMBERS.start,
+            pings: Vec::new(),
+        }
     }
 }
 
@@ -56,7 +61,8 @@ impl<A: Address> Node<A> {
     pub(super) fn on_successor_called(&mut self, now: Instant) {
         if self.unconfirmed.since.is_none() {
             self.unconfirmed.since = Some(now);
-            self.timers.set(Timer::Successor, now + self.config.retransmission_min());
+            self.timers
+                .set(Timer::Successor, now + self.config.retransmission_min());
         } else if !self.unconfirmed.pings.is_empty() {
             self.unconfirmed.later.get_or_insert(now);
         }
@@ -73,17 +79,31 @@ impl<A: Address> Node<A> {
 
         let to = self.members.row(successor).addr;
         let least = self.config.retransmission_min();
-        let pause = self.detector.round_trips.retransmission_timeout(successor, least).unwrap_or(least);
-        self.timers.set(Timer::Successor, now + pause * (1 << (count + 1).saturating_sub(STEADY_PINGS)));
+        let pause = self
+            .detector
+            .round_trips
+            .retransmission_timeout(successor, least)
+            .unwrap_or(least);
+        self.timers.set(
+            Timer::Successor,
+            now + pause * (1 << (count + 1).saturating_sub(STEADY_PINGS)),
+        );
 
         self.unconfirmed.pings.push((to, now));
         self.counters.events_repeated += 1;
-        self.enqueue(to, Content::Repetition { seq: self.unconfirmed.first + count as u32, since });
+        self.enqueue(
+            to,
+            Content::Repetition { seq: self.unconfirmed.first + count as u32, since },
+        );
     }
 
     /// Ends the current series if the `Ack` answers one of its pings.
     pub(super) fn on_successor_ack(&mut self, now: Instant, from: A, seq: u32) {
-        let ping = self.unconfirmed.pings.get(seq.wrapping_sub(self.unconfirmed.first) as usize).copied();
+        let ping = self
+            .unconfirmed
+            .pings
+            .get(seq.wrapping_sub(self.unconfirmed.first) as usize)
+            .copied();
         if let Some((_, sent)) = ping.filter(|&(to, _)| to == from) {
             // The `Ack` serves as a round-trip sample, because probes rarely measure the successor in a large cluster.
             if let Some(slot) = self.members.find(&from) {
@@ -96,12 +116,16 @@ impl<A: Address> Node<A> {
     /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
         let Unconfirmed { later, first, .. } = self.unconfirmed;
-        let first = Some(first + PINGS_MAX as u32).filter(|first| NUMBERS.contains(first)).unwrap_or(NUMBERS.start);
+        let first = Some(first + PINGS_MAX as u32)
+            .filter(|first| NUMBERS.contains(first))
+            .unwrap_or(NUMBERS.start);
         (self.unconfirmed.since, self.unconfirmed.later, self.unconfirmed.first) = (later, None, first);
         self.unconfirmed.pings.clear();
 
         match later {
-            Some(_) => self.timers.set(Timer::Successor, now + self.config.retransmission_min()),
+            Some(_) => self
+                .timers
+                .set(Timer::Successor, now + self.config.retransmission_min()),
             None => self.timers.clear(Timer::Successor),
         }
     }

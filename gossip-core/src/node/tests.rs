@@ -38,7 +38,13 @@ pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8
 fn find(node: &mut Node<u16>, addr: u16, claim: Claim) {
     let slot = node.members.find(&addr).unwrap();
     if claim.supersedes(node.members.row(slot).claim()) {
-        node.apply(NOW, slot, claim, None, Source { reported_by: None, accuser: 9, is_listed: false });
+        node.apply(
+            NOW,
+            slot,
+            claim,
+            None,
+            Source { reported_by: None, accuser: 9, is_listed: false },
+        );
     }
 }
 
@@ -83,7 +89,10 @@ fn repeated_accusations_and_deaths_of_a_member_leave_one_timer() {
         assert_eq!(node.member(&5).unwrap().incarnation, 10_000);
         assert_eq!(node.timers.len(), 3, "rounds, probes, and one timer of the member");
 
-        while let Some(now) = node.poll_timeout().filter(|now| now.since(NOW) < Duration::from_secs(300)) {
+        while let Some(now) = node
+            .poll_timeout()
+            .filter(|now| now.since(NOW) < Duration::from_secs(300))
+        {
             node.handle(now, Input::Timeout).unwrap();
             while node.poll_transmit(now, &mut [0; 1400]).is_some() || node.poll_event().is_some() {}
         }
@@ -107,15 +116,32 @@ fn a_datagram_to_a_suspect_has_the_suspicion_even_when_all_others_know_it() {
     let mut sent = core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer));
     let len = sent.find(|transmit| transmit.to == 5).unwrap().len;
 
-    assert_eq!(wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap().items.count(), 1);
+    assert_eq!(
+        wire::decode::<u16>(&buffer[..len], Config::lan().cluster)
+            .unwrap()
+            .items
+            .count(),
+        1
+    );
 }
 
 #[test]
 fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     for (message, responds) in [(Message::Members, false), (Message::Ping { seq: 1 }, true)] {
-        node.handle(NOW, Input::Datagram { from: 7, bytes: &updates_on(&message, core::iter::empty()) }).unwrap();
-        assert_eq!(node.poll_transmit(NOW, &mut [0; 1400]).is_some(), responds, "{message:?}");
+        node.handle(
+            NOW,
+            Input::Datagram {
+                from: 7,
+                bytes: &updates_on(&message, core::iter::empty()),
+            },
+        )
+        .unwrap();
+        assert_eq!(
+            node.poll_transmit(NOW, &mut [0; 1400]).is_some(),
+            responds,
+            "{message:?}"
+        );
     }
 }
 
@@ -123,10 +149,14 @@ fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
 #[test]
 fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
-    node.handle(NOW, Input::Command(Command::Join { seeds: vec![7] })).unwrap();
+    node.handle(NOW, Input::Command(Command::Join { seeds: vec![7] }))
+        .unwrap();
     let mut buffer = [0; 1400];
     let len = node.poll_transmit(NOW, &mut buffer).unwrap().len;
-    let Message::Join { seq } = wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap().message else {
+    let Message::Join { seq } = wire::decode::<u16>(&buffer[..len], Config::lan().cluster)
+        .unwrap()
+        .message
+    else {
         panic!("a node that knows nobody asks its seeds")
     };
 
@@ -138,8 +168,15 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
 
         let reported: Vec<_> = core::iter::from_fn(|| node.poll_event()).collect();
         assert_eq!(reported.len(), events, "{reported:?}");
-        assert_eq!(to != 5 || events == 0, !reported.contains(&Event::OtherAddress { addr: 5, seen_by: 7 }));
-        assert_eq!(core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer)).count(), answers, "{to}");
+        assert_eq!(
+            to != 5 || events == 0,
+            !reported.contains(&Event::OtherAddress { addr: 5, seen_by: 7 })
+        );
+        assert_eq!(
+            core::iter::from_fn(|| node.poll_transmit(NOW, &mut buffer)).count(),
+            answers,
+            "{to}"
+        );
     }
 
     assert_eq!(node.counters().datagrams_to_other_address, 2);
@@ -147,15 +184,24 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
 
 #[test]
 fn numbers_at_their_ends_do_not_overflow() {
-    let setup = Setup { incarnation: INCARNATION_MAX, life: u64::MAX, ..Setup::new(1_u16) };
+    let setup = Setup {
+        incarnation: INCARNATION_MAX,
+        life: u64::MAX,
+        ..Setup::new(1_u16)
+    };
     let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
 
     for _ in 0..2 {
         node.handle(NOW, Input::Command(Command::event(b""))).unwrap();
-        node.handle(NOW, Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"x") })).unwrap();
+        node.handle(
+            NOW,
+            Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"x") }),
+        )
+        .unwrap();
     }
     node.handle(NOW, Input::Command(Command::Leave)).unwrap();
-    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2] })).unwrap();
+    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2] }))
+        .unwrap();
     assert_eq!(node.member(&1).unwrap().incarnation, INCARNATION_MAX);
 
     let above = Setup { incarnation: INCARNATION_MAX + 1, ..setup };
@@ -200,7 +246,10 @@ fn random_members_are_distinct_and_equally_likely() {
     }
 
     // Each of the five members is expected to come first 1,000 times.
-    assert!(first.len() == 5 && first.values().all(|count| (850..=1_150).contains(count)), "{first:?}");
+    assert!(
+        first.len() == 5 && first.values().all(|count| (850..=1_150).contains(count)),
+        "{first:?}"
+    );
 
     let alone = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     assert_eq!(alone.random_members(7).next(), None);
@@ -244,7 +293,11 @@ fn a_reader_of_the_changes_knows_all_members() {
         }
 
         if turn % 50 == 0 {
-            node.handle(now, Input::Command(Command::SetMetadata { metadata: vec![turn as u8].into() })).unwrap();
+            node.handle(
+                now,
+                Input::Command(Command::SetMetadata { metadata: vec![turn as u8].into() }),
+            )
+            .unwrap();
             now += Duration::from_secs(70);
         }
         node.handle(now, Input::Timeout).unwrap();
@@ -273,7 +326,11 @@ fn a_reader_of_the_changes_knows_all_members() {
         }
 
         version = node.version();
-        assert_eq!(copy, node.members().map(|member| (member.addr, view(member))).collect(), "turn {turn}");
+        assert_eq!(
+            copy,
+            node.members().map(|member| (member.addr, view(member))).collect(),
+            "turn {turn}"
+        );
     }
 
     assert_eq!(read_all, 3);
@@ -282,8 +339,18 @@ fn a_reader_of_the_changes_knows_all_members() {
 #[test]
 fn a_late_confirmation_is_no_stall() {
     let claim = |incarnation, state| Claim { incarnation, state };
-    let alive = |addr| Update { addr, claim: claim(0, MemberState::Alive), accuser: None, metadata: None };
-    let suspect = |by| Update { addr: 5, claim: claim(1, MemberState::Suspect), accuser: Some(by), metadata: None };
+    let alive = |addr| Update {
+        addr,
+        claim: claim(0, MemberState::Alive),
+        accuser: None,
+        metadata: None,
+    };
+    let suspect = |by| Update {
+        addr: 5,
+        claim: claim(1, MemberState::Suspect),
+        accuser: Some(by),
+        metadata: None,
+    };
 
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     let bytes = updates((10..30).chain([5]).map(alive).chain([suspect(9)]));

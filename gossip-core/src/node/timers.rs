@@ -72,7 +72,10 @@ impl Timers {
     pub(crate) fn clear(&mut self, timer: Timer) {
         let was_set = match timer.periodic() {
             Some(index) => self.periodic[index].take().is_some(),
-            None => self.set.remove(&timer).is_some_and(|old| self.due.remove(&(old, timer))),
+            None => self
+                .set
+                .remove(&timer)
+                .is_some_and(|old| self.due.remove(&(old, timer))),
         };
         if was_set {
             self.find_first();
@@ -82,12 +85,18 @@ impl Timers {
     /// Recomputes the cached earliest deadlines.
     fn find_first(&mut self) {
         self.first_periodic = self.periodic.into_iter().flatten().min();
-        self.first = self.first_periodic.into_iter().chain(self.due.first().map(|&(deadline, _)| deadline)).min();
+        self.first = self
+            .first_periodic
+            .into_iter()
+            .chain(self.due.first().map(|&(deadline, _)| deadline))
+            .min();
     }
 
     /// Returns the deadline of a timer that is set.
     pub(crate) fn get(&self, timer: Timer) -> Option<Instant> {
-        timer.periodic().map_or_else(|| self.set.get(&timer).copied(), |index| self.periodic[index])
+        timer
+            .periodic()
+            .map_or_else(|| self.set.get(&timer).copied(), |index| self.periodic[index])
     }
 
     /// Returns the earliest deadline.
@@ -118,9 +127,13 @@ impl Timers {
     /// Returns the members that are dead or left, with the times at which they are forgotten.
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = (Slot, Instant)> + '_ {
         let all = self.set.range(Timer::Tombstone(0)..=Timer::Tombstone(Slot::MAX));
-        all.filter_map(
-            |(timer, deadline)| if let Timer::Tombstone(slot) = timer { Some((*slot, *deadline)) } else { None },
-        )
+        all.filter_map(|(timer, deadline)| {
+            if let Timer::Tombstone(slot) = timer {
+                Some((*slot, *deadline))
+            } else {
+                None
+            }
+        })
     }
 
     /// Scales the remaining time of a running timer by `new / old`, after its interval has changed from `old` to `new`.
@@ -141,8 +154,12 @@ mod tests {
     fn due_timers_come_once_by_deadline_and_then_by_purpose() {
         let at = Instant::from_millis;
         let mut timers = Timers::default();
-        for (timer, millis) in [(Timer::Probe, 10), (Timer::ProbeTimeout, 10), (Timer::Gossip, 99), (Timer::Gossip, 5)]
-        {
+        for (timer, millis) in [
+            (Timer::Probe, 10),
+            (Timer::ProbeTimeout, 10),
+            (Timer::Gossip, 99),
+            (Timer::Gossip, 5),
+        ] {
             timers.set(timer, at(millis));
         }
 
@@ -150,7 +167,10 @@ mod tests {
         assert_eq!(timers.take_due(at(4)), None);
 
         let due: [_; 4] = core::array::from_fn(|_| timers.take_due(at(20)).map(|(timer, _)| timer));
-        assert_eq!(due, [Some(Timer::Gossip), Some(Timer::ProbeTimeout), Some(Timer::Probe), None]);
+        assert_eq!(
+            due,
+            [Some(Timer::Gossip), Some(Timer::ProbeTimeout), Some(Timer::Probe), None]
+        );
 
         timers.set(Timer::Tombstone(3), at(30));
         timers.set(Timer::Suspicion(7), at(30));

@@ -196,8 +196,14 @@ impl<A: Address> Node<A> {
                 let mut encoder = self.encoder(buffer, &message)?;
                 let slot = self.members.find(&about);
                 let known = slot.map(|slot| update_about(&self.members, &self.detector, slot));
-                let former =
-                    || Some(Update { addr: about, claim: self.former.claim(&about)?, accuser: None, metadata: None });
+                let former = || {
+                    Some(Update {
+                        addr: about,
+                        claim: self.former.claim(&about)?,
+                        accuser: None,
+                        metadata: None,
+                    })
+                };
                 if let Some(update) = known.or_else(former) {
                     encoder.push(&Item::Update(Update { metadata: None, ..update }));
                 }
@@ -214,20 +220,27 @@ impl<A: Address> Node<A> {
                 for (number, digest) in digests.as_chunks_mut().0[..1 << bits].iter_mut().enumerate() {
                     *digest = self.bucket_digest(number, bits).to_be_bytes();
                 }
-                self.encode_message(now, buffer, to, &Message::SyncOpen { bits, digests: &digests[..4 << bits] })
+                self.encode_message(
+                    now,
+                    buffer,
+                    to,
+                    &Message::SyncOpen { bits, digests: &digests[..4 << bits] },
+                )
             }
             Content::List { list, cursor } => self.encode_list(now, buffer, to, list, cursor),
             Content::Sketch(batch) => self.encode_sketch(now, buffer, to, batch),
             Content::Missing(missing) => self.encode_missing(now, buffer, to, missing),
             Content::Poll => self.encode_poll(now, buffer, to),
             Content::Repair(repair) => self.encode_repair(now, buffer, to, repair),
-            Content::Extension { kind, body } => {
-                self.encoder(buffer, &Message::Extension { kind, body: &body }).map(Encoder::finish)
-            }
+            Content::Extension { kind, body } => self
+                .encoder(buffer, &Message::Extension { kind, body: &body })
+                .map(Encoder::finish),
             Content::Service(payload) => {
                 let seq = self.ping_token();
                 let mut encoder = self.encoder(buffer, &Message::Ping { seq })?;
-                encoder.push_extension(&Extension::Service(&payload)).then(|| encoder.finish())
+                encoder
+                    .push_extension(&Extension::Service(&payload))
+                    .then(|| encoder.finish())
             }
             Content::Ask(ask) => self.encode_ask(now, buffer, &ask),
             Content::Repetition { seq, since } => self.encode_repetition(now, buffer, to, (seq, since)),
@@ -282,7 +295,12 @@ impl<A: Address> Node<A> {
 
         if !(self.updates.is_settled() && self.rumors.is_settled()) {
             let is_call = matches!(message, Message::Gossip { .. });
-            self.push_news(now, &mut encoder, to, !is_call || self.config.strategy.rules().calls_carry_events);
+            self.push_news(
+                now,
+                &mut encoder,
+                to,
+                !is_call || self.config.strategy.rules().calls_carry_events,
+            );
         }
         if matches!(message, Message::Answer) {
             // The node that asked for this answer lacks something, probably one of the newest events. Anti-entropy
@@ -307,7 +325,10 @@ impl<A: Address> Node<A> {
     /// refute the claim at once (Lifeguard's Buddy System).
     #[inline(always)]
     pub(super) fn push_about_receiver(&self, encoder: &mut Encoder<'_>, to: A) {
-        let slot = self.members.find_receiver(&to).filter(|&slot| self.members.row(slot).state != MemberState::Alive);
+        let slot = self
+            .members
+            .find_receiver(&to)
+            .filter(|&slot| self.members.row(slot).state != MemberState::Alive);
         if let Some(slot) = slot {
             encoder.push(&Item::Update(update_about(&self.members, &self.detector, slot)));
         }
@@ -339,7 +360,11 @@ impl<A: Address> Node<A> {
                     return Offer::Full;
                 }
                 let last = !config.keeps_sending(transmissions, held, limit);
-                if encoder.push_rumor(rumor) { Offer::Sent { last } } else { Offer::Skip }
+                if encoder.push_rumor(rumor) {
+                    Offer::Sent { last }
+                } else {
+                    Offer::Skip
+                }
             });
         }
 
@@ -370,9 +395,17 @@ impl<A: Address> Node<A> {
 
             let unchanged = Claim { incarnation: 0, state: MemberState::Alive };
             let is_new = members.row(slot).claim() == unchanged && members.metadata(slot).version <= 1;
-            let limit = if crowded && is_new { limit.min(config.retransmit_multiplier) } else { limit };
+            let limit = if crowded && is_new {
+                limit.min(config.retransmit_multiplier)
+            } else {
+                limit
+            };
             let has_more = restarted == Some(slot) && members.metadata(slot).version > 0;
-            let limit = if has_more { limit.saturating_mul(4).min(TRANSMISSIONS_MAX) } else { limit };
+            let limit = if has_more {
+                limit.saturating_mul(4).min(TRANSMISSIONS_MAX)
+            } else {
+                limit
+            };
             Offer::Sent { last: transmissions >= limit }
         });
     }
@@ -383,7 +416,10 @@ impl<A: Address> Node<A> {
             List::Members => (Message::<A>::Members, list),
             List::Buckets { bits, want, buckets } => {
                 // Only the first datagram asks for the receiver's list.
-                (Message::SyncList { bits, want, buckets }, List::Buckets { bits, want: false, buckets })
+                (
+                    Message::SyncList { bits, want, buckets },
+                    List::Buckets { bits, want: false, buckets },
+                )
             }
         };
 
@@ -458,18 +494,34 @@ impl<A: Address> Node<A> {
         if batch.computed.is_empty() {
             // All symbols are computed at once, because that takes a pass over all known items. If the items change
             // before the last datagram, the digest in its header shows that.
-            batch.computed = self.symbols(bits, buckets, first, batch.symbols.saturating_mul(batch.datagrams.into()));
+            batch.computed = self.symbols(
+                bits,
+                buckets,
+                first,
+                batch.symbols.saturating_mul(batch.datagrams.into()),
+            );
         }
 
-        let later = batch.computed.split_off(batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN));
+        let later = batch
+            .computed
+            .split_off(batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN));
         let symbols = core::mem::replace(&mut batch.computed, later);
         batch.datagrams -= 1;
         batch.first += (symbols.len() / SYMBOL_LEN) as u32;
         if batch.datagrams > 0 && !symbols.is_empty() {
-            self.outbox.push_front(Outgoing { to, content: Content::Sketch(batch), is_short: self.is_short });
+            self.outbox.push_front(Outgoing {
+                to,
+                content: Content::Sketch(batch),
+                is_short: self.is_short,
+            });
         }
 
-        self.encode_message(now, buffer, to, &Message::SyncSketch { bits, buckets, first, symbols: &symbols })
+        self.encode_message(
+            now,
+            buffer,
+            to,
+            &Message::SyncSketch { bits, buckets, first, symbols: &symbols },
+        )
     }
 
     /// Writes one datagram of missing items. The rest returns to the front of the outbox.
@@ -494,15 +546,21 @@ impl<A: Address> Node<A> {
         let mut push =
             |item: Option<Item<'_, A>>| item.is_none_or(|item| encoder.push(&item) || encoder.room() >= empty);
 
-        let update =
-            |slot| self.members.get(slot).map(|_| Item::Update(update_about(&self.members, &self.detector, slot)));
+        let update = |slot| {
+            self.members
+                .get(slot)
+                .map(|_| Item::Update(update_about(&self.members, &self.detector, slot)))
+        };
         let sent = missing.members.iter().take_while(|&&slot| push(update(slot))).count();
         missing.members.drain(..sent);
 
         if missing.members.is_empty() {
             let mut push = |rumor| encoder.push_rumor(rumor) || encoder.room() >= empty;
-            let sent =
-                missing.events.iter().take_while(|&&slot| self.rumors.get(now, slot).is_none_or(&mut push)).count();
+            let sent = missing
+                .events
+                .iter()
+                .take_while(|&&slot| self.rumors.get(now, slot).is_none_or(&mut push))
+                .count();
             missing.events.drain(..sent);
             missing.event_datagrams += 1;
             if self.has_synced_enough(now, missing.event_datagrams) {
@@ -513,7 +571,11 @@ impl<A: Address> Node<A> {
         let rest = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
         // The rest is queued only after progress, or a buffer too short for any item would be retried forever.
         if rest && (encoder.room() < before || count > 0) {
-            self.outbox.push_front(Outgoing { to, content: Content::Missing(missing), is_short: self.is_short });
+            self.outbox.push_front(Outgoing {
+                to,
+                content: Content::Missing(missing),
+                is_short: self.is_short,
+            });
         }
         Some(encoder.finish())
     }
@@ -537,7 +599,11 @@ fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &Detector<A>,
     let row = members.row(slot);
     Update {
         addr: row.addr,
-        claim: if members.is_removed(slot) { Claim { state: MemberState::Dead, ..row.claim() } } else { row.claim() },
+        claim: if members.is_removed(slot) {
+            Claim { state: MemberState::Dead, ..row.claim() }
+        } else {
+            row.claim()
+        },
         accuser: detector.suspicions.get(&slot).map(Suspicion::accuser),
         metadata: stated(members, slot).filter(|_| row.state == MemberState::Alive),
     }

@@ -27,7 +27,10 @@ impl<'de> Visitor<'de> for Law {
     type Value = Fanout;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a whole number from 1 to 64, \"{GROWING}\", \"{LOGARITHMIC}\" or {{ {HEAVY_TAIL} = 2.5 }}")
+        write!(
+            f,
+            "a whole number from 1 to 64, \"{GROWING}\", \"{LOGARITHMIC}\" or {{ {HEAVY_TAIL} = 2.5 }}"
+        )
     }
 
     fn visit_u64<E: Error>(self, fanout: u64) -> Result<Fanout, E> {
@@ -121,8 +124,14 @@ mod tests {
             (Fanout::Fixed(3), "fanout = 3\n"),
             (Fanout::Growing, "fanout = \"growing\"\n"),
             (Fanout::Logarithmic, "fanout = \"logarithmic\"\n"),
-            (Fanout::HeavyTail { beta_hundredths: 250 }, "[fanout]\nheavy-tail = 2.5\n"),
-            (Fanout::HeavyTail { beta_hundredths: 229 }, "[fanout]\nheavy-tail = 2.29\n"),
+            (
+                Fanout::HeavyTail { beta_hundredths: 250 },
+                "[fanout]\nheavy-tail = 2.5\n",
+            ),
+            (
+                Fanout::HeavyTail { beta_hundredths: 229 },
+                "[fanout]\nheavy-tail = 2.29\n",
+            ),
         ] {
             let plan = Plan { fanout: FanoutLaw(law) };
             assert_eq!(toml::to_string(&plan).unwrap(), form);

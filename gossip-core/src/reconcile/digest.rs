@@ -49,13 +49,19 @@ impl Digests {
     /// Returns the digest of bucket `number` when the set is divided into 2^`bits` buckets.
     pub(crate) fn bucket(&self, number: usize, bits: u8) -> u32 {
         let width = BUCKETS_MAX >> bits;
-        self.buckets[number * width..(number + 1) * width].iter().fold(0, |digest, &part| digest ^ part)
+        self.buckets[number * width..(number + 1) * width]
+            .iter()
+            .fold(0, |digest, &part| digest ^ part)
     }
 }
 
 /// Returns the bucket to which an identity belongs when there are 2^`bits` buckets.
 pub(crate) fn bucket(identity: u32, bits: u8) -> u8 {
-    if bits == 0 { 0 } else { (identity >> (32 - u32::from(bits))) as u8 }
+    if bits == 0 {
+        0
+    } else {
+        (identity >> (32 - u32::from(bits))) as u8
+    }
 }
 
 /// Returns true if an identity belongs to one of the buckets in the bit mask `buckets`, when there are 2^`bits`
@@ -133,7 +139,10 @@ mod tests {
 
         for bits in 0..=BUCKET_BITS_MAX {
             let differing = (0..1 << bits).filter(|&number| one.bucket(number, bits) != other.bucket(number, bits));
-            assert_eq!(differing.collect::<alloc::vec::Vec<_>>(), [usize::from(bucket(identity(extra), bits))]);
+            assert_eq!(
+                differing.collect::<alloc::vec::Vec<_>>(),
+                [usize::from(bucket(identity(extra), bits))]
+            );
         }
 
         other.toggle(extra);
@@ -143,7 +152,10 @@ mod tests {
     #[test]
     fn hand_worked_estimates() {
         // 64·ln(64/63) = 1.008, 64·ln 2 = 44.4, 64·ln 64 = 266.2, each rounded up.
-        assert_eq!([0, 1, 32, 63].map(|differing| estimate(6, differing)), [Some(0), Some(2), Some(45), Some(267)]);
+        assert_eq!(
+            [0, 1, 32, 63].map(|differing| estimate(6, differing)),
+            [Some(0), Some(2), Some(45), Some(267)]
+        );
         assert_eq!((estimate(6, 64), estimate(0, 1)), (None, None));
     }
 

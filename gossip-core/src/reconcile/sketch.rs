@@ -44,7 +44,11 @@ impl Symbol {
     pub(crate) fn from_bytes(bytes: &[u8; SYMBOL_LEN]) -> Self {
         let [s0, s1, s2, s3, s4, s5, s6, s7, c0, c1, c2, c3, count] = *bytes;
         let sum = u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7]);
-        Self { sum, check: u32::from_be_bytes([c0, c1, c2, c3]), count }
+        Self {
+            sum,
+            check: u32::from_be_bytes([c0, c1, c2, c3]),
+            count,
+        }
     }
 
     fn add(&mut self, item: Item, count: u8) {
@@ -87,7 +91,11 @@ fn toggle(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
     let end = u64::from(first) + symbols.len() as u64;
     let mut places = Places::new(item);
     while places.at < end {
-        if let Some(symbol) = places.at.checked_sub(first.into()).and_then(|at| symbols.get_mut(at as usize)) {
+        if let Some(symbol) = places
+            .at
+            .checked_sub(first.into())
+            .and_then(|at| symbols.get_mut(at as usize))
+        {
             symbol.add(item, count);
         }
         places.advance();
@@ -100,13 +108,20 @@ pub(crate) fn peel(mut rest: Vec<Symbol>) -> Option<Difference> {
     let mut ready: Vec<usize> = (0..rest.len()).filter(|&at| rest[at].single().is_some()).collect();
 
     while let Some(at) = ready.pop() {
-        let Some((item, count)) = rest[at].single() else { continue };
+        let Some((item, count)) = rest[at].single() else {
+            continue;
+        };
         // Forged symbols could reveal items forever. Honest symbols reveal at most one item each.
         if difference.added.len() + difference.taken.len() == rest.len() {
             return None;
         }
 
-        if count == ADDED { &mut difference.added } else { &mut difference.taken }.push(item);
+        if count == ADDED {
+            &mut difference.added
+        } else {
+            &mut difference.taken
+        }
+        .push(item);
         let mut places = Places::new(item);
         while let Some(symbol) = rest.get_mut(places.at as usize) {
             symbol.add(item, count.wrapping_neg());
@@ -117,7 +132,9 @@ pub(crate) fn peel(mut rest: Vec<Symbol>) -> Option<Difference> {
         }
     }
 
-    rest.iter().all(|symbol| *symbol == Symbol::default()).then_some(difference)
+    rest.iter()
+        .all(|symbol| *symbol == Symbol::default())
+        .then_some(difference)
 }
 
 /// A generator of the indices of the symbols that hold an item, in ascending order.
@@ -192,8 +209,18 @@ mod tests {
             sorted
         };
 
-        assert_eq!(difference, Difference { added: sorted(&all[..7]), taken: sorted(&all[7..12]) });
-        assert_eq!(peel(row(3, &[], &[], &all)), Some(Difference::default()), "equal sets need no symbols");
+        assert_eq!(
+            difference,
+            Difference {
+                added: sorted(&all[..7]),
+                taken: sorted(&all[7..12])
+            }
+        );
+        assert_eq!(
+            peel(row(3, &[], &[], &all)),
+            Some(Difference::default()),
+            "equal sets need no symbols"
+        );
     }
 
     #[test]
@@ -206,12 +233,17 @@ mod tests {
                 let all = items(seed, d);
                 let (added, taken) = all.split_at(d / 2);
                 let full = row(3 * d + 300, added, taken, &[]);
-                let needed = (1..=full.len()).step_by(d.div_ceil(100)).find(|&n| peel(full[..n].to_vec()).is_some());
+                let needed = (1..=full.len())
+                    .step_by(d.div_ceil(100))
+                    .find(|&n| peel(full[..n].to_vec()).is_some());
                 total += needed.unwrap_or_else(|| panic!("d = {d}, seed {seed}"));
             }
 
             let per_item = total as f64 / runs as f64 / d as f64;
-            assert!(per_item < limit && per_item >= 1.0, "{per_item} symbols per item at d = {d}");
+            assert!(
+                per_item < limit && per_item >= 1.0,
+                "{per_item} symbols per item at d = {d}"
+            );
         }
     }
 

@@ -22,8 +22,10 @@ fn give(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut
 /// datagram and 999 timeouts.
 fn recorded(max: u64) -> Vec<u8> {
     let setup = Setup { seed: 7, metadata: b"seven", ..Setup::new(1_u16) };
-    let birth =
-        Birth { labels: alloc::vec![("who".into(), "a test".into())], ..Birth::new(MS(1), &Config::lan(), &setup) };
+    let birth = Birth {
+        labels: alloc::vec![("who".into(), "a test".into())],
+        ..Birth::new(MS(1), &Config::lan(), &setup)
+    };
     let mut node = Node::new(MS(1), Config::lan(), &setup).unwrap();
     let mut recording = Recording::new(max, &birth).unwrap();
 
@@ -66,7 +68,10 @@ fn a_replay_gives_the_same_outputs() {
     assert_eq!(replay(&bytes), Ok((3 + 999, Some(false))));
 
     let (birth, _) = Reader::new::<u16>(&bytes).unwrap();
-    assert_eq!((birth.local, &birth.metadata[..], &birth.labels[0].1[..]), (1, &b"seven"[..], "a test"));
+    assert_eq!(
+        (birth.local, &birth.metadata[..], &birth.labels[0].1[..]),
+        (1, &b"seven"[..], "a test")
+    );
 }
 
 #[test]
@@ -93,9 +98,15 @@ fn damaged_and_foreign_bytes_are_refused_with_the_place() {
     };
     // The version is at byte 8. The first frame begins at byte 10 with its length, whose highest byte is at 13.
     assert_eq!(changed(8, 99), Err(ReplayError::Version(99)));
-    assert!(matches!(changed(30, good[30] ^ 1), Err(ReplayError::Damaged { at: 10 })));
+    assert!(matches!(
+        changed(30, good[30] ^ 1),
+        Err(ReplayError::Damaged { at: 10 })
+    ));
     assert!(matches!(changed(good.len() - 1, 77), Err(ReplayError::Damaged { .. })));
-    assert!(matches!(changed(13, 0xff), Err(ReplayError::Damaged { at: 10 })), "a length beyond the limit");
+    assert!(
+        matches!(changed(13, 0xff), Err(ReplayError::Damaged { at: 10 })),
+        "a length beyond the limit"
+    );
 }
 
 #[cfg(feature = "keyring")]
@@ -103,8 +114,14 @@ fn damaged_and_foreign_bytes_are_refused_with_the_place() {
 fn no_secret_is_recorded_and_a_replay_needs_the_keys() {
     let keys = [Key::new(9, [0xab; 32])];
     let keyring = Keyring::new(&keys).unwrap();
-    let setup = Setup { life: 5, keyring: Some(&keyring), ..Setup::new(1_u16) };
-    let bytes = Recording::new(u64::MAX, &Birth::new(MS(1), &Config::lan(), &setup)).unwrap().take();
+    let setup = Setup {
+        life: 5,
+        keyring: Some(&keyring),
+        ..Setup::new(1_u16)
+    };
+    let bytes = Recording::new(u64::MAX, &Birth::new(MS(1), &Config::lan(), &setup))
+        .unwrap()
+        .take();
     assert!(!bytes.windows(4).any(|window| window == [0xab; 4]));
 
     let (birth, _) = Reader::new::<u16>(&bytes).unwrap();

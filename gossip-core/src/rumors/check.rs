@@ -21,23 +21,41 @@ impl<A: Address> Rumors<A> {
             let Some(event) = &record.event else { continue };
             let priority = event.attributes.priority as usize;
             totals[priority] = (totals[priority].0 + 1, totals[priority].1 + event.payload.len());
-            assert_eq!(self.classes[priority].slots.get(&record.serial), Some(&slot), "{record:?}");
+            assert_eq!(
+                self.classes[priority].slots.get(&record.serial),
+                Some(&slot),
+                "{record:?}"
+            );
             digests.toggle(event_item(&record.id));
         }
 
         for (class, total) in self.classes.iter().zip(totals) {
-            assert_eq!((class.slots.len(), class.bytes), total, "events and bytes of a priority");
-            assert!(class.backlog.iter().all(|(slot, _)| self.event(slot).is_some()), "only kept events are sent");
+            assert_eq!(
+                (class.slots.len(), class.bytes),
+                total,
+                "events and bytes of a priority"
+            );
+            assert!(
+                class.backlog.iter().all(|(slot, _)| self.event(slot).is_some()),
+                "only kept events are sent"
+            );
         }
 
-        assert_eq!((self.index.len(), self.records.len() - self.free.len()), (self.deadlines.len(), self.index.len()));
+        assert_eq!(
+            (self.index.len(), self.records.len() - self.free.len()),
+            (self.deadlines.len(), self.index.len())
+        );
         for (index, pool) in self.pools.iter().enumerate() {
             assert_eq!(pool.len, self.index.keys().filter(|id| pool_of(id) == index).count());
             assert!(pool.len <= config.event_ids_max);
         }
 
         assert!(self.len() <= config.events_max);
-        assert!(self.bytes() <= config.event_bytes_max || self.len() == 1, "{} bytes of events", self.bytes());
+        assert!(
+            self.bytes() <= config.event_bytes_max || self.len() == 1,
+            "{} bytes of events",
+            self.bytes()
+        );
         assert_eq!(self.digests, digests, "the digests are those of the kept events");
     }
 }

@@ -6,7 +6,14 @@ use proptest::prelude::{any, prop, proptest};
 use super::*;
 
 fn rumor(sequence: u64, age_ms: u32, payload: &[u8]) -> Rumor<'_, u16> {
-    Rumor { origin: 1, sequence, age_ms, hops: 3, attributes: RumorAttributes::default(), payload }
+    Rumor {
+        origin: 1,
+        sequence,
+        age_ms,
+        hops: 3,
+        attributes: RumorAttributes::default(),
+        payload,
+    }
 }
 
 fn at(seconds: u64) -> Instant {
@@ -17,15 +24,28 @@ fn at(seconds: u64) -> Instant {
 fn an_event_is_new_once_even_after_it_expired() {
     let config = Config::lan();
     let mut rumors = Rumors::new(1);
-    assert!(matches!(rumors.receive(at(0), &rumor(1, 0, b"x"), None, &config).0, Received::New { kept: true, .. }));
-    assert_eq!(rumors.receive(at(1), &rumor(1, 900, b"x"), None, &config).0, Received::Duplicate);
+    assert!(matches!(
+        rumors.receive(at(0), &rumor(1, 0, b"x"), None, &config).0,
+        Received::New { kept: true, .. }
+    ));
+    assert_eq!(
+        rumors.receive(at(1), &rumor(1, 900, b"x"), None, &config).0,
+        Received::Duplicate
+    );
 
     rumors.expire(at(60), &config);
     assert_eq!((rumors.len(), rumors.digests().all()), (0, 0));
-    assert_eq!(rumors.receive(at(61), &rumor(1, 59_999, b"x"), None, &config).0, Received::Duplicate, "a late copy");
+    assert_eq!(
+        rumors.receive(at(61), &rumor(1, 59_999, b"x"), None, &config).0,
+        Received::Duplicate,
+        "a late copy"
+    );
 
     rumors.expire(at(90), &config);
-    assert_eq!(rumors.receive(at(91), &rumor(1, 60_000, b"x"), None, &config).0, Received::Expired);
+    assert_eq!(
+        rumors.receive(at(91), &rumor(1, 60_000, b"x"), None, &config).0,
+        Received::Expired
+    );
     assert_eq!(rumors.next_expiry(), None, "nothing is remembered for ever");
 }
 
@@ -36,14 +56,22 @@ fn copies_carry_age_and_hops() {
     let _ = rumors.receive(at(10), &rumor(1, 1_500, b"x"), None, &config);
 
     rumors.offer(at(12), |(rumor, _), transmissions, held| {
-        assert_eq!((rumor.age_ms, rumor.hops, transmissions, held), (3_500, 4, 1, Duration::from_secs(2)));
+        assert_eq!(
+            (rumor.age_ms, rumor.hops, transmissions, held),
+            (3_500, 4, 1, Duration::from_secs(2))
+        );
         Offer::Sent { last: false }
     });
 }
 
 #[test]
 fn the_oldest_event_is_forgotten_at_the_bounds() {
-    let config = Config { events_max: 3, event_bytes_max: 10, event_ids_max: 4, ..Config::lan() };
+    let config = Config {
+        events_max: 3,
+        event_bytes_max: 10,
+        event_ids_max: 4,
+        ..Config::lan()
+    };
     let mut rumors = Rumors::new(1);
     for sequence in 0..4 {
         let (_, evicted) = rumors.receive(at(sequence), &rumor(sequence, 0, b"x"), None, &config);
@@ -53,8 +81,14 @@ fn the_oldest_event_is_forgotten_at_the_bounds() {
     let (_, evicted) = rumors.receive(at(5), &rumor(9, 0, b"123456789"), None, &config);
     assert_eq!(evicted, Evicted { events: 2, ids: 1 }, "1 + 9 bytes fit, 2 + 9 do not");
 
-    let newest: Vec<u64> = (0..9).filter_map(|slot| rumors.get(at(5), slot)).map(|(rumor, _)| rumor.sequence).collect();
-    assert!(newest.len() == 2 && newest.contains(&9) && newest.contains(&3), "{newest:?}");
+    let newest: Vec<u64> = (0..9)
+        .filter_map(|slot| rumors.get(at(5), slot))
+        .map(|(rumor, _)| rumor.sequence)
+        .collect();
+    assert!(
+        newest.len() == 2 && newest.contains(&9) && newest.contains(&3),
+        "{newest:?}"
+    );
     rumors.check(&config);
 }
 
@@ -62,9 +96,15 @@ fn the_oldest_event_is_forgotten_at_the_bounds() {
 fn an_urgent_event_is_kept_and_its_identity_with_it() {
     let config = Config { events_max: 2, event_ids_max: 2, ..Config::lan() };
     let mut rumors = Rumors::new(1);
-    let attributes = RumorAttributes { priority: Priority::Urgent, ..RumorAttributes::default() };
+    let attributes = RumorAttributes {
+        priority: Priority::Urgent,
+        ..RumorAttributes::default()
+    };
     let urgent = || Rumor { attributes, ..rumor(1, 0, b"x") };
-    assert!(matches!(rumors.receive(at(0), &urgent(), None, &config).0, Received::New { .. }));
+    assert!(matches!(
+        rumors.receive(at(0), &urgent(), None, &config).0,
+        Received::New { .. }
+    ));
 
     for sequence in 2..5 {
         let _ = rumors.receive(at(sequence), &rumor(sequence, 0, b"y"), None, &config);
@@ -87,12 +127,20 @@ fn events_without_further_transmissions_are_there_for_a_caller_that_asks() {
 
     rumors.offer(at(1), |_, _, _| Offer::Sent { last: true });
     assert!(!rumors.has_news());
-    assert_eq!(rumors.recent(at(1), at(0)).count(), 0, "all are in the datagram already");
+    assert_eq!(
+        rumors.recent(at(1), at(0)).count(),
+        0,
+        "all are in the datagram already"
+    );
 
     rumors.offer(at(1), |_, _, _| Offer::Sent { last: true });
     let order: Vec<u64> = rumors.recent(at(1), at(0)).map(|(rumor, _)| rumor.sequence).collect();
     assert_eq!(order, [2, 1, 0]);
-    assert_eq!(rumors.recent(at(1), at(1)).count(), 0, "older ones are for anti-entropy");
+    assert_eq!(
+        rumors.recent(at(1), at(1)).count(),
+        0,
+        "older ones are for anti-entropy"
+    );
 }
 
 proptest! {

@@ -115,7 +115,10 @@ fn each_kind_of_invalid_snapshot_has_its_error() {
     }
 
     let longer = [&good[..], &[0]].concat();
-    assert_eq!(error(&longer), SnapshotError::Length { len: good.len() + 1, stated: good.len() });
+    assert_eq!(
+        error(&longer),
+        SnapshotError::Length { len: good.len() + 1, stated: good.len() }
+    );
 
     for at in 0..good.len() {
         for bit in 0..8 {
@@ -157,7 +160,11 @@ fn forged_counts_and_trailing_bytes_are_malformed() {
 fn arb_addr() -> impl Strategy<Value = SocketAddr> {
     any::<(bool, [u8; 2], bool)>().prop_map(|(v6, [a, b], port)| {
         let port = if port { 7400 } else { 9 };
-        if v6 { SocketAddr::from(([a.into(), 0, 0, 0, 0, 0, 0, b.into()], port)) } else { ([10, a, 0, b], port).into() }
+        if v6 {
+            SocketAddr::from(([a.into(), 0, 0, 0, 0, 0, 0, b.into()], port))
+        } else {
+            ([10, a, 0, b], port).into()
+        }
     })
 }
 
@@ -171,12 +178,27 @@ fn arb_contents() -> impl Strategy<Value = Contents> {
 
     let node = (arb_addr(), 0..=INCARNATION_MAX, any::<(u32, Vec<u8>)>());
     let forgotten_before = any::<Option<u32>>().prop_map(|age| age.map(|ms| Duration::from_millis(ms.into())));
-    (node, addresses(), addresses(), forgotten_before, prop::collection::vec(remembered, 0..8)).prop_map(
-        |((local, incarnation, mut metadata), seeds, members, forgotten_before, events)| {
-            metadata.1.truncate(METADATA_MAX);
-            Contents { local, incarnation, metadata, seeds, members, forgotten_before, events }
-        },
+    (
+        node,
+        addresses(),
+        addresses(),
+        forgotten_before,
+        prop::collection::vec(remembered, 0..8),
     )
+        .prop_map(
+            |((local, incarnation, mut metadata), seeds, members, forgotten_before, events)| {
+                metadata.1.truncate(METADATA_MAX);
+                Contents {
+                    local,
+                    incarnation,
+                    metadata,
+                    seeds,
+                    members,
+                    forgotten_before,
+                    events,
+                }
+            },
+        )
 }
 
 proptest! {
@@ -229,11 +251,19 @@ proptest! {
 fn the_first_layout_is_read_with_any_sequence_number() {
     let address = |last| SocketAddr::from(([10, 0, 0, last], 7400));
     let second = Duration::from_secs(1);
-    let event =
-        |last| Remembered { id: EventId { origin: address(last), sequence: 9 }, remaining: second, age: second };
+    let event = |last| Remembered {
+        id: EventId { origin: address(last), sequence: 9 },
+        remaining: second,
+        age: second,
+    };
     // The layout of release 0.1.0 has a sequence number after the node's identity. These are varints of several
     // lengths.
-    for sequence in [&[0][..], &[1], &[0xac, 2], &[0x80, 0x80, 0xc0, 0xe8, 0xed, 0xfd, 0xaa, 0xd1, 1]] {
+    for sequence in [
+        &[0][..],
+        &[1],
+        &[0xac, 2],
+        &[0x80, 0x80, 0xc0, 0xe8, 0xed, 0xfd, 0xaa, 0xd1, 1],
+    ] {
         for case in 0..6_u32.pow(5) {
             let [version, len, seeds, members, events] = [0, 1, 2, 3, 4].map(|n| (case / 6_u32.pow(n) % 6) as u8);
             let contents = Contents {

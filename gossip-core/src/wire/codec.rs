@@ -147,7 +147,9 @@ impl<'b> Writer<'b> {
     /// Writes bytes.
     #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) -> Option<()> {
-        self.buffer.get_mut(self.len..self.len + bytes.len())?.copy_from_slice(bytes);
+        self.buffer
+            .get_mut(self.len..self.len + bytes.len())?
+            .copy_from_slice(bytes);
         self.len += bytes.len();
         Some(())
     }
@@ -242,7 +244,11 @@ mod tests {
 
         assert_eq!(writer.u32(2), None);
         assert_eq!(writer.string(b"ab"), None);
-        assert_eq!((writer.len(), writer.room()), (5, 0), "the length of the string fitted, the string did not");
+        assert_eq!(
+            (writer.len(), writer.room()),
+            (5, 0),
+            "the length of the string fitted, the string did not"
+        );
 
         writer.truncate(4);
         assert_eq!(writer.written(), [0, 0, 0, 1]);

@@ -77,7 +77,9 @@ impl Coordinate {
         writer.u8(((self.error + (1 << ERROR_SHIFT) - 1) >> ERROR_SHIFT) as u8)?;
         writer.varint(round(self.height) as u64)?;
         writer.varint(zigzag(round(self.adjustment)))?;
-        self.position.iter().try_for_each(|&place| writer.varint(zigzag(round(place))))
+        self.position
+            .iter()
+            .try_for_each(|&place| writer.varint(zigzag(round(place))))
     }
 
     /// Reads a coordinate. Returns `None` if it is truncated or a value is out of range.
@@ -92,7 +94,9 @@ impl Coordinate {
             *place = signed()?;
         }
 
-        (1..=ERROR_MAX).contains(&error).then_some(Self { position, height, adjustment, error })
+        (1..=ERROR_MAX)
+            .contains(&error)
+            .then_some(Self { position, height, adjustment, error })
     }
 }
 
@@ -108,7 +112,12 @@ mod tests {
 
     #[test]
     fn a_coordinate_is_exact_to_16_microseconds_and_values_out_of_range_are_refused() {
-        let coordinate = Coordinate { position: [FAR, -FAR, 123_456, -1], height: FAR, adjustment: -FAR, error: 1 };
+        let coordinate = Coordinate {
+            position: [FAR, -FAR, 123_456, -1],
+            height: FAR,
+            adjustment: -FAR,
+            error: 1,
+        };
         let mut buffer = [0; 64];
         let mut writer = Writer::new(&mut buffer);
         coordinate.write(&mut writer).unwrap();
@@ -125,7 +134,11 @@ mod tests {
         back.write(&mut writer).unwrap();
         assert_eq!(again, buffer, "the same bytes again");
 
-        for bytes in [&[0, 0, 0, 0, 0, 0, 0][..], &[97, 0, 0, 0, 0, 0, 0], &[1, 0x81, 0x80, 0x20, 0, 0, 0, 0, 0]] {
+        for bytes in [
+            &[0, 0, 0, 0, 0, 0, 0][..],
+            &[97, 0, 0, 0, 0, 0, 0],
+            &[1, 0x81, 0x80, 0x20, 0, 0, 0, 0, 0],
+        ] {
             assert_eq!(Coordinate::read(&mut Reader::new(bytes)), None, "{bytes:?}");
         }
     }

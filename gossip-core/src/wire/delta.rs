@@ -55,7 +55,10 @@ impl Previous {
             |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE);
         let front = common(&mut old.iter().zip(new));
         let back = common(&mut old.iter().rev().zip(new.iter().rev())).min(new.len() - front);
-        Some(Coded { next, shared: (front + back >= 2).then_some((front, back)) })
+        Some(Coded {
+            next,
+            shared: (front + back >= 2).then_some((front, back)),
+        })
     }
 
     /// Reads an address in plain form, and remembers it as the previous address.
@@ -90,7 +93,10 @@ impl Previous {
         let shared = usize::from(reader.u8()?);
         let front = shared >> 4;
         let back = shared & NIBBLE;
-        let end = self.len.checked_sub(back).filter(|&end| front <= end && front + back >= 2)?;
+        let end = self
+            .len
+            .checked_sub(back)
+            .filter(|&end| front <= end && front + back >= 2)?;
         let new = reader.bytes(end - front)?;
         let old = self.bytes.get_mut(front..end)?;
 
@@ -112,7 +118,9 @@ impl Previous {
             ([old_high, old_low], [high, low]) => (*old_high, *old_low) = (*high, *low),
             (old, new) => old.copy_from_slice(new),
         }
-        A::decode(self.bytes.get(..self.len)?).filter(|(_, len)| *len == self.len).map(|(address, _)| address)
+        A::decode(self.bytes.get(..self.len)?)
+            .filter(|(_, len)| *len == self.len)
+            .map(|(address, _)| address)
     }
 }
 
@@ -173,15 +181,29 @@ mod tests {
 
         let delta = |bytes: &[u8]| start.clone().read_delta::<SocketAddr, false>(&mut Reader::new(bytes));
         assert_eq!(delta(&[0x42, 8]), Some("10.0.1.8:7400".parse().unwrap()));
-        for longer in
-            [&[0x32, 1, 8][..], &[0x41, 8, 0x1c], &[0x42, 7], &[0x61, 0], &[0x80], &[0x52], &[0x00], &[0x01, 1]]
-        {
+        for longer in [
+            &[0x32, 1, 8][..],
+            &[0x41, 8, 0x1c],
+            &[0x42, 7],
+            &[0x61, 0],
+            &[0x80],
+            &[0x52],
+            &[0x00],
+            &[0x01, 1],
+        ] {
             assert_eq!(delta(longer), None, "{longer:02x?}");
         }
 
         let plain = |bytes: &[u8]| start.clone().read_plain::<SocketAddr>(&mut Reader::new(bytes));
-        assert_eq!(plain(&[4, 10, 0, 1, 8, 0x1c, 0xe8]), None, "a difference would be shorter");
-        assert_eq!(plain(&[4, 11, 0, 1, 8, 0x1c, 0xe9]), Some("11.0.1.8:7401".parse().unwrap()));
+        assert_eq!(
+            plain(&[4, 10, 0, 1, 8, 0x1c, 0xe8]),
+            None,
+            "a difference would be shorter"
+        );
+        assert_eq!(
+            plain(&[4, 11, 0, 1, 8, 0x1c, 0xe9]),
+            Some("11.0.1.8:7401".parse().unwrap())
+        );
 
         // The address family, here an invalid one, is checked after the address has been reassembled.
         assert_eq!(delta(&[0x06, 9]), None);

@@ -69,8 +69,14 @@ impl<'a> Extension<'a> {
         let reader = &mut Reader::new(body);
         Some(match tag {
             TAG_STAMP => Self::Stamp(reader.varint()?),
-            TAG_PROGRESS => Self::Progress { life: reader.varint32()?, floor: read_number(reader)? },
-            TAG_POLL => Self::Poll { first: read_number(reader)?, end: read_number(reader)? },
+            TAG_PROGRESS => Self::Progress {
+                life: reader.varint32()?,
+                floor: read_number(reader)?,
+            },
+            TAG_POLL => Self::Poll {
+                first: read_number(reader)?,
+                end: read_number(reader)?,
+            },
             TAG_SERVICE => Self::Service(body),
             _ => return None,
         })
@@ -121,7 +127,13 @@ impl Receipt {
             holes.push(start..start + read_number(reader)?);
         }
 
-        Some(Self { token, uptime_ms, wants_owed: flags & 1 != 0, wants_polls: flags & 2 != 0, holes })
+        Some(Self {
+            token,
+            uptime_ms,
+            wants_owed: flags & 1 != 0,
+            wants_polls: flags & 2 != 0,
+            holes,
+        })
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
@@ -151,7 +163,11 @@ pub(crate) struct Owed {
 impl Owed {
     pub(crate) fn read(body: &[u8]) -> Option<Self> {
         let reader = &mut Reader::new(body);
-        Some(Self { life: reader.varint32()?, first: read_number(reader)?, uptime_ms: reader.varint()? })
+        Some(Self {
+            life: reader.varint32()?,
+            first: read_number(reader)?,
+            uptime_ms: reader.varint()?,
+        })
     }
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
@@ -177,13 +193,20 @@ impl<'a, A: Address> Relay<'a, A> {
 
     pub(crate) fn read(body: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(body);
-        Some(Self { opens_route: reader.u8()? & 1 != 0, peer: reader.address()?, body: reader.rest() })
+        Some(Self {
+            opens_route: reader.u8()? & 1 != 0,
+            peer: reader.address()?,
+            body: reader.rest(),
+        })
     }
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         let mut bytes = alloc::vec![0; 1 + A::ENCODED_MAX];
         let mut writer = Writer::new(&mut bytes);
-        writer.u8(self.opens_route.into()).and(writer.address(&self.peer)).expect("there is room for any address");
+        writer
+            .u8(self.opens_route.into())
+            .and(writer.address(&self.peer))
+            .expect("there is room for any address");
 
         let len = writer.len();
         bytes.truncate(len);
@@ -201,7 +224,10 @@ fn read_number(reader: &mut Reader<'_>) -> Option<u64> {
 fn varints(values: &[u64]) -> Vec<u8> {
     let mut bytes = alloc::vec![0; values.len() * super::VARINT64_MAX];
     let mut writer = Writer::new(&mut bytes);
-    values.iter().try_for_each(|&value| writer.varint(value)).expect("there is room for the longest form");
+    values
+        .iter()
+        .try_for_each(|&value| writer.varint(value))
+        .expect("there is room for the longest form");
     let len = writer.len();
     bytes.truncate(len);
     bytes
@@ -230,16 +256,28 @@ mod tests {
     #[test]
     fn messages_have_their_documented_bytes() {
         let holes = alloc::vec![3..4, 10..12];
-        let receipt = Receipt { token: 5, uptime_ms: 6, wants_owed: true, wants_polls: false, holes };
+        let receipt = Receipt {
+            token: 5,
+            uptime_ms: 6,
+            wants_owed: true,
+            wants_polls: false,
+            holes,
+        };
         assert_eq!(Receipt { wants_polls: true, ..receipt.clone() }.to_bytes()[2], 3);
         assert_eq!(receipt.to_bytes(), [5, 6, 1, 3, 1, 6, 2]);
         assert_eq!(Receipt::read(&receipt.to_bytes()), Some(receipt));
         assert_eq!(Receipt::read(&varints(&[5, 6, 1, u64::MAX, 1])), None);
 
         let owed = Owed { life: 1, first: 2, uptime_ms: 3 };
-        assert_eq!((owed.to_bytes(), Owed::read(&[1, 2, 3])), (alloc::vec![1, 2, 3], Some(owed)));
+        assert_eq!(
+            (owed.to_bytes(), Owed::read(&[1, 2, 3])),
+            (alloc::vec![1, 2, 3], Some(owed))
+        );
 
         let relay = Relay { opens_route: true, peer: 7_u16, body: b"hi" };
-        assert_eq!((relay.to_bytes(), Relay::read(b"\x01\x00\x07hi")), (b"\x01\x00\x07hi".into(), Some(relay)));
+        assert_eq!(
+            (relay.to_bytes(), Relay::read(b"\x01\x00\x07hi")),
+            (b"\x01\x00\x07hi".into(), Some(relay))
+        );
     }
 }

@@ -34,8 +34,16 @@ impl Header {
     pub(crate) fn check(self, datagram: &[u8]) -> Result<(u8, &[u8]), DecodeError> {
         let (header, body) = datagram.split_first_chunk::<HEADER_LEN>().ok_or(DecodeError::Foreign)?;
         let [bytes @ .., _, _, _, _] = *header;
-        let theirs = if bytes == self.bytes { self } else { self.check_other(bytes)? };
-        if *header == theirs.before(body) { Ok((bytes[1], body)) } else { Err(DecodeError::Checksum) }
+        let theirs = if bytes == self.bytes {
+            self
+        } else {
+            self.check_other(bytes)?
+        };
+        if *header == theirs.before(body) {
+            Ok((bytes[1], body))
+        } else {
+            Err(DecodeError::Checksum)
+        }
     }
 
     /// Checks header bytes that differ from this node's own. They are accepted if they differ only in a supported
@@ -57,5 +65,9 @@ impl Header {
 
 /// Checks that this code can read a wire version. It reads its own version, and the versions directly above and below.
 pub(super) fn check_version(version: u8) -> Result<(), DecodeError> {
-    if version == 0 || version.abs_diff(VERSION) > 1 { Err(DecodeError::Version(version)) } else { Ok(()) }
+    if version == 0 || version.abs_diff(VERSION) > 1 {
+        Err(DecodeError::Version(version))
+    } else {
+        Ok(())
+    }
 }

@@ -306,14 +306,22 @@ pub fn decode_body<A: Address>(version: u8, body: &[u8]) -> Result<Datagram<'_, 
 fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram<'_, A>> {
     let extensible = version >= extension::VERSION_MIN;
     let (kind, wants_short) = reader.u8().map(|kind| (kind & !WANTS_SHORT, kind & WANTS_SHORT != 0))?;
-    let sender = Sender { incarnation: read_incarnation(&mut reader)?, digest: reader.u32()? };
+    let sender = Sender {
+        incarnation: read_incarnation(&mut reader)?,
+        digest: reader.u32()?,
+    };
     let message = if kind >= KIND_EXTENSION && extensible {
         Message::Extension { kind, body: reader.string(STRING_MAX)? }
     } else {
         read_message(kind, &mut reader)?
     };
 
-    let items = Items { reader, previous: Previous::NONE, extensible, address: PhantomData };
+    let items = Items {
+        reader,
+        previous: Previous::NONE,
+        extensible,
+        address: PhantomData,
+    };
     if !items.is_empty() && !items.clone().are_valid() {
         return None;
     }
@@ -331,7 +339,11 @@ fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Mes
         KIND_GOSSIP => Message::Gossip { answer: read_flag(reader)? },
         KIND_ANSWER => Message::Answer,
         KIND_JOIN => Message::Join { seq: reader.varint32()? },
-        KIND_PROVE => Message::Prove { seq: reader.varint32()?, echo: reader.varint32()?, to: reader.address()? },
+        KIND_PROVE => Message::Prove {
+            seq: reader.varint32()?,
+            echo: reader.varint32()?,
+            to: reader.address()?,
+        },
         KIND_MEMBERS => Message::Members,
         KIND_LEAVE => Message::Leave,
         KIND_SYNC_OPEN => {
@@ -345,16 +357,25 @@ fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Mes
         KIND_SYNC_SKETCH => {
             let (bits, buckets) = read_buckets(reader)?;
             let first = read_first_symbol(reader)?;
-            let symbols = reader.string(STRING_MAX).filter(|bytes| bytes.len().is_multiple_of(SYMBOL_LEN))?;
+            let symbols = reader
+                .string(STRING_MAX)
+                .filter(|bytes| bytes.len().is_multiple_of(SYMBOL_LEN))?;
             Message::SyncSketch { bits, buckets, first, symbols }
         }
         KIND_SYNC_MORE => {
             let (bits, buckets) = read_buckets(reader)?;
-            Message::SyncMore { bits, buckets, first: read_first_symbol(reader)?, datagrams: reader.u8()? }
+            Message::SyncMore {
+                bits,
+                buckets,
+                first: read_first_symbol(reader)?,
+                datagrams: reader.u8()?,
+            }
         }
-        KIND_SYNC_WANT => {
-            Message::SyncWant { identities: reader.string(STRING_MAX).filter(|bytes| bytes.len().is_multiple_of(4))? }
-        }
+        KIND_SYNC_WANT => Message::SyncWant {
+            identities: reader
+                .string(STRING_MAX)
+                .filter(|bytes| bytes.len().is_multiple_of(4))?,
+        },
         KIND_RESPONSE => Message::Response(Response::read(reader)?),
         KIND_APP => Message::App { payload: reader.string(STRING_MAX)? },
         _ => return None,
@@ -421,7 +442,11 @@ impl<'b> Encoder<'b> {
     /// as writing a short message.
     #[inline]
     pub(crate) fn empty(buffer: &'b mut [u8]) -> Self {
-        Self { writer: Writer::new(buffer), previous: Previous::NONE, header: None }
+        Self {
+            writer: Writer::new(buffer),
+            previous: Previous::NONE,
+            header: None,
+        }
     }
 
     #[inline]
@@ -459,9 +484,10 @@ impl<'b> Encoder<'b> {
                 write_update(&mut self.writer, update, &self.previous).map(|previous| self.previous = previous)
             }
             Item::Rumor(rumor) => rumor.write(&mut self.writer),
-            Item::Coordinate(coordinate) => {
-                self.writer.u8(TAG_COORDINATE).and_then(|()| coordinate.write(&mut self.writer))
-            }
+            Item::Coordinate(coordinate) => self
+                .writer
+                .u8(TAG_COORDINATE)
+                .and_then(|()| coordinate.write(&mut self.writer)),
             Item::Removal { addr, incarnation } => self
                 .writer
                 .u8(TAG_REMOVAL)
@@ -517,7 +543,9 @@ impl<'b> Encoder<'b> {
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub fn reseal(datagram: &mut [u8]) {
-    let (header, body) = datagram.split_first_chunk_mut::<HEADER_LEN>().expect("a datagram has a header");
+    let (header, body) = datagram
+        .split_first_chunk_mut::<HEADER_LEN>()
+        .expect("a datagram has a header");
     let [bytes @ .., _, _, _, _] = *header;
     *header = Header::from_bytes(bytes).before(body);
 }

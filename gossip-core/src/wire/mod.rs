@@ -140,7 +140,11 @@ const VARINT64_MAX: usize = 10;
 #[must_use]
 pub const fn message_max<A: Address>() -> usize {
     // Kind, sender, and the longest body: the sequence and address of PingReq, or the 10 bytes of SyncList.
-    let body = if VARINT32_MAX + A::ENCODED_MAX > 10 { VARINT32_MAX + A::ENCODED_MAX } else { 10 };
+    let body = if VARINT32_MAX + A::ENCODED_MAX > 10 {
+        VARINT32_MAX + A::ENCODED_MAX
+    } else {
+        10
+    };
     1 + VARINT32_MAX + 4 + body
 }
 

@@ -56,6 +56,10 @@ impl<'a> Response<'a> {
             Part::Acknowledged { answer: true } => ANSWER_ACKNOWLEDGED,
         })?;
         writer.varint(self.sequence)?;
-        if let Part::Answer(payload) = self.part { writer.string(payload) } else { Some(()) }
+        if let Part::Answer(payload) = self.part {
+            writer.string(payload)
+        } else {
+            Some(())
+        }
     }
 }

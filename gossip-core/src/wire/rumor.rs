@@ -70,8 +70,11 @@ impl<'a, A: Address> Rumor<'a, A> {
         let sequence = reader.varint()?;
         let age_ms = reader.varint32()?;
         let hops = u8::try_from(reader.varint()?).ok()?;
-        let lifetime_ms =
-            if tag & HAS_LIFETIME == 0 { None } else { Some(reader.varint32().filter(|&lifetime| lifetime > 0)?) };
+        let lifetime_ms = if tag & HAS_LIFETIME == 0 {
+            None
+        } else {
+            Some(reader.varint32().filter(|&lifetime| lifetime > 0)?)
+        };
 
         let kind = match tag & (QUERY | RECEIPTS | UNUSED) {
             0 => RumorKind::Event,
@@ -80,8 +83,19 @@ impl<'a, A: Address> Rumor<'a, A> {
             _ => return None,
         };
 
-        let attributes = RumorAttributes { priority: Priority::from_bits(tag), lifetime_ms, kind };
-        Some(Self { origin, sequence, age_ms, hops, attributes, payload: reader.string(PAYLOAD_MAX)? })
+        let attributes = RumorAttributes {
+            priority: Priority::from_bits(tag),
+            lifetime_ms,
+            kind,
+        };
+        Some(Self {
+            origin,
+            sequence,
+            age_ms,
+            hops,
+            attributes,
+            payload: reader.string(PAYLOAD_MAX)?,
+        })
     }
 
     /// Writes the tag and the bytes after it. Returns `None` if they do not fit.

@@ -97,8 +97,15 @@ impl Seal {
             return Err(DecodeError::Cluster(tag));
         }
 
-        let numbers = session_and_counter.iter().fold(0_u128, |number, &byte| number << 8 | u128::from(byte));
-        Ok(Self { version, key_id, session: (numbers >> 48) as u64, counter: numbers as u64 & COUNTER_MAX })
+        let numbers = session_and_counter
+            .iter()
+            .fold(0_u128, |number, &byte| number << 8 | u128::from(byte));
+        Ok(Self {
+            version,
+            key_id,
+            session: (numbers >> 48) as u64,
+            counter: numbers as u64 & COUNTER_MAX,
+        })
     }
 
     fn header(&self, cluster: ClusterTag) -> [u8; SEALED_HEADER_LEN] {
@@ -129,7 +136,12 @@ impl SenderKey {
     /// Derives the key with which `sender` seals its datagrams in the life `session`.
     #[must_use]
     pub fn new<A: Address>(key: &Key, sender: &A, session: u64) -> Self {
-        const { assert!(A::ENCODED_MAX <= ADDRESS_MAX, "the feature `keyring` takes addresses of at most 103 bytes") };
+        const {
+            assert!(
+                A::ENCODED_MAX <= ADDRESS_MAX,
+                "the feature `keyring` takes addresses of at most 103 bytes"
+            )
+        };
 
         let mut input = [0; ADDRESS_MAX + 1 + 8];
         let len = sender.encode(&mut input[1..=ADDRESS_MAX]).unwrap_or(0);
@@ -171,7 +183,10 @@ impl SenderKey {
         let associated = associated_data(header, receiver, &mut associated)?;
 
         let len = body.len();
-        let tag = self.0.encrypt_inout_detached(&nonce(seal.counter), associated, body.into()).ok()?;
+        let tag = self
+            .0
+            .encrypt_inout_detached(&nonce(seal.counter), associated, body.into())
+            .ok()?;
         *tag_place = tag.0;
         Some(SEALED_HEADER_LEN + len + TAG_LEN)
     }
@@ -188,7 +203,8 @@ impl SenderKey {
         receiver: &A,
         scratch: &mut [u8],
     ) -> Result<usize, DecodeError> {
-        self.open_body(bytes, seal, receiver, scratch).ok_or(DecodeError::Forged)
+        self.open_body(bytes, seal, receiver, scratch)
+            .ok_or(DecodeError::Forged)
     }
 
     fn open_body<A: Address>(&self, bytes: &[u8], seal: &Seal, receiver: &A, scratch: &mut [u8]) -> Option<usize> {
@@ -198,7 +214,9 @@ impl SenderKey {
         let associated = associated_data(header, receiver, &mut associated)?;
 
         let buffers = InOutBuf::new(body, scratch.get_mut(..body.len())?).ok()?;
-        self.0.decrypt_inout_detached(&nonce(seal.counter), associated, buffers, &Array(*tag)).ok()?;
+        self.0
+            .decrypt_inout_detached(&nonce(seal.counter), associated, buffers, &Array(*tag))
+            .ok()?;
         Some(body.len())
     }
 }

@@ -50,8 +50,11 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
         _ => MemberState::Left,
     };
 
-    let addr =
-        if tag & DELTA == 0 { previous.read_plain(reader)? } else { previous.read_delta::<A, CHECKED>(reader)? };
+    let addr = if tag & DELTA == 0 {
+        previous.read_plain(reader)?
+    } else {
+        previous.read_delta::<A, CHECKED>(reader)?
+    };
     let incarnation = if tag & HAS_INCARNATION == 0 {
         0
     } else {
@@ -59,7 +62,11 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
         read_incarnation(reader).filter(|&incarnation| incarnation > 0)?
     };
 
-    let accuser = if state == MemberState::Suspect { Some(reader.address()?) } else { None };
+    let accuser = if state == MemberState::Suspect {
+        Some(reader.address()?)
+    } else {
+        None
+    };
     let metadata = if tag & HAS_METADATA == 0 {
         None
     } else if state.is_live() {
@@ -70,7 +77,12 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
         return None;
     };
 
-    Some(Update { addr, claim: Claim { incarnation, state }, accuser, metadata })
+    Some(Update {
+        addr,
+        claim: Claim { incarnation, state },
+        accuser,
+        metadata,
+    })
 }
 
 /// Writes an update, and returns its address as the `Previous` for the next update. Returns `None` if it does not fit.
@@ -80,7 +92,9 @@ pub(super) fn write_update<A: Address>(
     previous: &Previous,
 ) -> Option<Previous> {
     let Claim { incarnation, state } = update.claim;
-    let metadata = update.metadata.filter(|metadata| state.is_live() && metadata.version > 0);
+    let metadata = update
+        .metadata
+        .filter(|metadata| state.is_live() && metadata.version > 0);
     let coded = previous.code(&update.addr)?;
 
     let tag = TAG_UPDATE

@@ -32,12 +32,20 @@ pub fn run(data: &[u8]) {
         fixed @ 0..240 => Fanout::Fixed(fixed % 2 + 1),
         240..242 => Fanout::Growing,
         242..248 => Fanout::Logarithmic,
-        tail => Fanout::HeavyTail { beta_hundredths: 150 + 25 * (u16::from(tail) - 248) },
+        tail => Fanout::HeavyTail {
+            beta_hundredths: 150 + 25 * (u16::from(tail) - 248),
+        },
     };
     let strategy = script.pick(&[Strategy::PushPull, Strategy::Push, Strategy::Eager, Strategy::Pull]);
     let coordinates_max = usize::from(script.u8() % 3);
     let event_lifetime = Duration::from_secs(86_400);
-    let config = Config { strategy, fanout, coordinates_max, event_lifetime, ..Config::local() };
+    let config = Config {
+        strategy,
+        fanout,
+        coordinates_max,
+        event_lifetime,
+        ..Config::local()
+    };
 
     let mut cluster = Cluster::new(size, config);
     for _ in 0..STEPS_MAX {
@@ -81,9 +89,20 @@ struct Cluster {
 
 impl Cluster {
     fn new(size: u16, config: Config) -> Self {
-        let host = |addr| Host { addr, node: None, lives: 0, known: BTreeSet::new(), away: false };
+        let host = |addr| Host {
+            addr,
+            node: None,
+            lives: 0,
+            known: BTreeSet::new(),
+            away: false,
+        };
         let hosts = (1..=size).map(host).collect();
-        let mut cluster = Self { config, now: Instant::from_millis(1_000), hosts, flights: VecDeque::new() };
+        let mut cluster = Self {
+            config,
+            now: Instant::from_millis(1_000),
+            hosts,
+            flights: VecDeque::new(),
+        };
         for at in 0..usize::from(size) {
             cluster.power_on(at);
         }
@@ -107,7 +126,12 @@ impl Cluster {
     /// Lets a node join, with all other hosts as its seeds.
     fn join(&mut self, at: usize) {
         let addr = self.hosts[at].addr;
-        let others: Vec<u16> = self.hosts.iter().map(|host| host.addr).filter(|other| *other != addr).collect();
+        let others: Vec<u16> = self
+            .hosts
+            .iter()
+            .map(|host| host.addr)
+            .filter(|other| *other != addr)
+            .collect();
         self.hosts[at].away = false;
         self.input(at, Input::Command(Command::Join { seeds: others }));
     }
@@ -164,7 +188,11 @@ impl Cluster {
     /// Removes the chosen datagram from the network. Returns `None` if none is in flight.
     fn take(&mut self, choice: usize) -> Option<Flight> {
         let count = self.flights.len();
-        if count == 0 { None } else { self.flights.remove(choice % count) }
+        if count == 0 {
+            None
+        } else {
+            self.flights.remove(choice % count)
+        }
     }
 
     fn arrive(&mut self, flight: &Flight) {
@@ -221,7 +249,10 @@ impl Cluster {
                 .filter_map(|(at, host)| Some((host.node.as_ref()?.poll_timeout()?, at)))
                 .min()
                 .filter(|(due, _)| *due <= end);
-            let flight = self.flights.front().filter(|flight| flight.arrives <= end && arrives(flight));
+            let flight = self
+                .flights
+                .front()
+                .filter(|flight| flight.arrives <= end && arrives(flight));
 
             match (flight, timer) {
                 (Some(flight), timer) if timer.is_none_or(|(due, _)| flight.arrives <= due) => {
@@ -264,21 +295,32 @@ impl Cluster {
     }
 
     fn check(&self) {
-        self.hosts.iter().filter_map(|host| host.node.as_ref()).for_each(Node::check_invariants);
+        self.hosts
+            .iter()
+            .filter_map(|host| host.node.as_ref())
+            .for_each(Node::check_invariants);
     }
 
     /// Returns the nodes that are running and have not left.
     fn present(&self) -> impl Iterator<Item = (&Host, &Node<u16>)> {
-        self.hosts.iter().filter(|host| !host.away).filter_map(|host| Some((host, host.node.as_ref()?)))
+        self.hosts
+            .iter()
+            .filter(|host| !host.away)
+            .filter_map(|host| Some((host, host.node.as_ref()?)))
     }
 
     /// Returns true if the running nodes see exactly each other, and all know the same events.
     fn is_well(&self) -> bool {
         let present: Vec<u16> = self.present().map(|(host, _)| host.addr).collect();
-        let Some((first, reference)) = self.present().next() else { return true };
+        let Some((first, reference)) = self.present().next() else {
+            return true;
+        };
         self.present().all(|(host, node)| {
-            let mut live: Vec<u16> =
-                node.members().filter(|member| member.state.is_live()).map(|member| member.addr).collect();
+            let mut live: Vec<u16> = node
+                .members()
+                .filter(|member| member.state.is_live())
+                .map(|member| member.addr)
+                .collect();
             live.sort_unstable();
             live == present && node.digest() == reference.digest() && host.known == first.known
         })
@@ -289,8 +331,10 @@ impl Cluster {
         let lines: BTreeMap<u16, _> = self
             .present()
             .map(|(host, node)| {
-                let members: Vec<_> =
-                    node.members().map(|member| (member.addr, member.state, member.incarnation)).collect();
+                let members: Vec<_> = node
+                    .members()
+                    .map(|member| (member.addr, member.state, member.incarnation))
+                    .collect();
                 (host.addr, (members, node.digest(), &host.known))
             })
             .collect();

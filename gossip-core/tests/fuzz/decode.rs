@@ -15,12 +15,25 @@ const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 /// Runs the target. Bit 0 of the first byte selects the address type. Unless bit 1 is set, a valid header is put before
 /// the other bytes, and bit 2 selects its version.
 pub fn run(data: &[u8]) {
-    let Some((&mode, body)) = data.split_first() else { return };
+    let Some((&mode, body)) = data.split_first() else {
+        return;
+    };
     let version = VERSION - 1 + (mode >> 2 & 1);
-    let bytes = if mode & 2 == 0 { forge::sealed(body, CLUSTER, version) } else { body.to_vec() };
-    let result = if mode & 1 == 0 { check::<SocketAddr>(&bytes, CLUSTER) } else { check::<u16>(&bytes, CLUSTER) };
+    let bytes = if mode & 2 == 0 {
+        forge::sealed(body, CLUSTER, version)
+    } else {
+        body.to_vec()
+    };
+    let result = if mode & 1 == 0 {
+        check::<SocketAddr>(&bytes, CLUSTER)
+    } else {
+        check::<u16>(&bytes, CLUSTER)
+    };
     if mode & 2 == 0 {
-        assert!(matches!(result, Ok(()) | Err(DecodeError::Malformed)), "the header is good: {result:?}");
+        assert!(
+            matches!(result, Ok(()) | Err(DecodeError::Malformed)),
+            "the header is good: {result:?}"
+        );
     }
 }
 

@@ -53,7 +53,10 @@ pub(crate) fn receipt(token: u32, script: &mut Script<'_>) -> Vec<u8> {
     let mut buffer = [0; 256];
     let mut writer = wire::Writer::new(&mut buffer);
     let numbers = (0..2 + 2 * (script.u8() % 4)).map(|_| script.number());
-    [token.into()].into_iter().chain(numbers).for_each(|number| writer.varint(number).expect("it fits"));
+    [token.into()]
+        .into_iter()
+        .chain(numbers)
+        .for_each(|number| writer.varint(number).expect("it fits"));
     writer.written().to_vec()
 }
 
@@ -100,7 +103,9 @@ fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
         9 => {
             let bits = (seq % 7) as u8;
             let len = 4 << bits;
-            let digests = Some(script.bytes(len)).filter(|bytes| bytes.len() == len).unwrap_or(&[0xa5; 256][..len]);
+            let digests = Some(script.bytes(len))
+                .filter(|bytes| bytes.len() == len)
+                .unwrap_or(&[0xa5; 256][..len]);
             Message::SyncOpen { bits, digests }
         }
         10 => {
@@ -115,11 +120,18 @@ fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
         }
         12 => {
             let (bits, buckets) = buckets(script);
-            Message::SyncMore { bits, buckets, first: seq % SYMBOLS, datagrams: script.u8() }
+            Message::SyncMore {
+                bits,
+                buckets,
+                first: seq % SYMBOLS,
+                datagrams: script.u8(),
+            }
         }
         13 => {
             let identities = script.string();
-            Message::SyncWant { identities: &identities[..identities.len() / 4 * 4] }
+            Message::SyncWant {
+                identities: &identities[..identities.len() / 4 * 4],
+            }
         }
         14 => {
             let part = match script.u8() % 4 {
@@ -155,7 +167,12 @@ fn item<'a, A: World>(script: &mut Script<'a>) -> Item<'a, A> {
         });
     }
 
-    let state = script.pick(&[MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left]);
+    let state = script.pick(&[
+        MemberState::Alive,
+        MemberState::Suspect,
+        MemberState::Dead,
+        MemberState::Left,
+    ]);
     let claim = Claim { incarnation: incarnation(script), state };
     let accuser = (state == MemberState::Suspect).then(|| address(script));
     let metadata = (state.is_live() && script.bool()).then(|| {

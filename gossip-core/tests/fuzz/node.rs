@@ -31,7 +31,11 @@ const REMEMBERED: usize = 8;
 /// Runs a script: the type of the addresses, the configuration, then the steps.
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
-    if script.bool() { Subject::<SocketAddr>::live(&mut script) } else { Subject::<u16>::live(&mut script) }
+    if script.bool() {
+        Subject::<SocketAddr>::live(&mut script)
+    } else {
+        Subject::<u16>::live(&mut script)
+    }
 }
 
 /// The node under test, its twin, and the records against which their outputs are checked.
@@ -83,10 +87,18 @@ impl<A: World> Subject<A> {
         let incarnation = script.pick(&[0, 0, 1, INCARNATION_MAX - 1, INCARNATION_MAX]);
         let life = script.pick(&[0, 1, u64::MAX]);
         let metadata = script.bytes(config.metadata_max.min(5));
-        let setup = Setup { seed: u64::from(script.u8()), incarnation, life, metadata, ..Setup::new(A::numbered(1)) };
+        let setup = Setup {
+            seed: u64::from(script.u8()),
+            incarnation,
+            life,
+            metadata,
+            ..Setup::new(A::numbered(1))
+        };
 
         // A node ignores the contents of datagrams from non-members, so it needs some members from the start.
-        let known = (2..6).take(config.members_max - 1).map(|number| (A::numbered(number), 0, &b""[..]));
+        let known = (2..6)
+            .take(config.members_max - 1)
+            .map(|number| (A::numbered(number), 0, &b""[..]));
         let table = MemberTable::new([(A::numbered(1), 0, &b""[..])].into_iter().chain(known));
         let node = || Node::with_members(now, config.clone(), &setup, &table).expect("a good setup");
         let node = (node(), node());
@@ -138,7 +150,10 @@ impl<A: World> Subject<A> {
                 self.pull(len);
             }
             _ if self.node.events_unconfirmed() > 1 => {
-                assert_eq!(self.node.request(self.now, Request::Flush), self.twin.request(self.now, Request::Flush));
+                assert_eq!(
+                    self.node.request(self.now, Request::Flush),
+                    self.twin.request(self.now, Request::Flush)
+                );
                 self.drain();
             }
             _ => self.drain(),
@@ -149,7 +164,10 @@ impl<A: World> Subject<A> {
     fn input(&mut self, input: Input<'_, A>) -> Result<Outcome<A>, gossip_core::InputError> {
         self.forgotten = self.event_ids_evicted();
         if let Input::Datagram { bytes, .. } = input {
-            for item in wire::decode::<A>(bytes, self.config.cluster).into_iter().flat_map(|datagram| datagram.items) {
+            for item in wire::decode::<A>(bytes, self.config.cluster)
+                .into_iter()
+                .flat_map(|datagram| datagram.items)
+            {
                 if let wire::Item::Rumor(wire::Rumor { origin, sequence, .. }) = item {
                     self.heard.entry(EventId { origin, sequence }).or_insert(self.now);
                 }
@@ -217,11 +235,16 @@ impl<A: World> Subject<A> {
             _ if at >= 128 => {
                 let mut body = vec![0; 1 + A::ENCODED_MAX];
                 body[0] = script.u8();
-                let len = A::numbered(script.u8()).encode(&mut body[1..]).expect("room for an address");
+                let len = A::numbered(script.u8())
+                    .encode(&mut body[1..])
+                    .expect("room for an address");
                 body.truncate(1 + len);
                 body.extend(&self.sent[usize::from(script.u8()) % self.sent.len()].1[wire::HEADER_LEN..]);
                 contents = body;
-                Message::Extension { kind: wire::KIND_EXTENSION + 4 + script.u8() % 2, body: &contents }
+                Message::Extension {
+                    kind: wire::KIND_EXTENSION + 4 + script.u8() % 2,
+                    body: &contents,
+                }
             }
             _ => Message::Answer,
         };
@@ -252,7 +275,10 @@ impl<A: World> Subject<A> {
             }
             5 | 6 => {
                 let to = A::numbered(script.u8());
-                self.input(Input::Command(Command::Send { to, payload: filler.slice(..script.pick(&lens)) }))
+                self.input(Input::Command(Command::Send {
+                    to,
+                    payload: filler.slice(..script.pick(&lens)),
+                }))
             }
             7 => {
                 let payload = filler.slice(..script.pick(&lens));
@@ -260,16 +286,28 @@ impl<A: World> Subject<A> {
                     priority: script.pick(&[Priority::Normal, Priority::Low, Priority::High, Priority::Urgent]),
                     receipts: script.bool(),
                 };
-                self.input(Input::Command(Command::StartQuery { payload, deadline: script.pick(&SPANS), options }))
+                self.input(Input::Command(Command::StartQuery {
+                    payload,
+                    deadline: script.pick(&SPANS),
+                    options,
+                }))
             }
             8 | 9 => {
                 let asked = self.asked.get(usize::from(script.u8() % 4)).copied();
-                let id = asked.unwrap_or(EventId { origin: A::numbered(script.u8()), sequence: script.number() });
-                self.input(Input::Command(Command::Respond { id, payload: filler.slice(..script.pick(&lens)) }))
+                let id = asked.unwrap_or(EventId {
+                    origin: A::numbered(script.u8()),
+                    sequence: script.number(),
+                });
+                self.input(Input::Command(Command::Respond {
+                    id,
+                    payload: filler.slice(..script.pick(&lens)),
+                }))
             }
             10 => {
                 let config = config(script);
-                let result = self.input(Input::Command(Command::Reconfigure { config: Box::new(config.clone()) }));
+                let result = self.input(Input::Command(Command::Reconfigure {
+                    config: Box::new(config.clone()),
+                }));
                 if result.is_ok() {
                     if config.event_lifetime != self.config.event_lifetime {
                         // Identities are now remembered for a different time, so the earlier deliveries cannot be
@@ -306,8 +344,11 @@ impl<A: World> Subject<A> {
             self.now += away;
         }
 
-        let setup =
-            Setup { seed: u64::from(script.u8()), life: before.incarnation.into(), ..Setup::new(self.node.local()) };
+        let setup = Setup {
+            seed: u64::from(script.u8()),
+            life: before.incarnation.into(),
+            ..Setup::new(self.node.local())
+        };
         let restore = || {
             Node::restore(self.now, self.config.clone(), &setup, &before, Duration::ZERO)
                 .expect("it is its own snapshot")
@@ -325,7 +366,11 @@ impl<A: World> Subject<A> {
         assert!(before.seeds().eq(after.seeds()), "the same seeds");
         let known = |snapshot: &Snapshot<'_, A>| snapshot.members().collect::<BTreeSet<_>>();
         assert!(known(&after).is_subset(&known(&before)), "no member is invented");
-        assert_eq!(after.members().count(), before.members().count(), "no member is forgotten while there is room");
+        assert_eq!(
+            after.members().count(),
+            before.members().count(),
+            "no member is forgotten while there is room"
+        );
     }
 
     /// Returns true if the clock is within 100 days of its maximum, where a deadline may be unable to lie in the
@@ -354,7 +399,12 @@ impl<A: World> Subject<A> {
 
         let mut served = 1;
         while !self.time_ends() && self.node.poll_timeout().is_some_and(|due| due <= self.now) {
-            assert!(served < TIMEOUTS_MAX, "busy at {:?}: {:?} is still due", self.now, self.node.poll_timeout());
+            assert!(
+                served < TIMEOUTS_MAX,
+                "busy at {:?}: {:?} is still due",
+                self.now,
+                self.node.poll_timeout()
+            );
             // With a limit on datagrams per second, the deadline may also mean that a datagram can be sent.
             self.drain();
             let _ = self.input(Input::Timeout);
@@ -367,7 +417,11 @@ impl<A: World> Subject<A> {
         let mut buffer = vec![0; len];
         let mut other = vec![0; len];
         let transmit = self.node.poll_transmit(self.now, &mut buffer);
-        assert_eq!(transmit, self.twin.poll_transmit(self.now, &mut other), "the twin sends the same");
+        assert_eq!(
+            transmit,
+            self.twin.poll_transmit(self.now, &mut other),
+            "the twin sends the same"
+        );
         let Some(transmit) = transmit else { return false };
 
         let bytes = &buffer[..transmit.len];
@@ -375,8 +429,13 @@ impl<A: World> Subject<A> {
         assert!(bytes.len() <= self.config.datagram_max, "{} bytes", bytes.len());
         assert_ne!(transmit.to, self.node.local(), "no node sends to itself");
         decode::check::<A>(bytes, self.config.cluster).expect("what a node sends can be read");
-        let sender = wire::decode::<A>(bytes, self.config.cluster).expect("it was just decoded").sender;
-        assert_eq!((sender.incarnation, sender.digest), (self.incarnation_now(), self.node.digest()));
+        let sender = wire::decode::<A>(bytes, self.config.cluster)
+            .expect("it was just decoded")
+            .sender;
+        assert_eq!(
+            (sender.incarnation, sender.digest),
+            (self.incarnation_now(), self.node.digest())
+        );
 
         if self.sent.len() == REMEMBERED {
             self.sent.remove(0);
@@ -441,7 +500,11 @@ impl<A: World> Subject<A> {
     }
 
     fn incarnation_now(&self) -> u32 {
-        self.node.members().next().expect("the node itself is first").incarnation
+        self.node
+            .members()
+            .next()
+            .expect("the node itself is first")
+            .incarnation
     }
 
     /// Checks the node's invariants and its member list, and that the twin agrees with it.
@@ -453,7 +516,10 @@ impl<A: World> Subject<A> {
         assert_eq!(self.node.live_members() as usize, live);
         assert!(members.len() <= self.config.members_max);
         for (i, member) in members.iter().enumerate() {
-            assert!(members[..i].iter().all(|other| other.addr != member.addr), "{member:?} is listed twice");
+            assert!(
+                members[..i].iter().all(|other| other.addr != member.addr),
+                "{member:?} is listed twice"
+            );
             assert_eq!(self.node.member(&member.addr), Some(*member));
             assert!(member.metadata.len() <= self.longest_metadata || i == 0, "{member:?}");
             assert!(member.incarnation <= INCARNATION_MAX);
@@ -461,7 +527,10 @@ impl<A: World> Subject<A> {
 
         assert_eq!(members[0].addr, self.node.local());
         assert!(matches!(members[0].state, MemberState::Alive | MemberState::Left));
-        assert!(self.incarnation <= members[0].incarnation, "a node never lowers its incarnation");
+        assert!(
+            self.incarnation <= members[0].incarnation,
+            "a node never lowers its incarnation"
+        );
         self.incarnation = members[0].incarnation;
         assert!(self.node.health_score() <= self.config.awareness_max);
 
@@ -531,7 +600,9 @@ fn config(script: &mut Script<'_>) -> Config {
         fixed @ 0..240 => Fanout::Fixed(fixed % 4 + 1),
         240..242 => Fanout::Growing,
         242..248 => Fanout::Logarithmic,
-        tail => Fanout::HeavyTail { beta_hundredths: 150 + 25 * (u16::from(tail) - 248) },
+        tail => Fanout::HeavyTail {
+            beta_hundredths: 150 + 25 * (u16::from(tail) - 248),
+        },
     };
     let strategy = script.pick(&[Strategy::Push, Strategy::PushPull, Strategy::Eager, Strategy::Pull]);
     let intervals = [1, 10, 200, 1_000, 60_000].map(Duration::from_millis);

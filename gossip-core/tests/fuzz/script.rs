@@ -19,7 +19,9 @@ impl<'a> Script<'a> {
     }
 
     pub(crate) fn u8(&mut self) -> u8 {
-        let Some((&byte, rest)) = self.0.split_first() else { return 0 };
+        let Some((&byte, rest)) = self.0.split_first() else {
+            return 0;
+        };
         self.0 = rest;
         byte
     }
@@ -45,7 +47,9 @@ impl<'a> Script<'a> {
         let byte = self.u8();
         match byte {
             0..128 => u64::from(byte),
-            128..192 => (1_u64 << (byte - 128)).wrapping_add(u64::from(self.u8() % 3)).wrapping_sub(1),
+            128..192 => (1_u64 << (byte - 128))
+                .wrapping_add(u64::from(self.u8() % 3))
+                .wrapping_sub(1),
             192.. => self.u64(),
         }
     }

@@ -24,7 +24,11 @@ type Number<A> = (A, u8, u64, u64);
 /// Runs a script: the type of the addresses, then the steps.
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
-    if script.bool() { live::<SocketAddr>(&mut script) } else { live::<u16>(&mut script) }
+    if script.bool() {
+        live::<SocketAddr>(&mut script)
+    } else {
+        live::<u16>(&mut script)
+    }
 }
 
 /// Returns the key with this id. Keyrings use the ids 0 to 3.
@@ -43,13 +47,19 @@ fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
 /// Creates a node and runs the whole script against it.
 #[expect(clippy::too_many_lines, reason = "each step of a script is an arm of one match")]
 fn live<A: World>(script: &mut Script<'_>) {
-    let config = Config { cluster: CLUSTER, members_max: 6, outbox_max: 32, ..Config::lan() };
+    let config = Config {
+        cluster: CLUSTER,
+        members_max: 6,
+        outbox_max: 32,
+        ..Config::lan()
+    };
     let setup = Setup { life: 9, ..Setup::new(A::numbered(1)) };
     let mut now = Instant::from_millis(1_000);
     let mut node = Node::new(now, config, &setup).expect("a preset");
     let local = node.local();
     let (mut ids, keyring) = ring(script);
-    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).expect("it has a life");
+    node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
+        .expect("it has a life");
 
     let mut accepted = BTreeSet::<Number<A>>::new();
     let mut used = BTreeSet::<(u64, u64)>::new();
@@ -74,7 +84,11 @@ fn live<A: World>(script: &mut Script<'_>) {
 
                 let genuine = forged.genuine && ids.contains(&forged.number.1);
                 if result.is_ok() {
-                    assert!(genuine, "not sealed by a holder of a key, for this node, as it is: {:?}", forged.number);
+                    assert!(
+                        genuine,
+                        "not sealed by a holder of a key, for this node, as it is: {:?}",
+                        forged.number
+                    );
                     assert!(
                         accepted.insert(forged.number) || is_unheard || node.counters().senders_evicted > 0,
                         "a second time"
@@ -95,7 +109,8 @@ fn live<A: World>(script: &mut Script<'_>) {
             5 => {
                 let (others, keyring) = ring(script);
                 ids = others;
-                node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) })).expect("as before");
+                node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
+                    .expect("as before");
             }
 
             6 => {
@@ -141,7 +156,11 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
     // 5 truncated.
     let flaw = script.u8() % 16;
     let sealer = if flaw == 1 { A::numbered(script.u8()) } else { from }.canonical();
-    let receiver = if flaw == 2 { A::numbered(script.u8()).canonical() } else { local };
+    let receiver = if flaw == 2 {
+        A::numbered(script.u8()).canonical()
+    } else {
+        local
+    };
     // No keyring has the id 4. The shift limits the counter to its 48 bits.
     let id = script.u8() % 5;
     let session = u64::from(script.u8() % 4);
@@ -169,5 +188,10 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
     }
 
     let genuine = sealer == from.canonical() && receiver == local && flaw != 3 && !changed;
-    Forged { from, bytes, genuine, number: (from.canonical(), id, session, counter) }
+    Forged {
+        from,
+        bytes,
+        genuine,
+        number: (from.canonical(), id, session, counter),
+    }
 }

@@ -16,8 +16,14 @@ const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 /// Runs the target. Bit 0 of the first byte selects the address type. Unless bit 1 is set, the other bytes get a valid
 /// header with their length and checksum. The remaining bits give the age of the snapshot.
 pub fn run(data: &[u8]) {
-    let Some((&mode, body)) = data.split_first() else { return };
-    if mode & 1 == 0 { restore::<SocketAddr>(mode, body) } else { restore::<u16>(mode, body) }
+    let Some((&mode, body)) = data.split_first() else {
+        return;
+    };
+    if mode & 1 == 0 {
+        restore::<SocketAddr>(mode, body)
+    } else {
+        restore::<u16>(mode, body)
+    }
 }
 
 /// Restores a node from the snapshot, if it can be parsed. The node must stay within all its limits, and its own next
@@ -29,11 +35,23 @@ fn restore<A: Address>(mode: u8, body: &[u8]) {
     }
     let Ok(snapshot) = check::<A>(&bytes) else { return };
 
-    let config = Config { cluster: snapshot.cluster, members_max: 8, events_max: 2, event_ids_max: 4, ..Config::lan() };
+    let config = Config {
+        cluster: snapshot.cluster,
+        members_max: 8,
+        events_max: 2,
+        event_ids_max: 4,
+        ..Config::lan()
+    };
     let now = Instant::from_millis(1_000);
     let setup = Setup::new(snapshot.local);
-    let mut node = Node::restore(now, config.clone(), &setup, &snapshot, Duration::from_millis(u64::from(mode >> 2)))
-        .expect("its own");
+    let mut node = Node::restore(
+        now,
+        config.clone(),
+        &setup,
+        &snapshot,
+        Duration::from_millis(u64::from(mode >> 2)),
+    )
+    .expect("its own");
     node.check_invariants();
 
     let mut again = Vec::new();
@@ -45,7 +63,10 @@ fn restore<A: Address>(mode: u8, body: &[u8]) {
     assert_eq!(second.metadata.bytes, b"", "as the setup says");
     assert!(second.metadata.version >= snapshot.metadata.version);
     let known: BTreeSet<A> = snapshot.members().map(A::canonical).collect();
-    assert!(second.members().all(|addr| known.contains(&addr)), "no member is invented");
+    assert!(
+        second.members().all(|addr| known.contains(&addr)),
+        "no member is invented"
+    );
 
     for _ in 0..20 {
         let Some(due) = node.poll_timeout() else { break };

@@ -16,22 +16,33 @@ fn keyring(ids: &[u8]) -> Keyring {
 fn a_keyring_needs_a_life() {
     let keyring = keyring(&[1]);
     let setup = Setup { keyring: Some(&keyring), ..Setup::new(1_u16) };
-    assert_eq!(Node::new(Instant::ZERO, Config::lan(), &setup).unwrap_err().name, "life");
+    assert_eq!(
+        Node::new(Instant::ZERO, Config::lan(), &setup).unwrap_err().name,
+        "life"
+    );
 
     let mut node = Node::new(Instant::ZERO, Config::lan(), &Setup::new(1_u16)).unwrap();
-    let refused = node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }));
+    let refused = node.handle(
+        Instant::ZERO,
+        Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }),
+    );
     assert_eq!(refused, Err(InputError::Command(CommandError::NoLife)));
 }
 
 #[test]
 fn a_keyring_taken_away_and_given_again_goes_on_counting() {
     let keyring = keyring(&[1]);
-    let setup = Setup { life: 1, keyring: Some(&keyring), ..Setup::new(1_u16) };
+    let setup = Setup {
+        life: 1,
+        keyring: Some(&keyring),
+        ..Setup::new(1_u16)
+    };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup).unwrap();
 
     let mut buffer = [0; 1_400];
     let mut join = |node: &mut Node<u16>| {
-        node.handle(Instant::ZERO, Input::Command(Command::Join { seeds: vec![2] })).unwrap();
+        node.handle(Instant::ZERO, Input::Command(Command::Join { seeds: vec![2] }))
+            .unwrap();
         let len = node.poll_transmit(Instant::ZERO, &mut buffer).unwrap().len;
         buffer[..len].to_vec()
     };
@@ -39,15 +50,23 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
     let counter = |bytes: &[u8]| (bytes[0], bytes[SEALED_HEADER_LEN - 1]);
     assert_eq!(counter(&join(&mut node)), (MAGIC_SEALED, 0));
 
-    node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: None })).unwrap();
+    node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: None }))
+        .unwrap();
     let plain = join(&mut node);
     assert_eq!(plain[0], MAGIC);
     assert!(wire::decode::<u16>(&plain, Config::lan().cluster).is_ok());
 
-    node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) })).unwrap();
+    node.handle(
+        Instant::ZERO,
+        Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }),
+    )
+    .unwrap();
     let sealed = join(&mut node);
     assert_eq!(counter(&sealed), (MAGIC_SEALED, 1), "not 0 again");
-    assert_eq!(sealed.len(), plain.len() - wire::HEADER_LEN + SEALED_HEADER_LEN + TAG_LEN);
+    assert_eq!(
+        sealed.len(),
+        plain.len() - wire::HEADER_LEN + SEALED_HEADER_LEN + TAG_LEN
+    );
 }
 
 #[cfg(feature = "typed")]
@@ -57,14 +76,23 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
 
     let at = Instant::ZERO;
     let first = keyring(&[1]);
-    let setup = Setup { seed: 5, life: 7, keyring: Some(&first), ..Setup::new(1_u16) };
+    let setup = Setup {
+        seed: 5,
+        life: 7,
+        keyring: Some(&first),
+        ..Setup::new(1_u16)
+    };
     let mut recording = Recording::new(1 << 20, &Birth::new(at, &Config::lan(), &setup)).unwrap();
     let mut node = Node::new(at, Config::lan(), &setup).unwrap();
 
     let give = |node: &mut Node<u16>, input: Input<'_, u16>| {
         node.handle(at, input).unwrap();
         let mut buffer = [0; 1400];
-        core::iter::from_fn(|| node.poll_transmit(at, &mut buffer).map(|sent| buffer[..sent.len].to_vec())).collect()
+        core::iter::from_fn(|| {
+            node.poll_transmit(at, &mut buffer)
+                .map(|sent| buffer[..sent.len].to_vec())
+        })
+        .collect()
     };
 
     let second = keyring(&[2, 1]).with_plain(Plain::Accepted);
@@ -83,13 +111,23 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
 
     let (birth, mut reader) = Reader::new::<u16>(&bytes).unwrap();
     let keys = [key(2), key(1)];
-    assert_eq!(birth.node_with_keys(&keys[..1]).unwrap_err(), ReplayError::Keys, "key 1 is missing");
+    assert_eq!(
+        birth.node_with_keys(&keys[..1]).unwrap_err(),
+        ReplayError::Keys,
+        "key 1 is missing"
+    );
     let mut again = birth.node_with_keys(&keys).unwrap();
 
     for expected in &sent {
-        let Some(Entry::Input(_, input)) = reader.next_entry::<u16>().unwrap() else { panic!("an input") };
+        let Some(Entry::Input(_, input)) = reader.next_entry::<u16>().unwrap() else {
+            panic!("an input")
+        };
         let sets_keys = matches!(input, Input::Command(Command::SetKeyring { keyring: Some(_) }));
-        assert_eq!(input.clone().with_secrets(&keys[1..]).is_none(), sets_keys, "key 2 is missing");
+        assert_eq!(
+            input.clone().with_secrets(&keys[1..]).is_none(),
+            sets_keys,
+            "key 2 is missing"
+        );
         assert_eq!(&give(&mut again, input.with_secrets(&keys).unwrap()), expected);
     }
 }

@@ -8,8 +8,12 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 
 #[test]
 fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
-    let config =
-        Config { datagrams_per_second_max: 8, gossip_interval: S(600), probe_interval: S(900), ..Config::lan() };
+    let config = Config {
+        datagrams_per_second_max: 8,
+        gossip_interval: S(600),
+        probe_interval: S(900),
+        ..Config::lan()
+    };
     let start = Instant::from_millis(1_000);
     let mut node = Node::new(start, config, &Setup { seed: 3, ..Setup::new(1_u16) }).unwrap();
     let seeds: Vec<u16> = (2..12).collect();
@@ -32,5 +36,8 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
     // The first datagram goes at once, and then one every 125 ms. The burst allowance lets them go 62.5 ms early.
     assert_eq!(wakes, 10);
     assert!(sent.is_sorted_by_key(|&(_, to)| to), "in their order: {sent:?}");
-    assert!(sent[9].0.since(start) >= Duration::from_millis(9 * 125 - 63), "{sent:?}");
+    assert!(
+        sent[9].0.since(start) >= Duration::from_millis(9 * 125 - 63),
+        "{sent:?}"
+    );
 }

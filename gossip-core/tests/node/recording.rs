@@ -15,7 +15,13 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
     };
     let table = MemberTable::new([(1, 0, &b""[..]), (2, 0, b"")]);
     let fresh = |addr| {
-        Node::with_members(Instant::ZERO, Config::lan(), &Setup { seed: 5, ..Setup::new(addr) }, &table).unwrap()
+        Node::with_members(
+            Instant::ZERO,
+            Config::lan(),
+            &Setup { seed: 5, ..Setup::new(addr) },
+            &table,
+        )
+        .unwrap()
     };
 
     let mut node = fresh(1);
@@ -31,28 +37,52 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
     let at = Instant::from_millis;
     give(at(1), Input::Command(Command::Join { seeds: vec![2, 3] }));
     give(at(2), Input::Command(Command::event(b"event")));
-    give(at(3), Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"meta") }));
+    give(
+        at(3),
+        Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"meta") }),
+    );
 
-    other.handle(at(4), Input::Command(Command::Join { seeds: vec![1] })).unwrap();
+    other
+        .handle(at(4), Input::Command(Command::Join { seeds: vec![1] }))
+        .unwrap();
     let mut buffer = [0; 1400];
     let len = other.poll_transmit(at(4), &mut buffer).unwrap().len;
     give(at(5), Input::Datagram { from: 2, bytes: &buffer[..len] });
 
-    let config = Config { gossip_interval: Duration::from_millis(50), ..Config::lan() };
+    let config = Config {
+        gossip_interval: Duration::from_millis(50),
+        ..Config::lan()
+    };
     give(at(5), Input::Command(Command::Reconfigure { config: Box::new(config) }));
-    give(at(6), Input::Command(Command::Send { to: 2, payload: Bytes::from_static(b"data") }));
+    give(
+        at(6),
+        Input::Command(Command::Send { to: 2, payload: Bytes::from_static(b"data") }),
+    );
 
     let options = QueryOptions { receipts: true, ..QueryOptions::default() };
-    let query =
-        Command::StartQuery { payload: Bytes::from_static(b"query"), deadline: Duration::from_secs(1), options };
+    let query = Command::StartQuery {
+        payload: Bytes::from_static(b"query"),
+        deadline: Duration::from_secs(1),
+        options,
+    };
     give(at(7), Input::Command(query.clone()));
 
-    let Outcome::Started(id) = other.handle(at(7), Input::Command(query)).unwrap() else { panic!("a query") };
-    other.handle(at(8), Input::Command(Command::Send { to: 1, payload: Bytes::from_static(b"data") })).unwrap();
+    let Outcome::Started(id) = other.handle(at(7), Input::Command(query)).unwrap() else {
+        panic!("a query")
+    };
+    other
+        .handle(
+            at(8),
+            Input::Command(Command::Send { to: 1, payload: Bytes::from_static(b"data") }),
+        )
+        .unwrap();
     while let Some(transmit) = other.poll_transmit(at(8), &mut buffer) {
         give(at(8), Input::Datagram { from: 2, bytes: &buffer[..transmit.len] });
     }
-    give(at(9), Input::Command(Command::Respond { id, payload: Bytes::from_static(b"answer") }));
+    give(
+        at(9),
+        Input::Command(Command::Respond { id, payload: Bytes::from_static(b"answer") }),
+    );
 
     give(at(2_000), Input::Timeout);
     give(at(2_001), Input::Command(Command::Leave));

@@ -19,7 +19,10 @@ const UNITS: [(&str, usize); 8] = [
 
 pub(super) fn parse(text: &str) -> Result<usize, String> {
     let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let factor = UNITS.iter().find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_end())).map(|&(_, factor)| factor);
+    let factor = UNITS
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(unit.trim_end()))
+        .map(|&(_, factor)| factor);
     let bytes = factor.and_then(|factor| number.trim().parse::<usize>().ok()?.checked_mul(factor));
     bytes.ok_or_else(|| format!("{text:?} is not a number of bytes, such as 65536, 128KiB or 2MB"))
 }
@@ -75,12 +78,27 @@ mod tests {
 
     #[test]
     fn a_size_has_a_unit_or_none() {
-        assert_eq!(["7", "128KiB", " 2 mb ", "1B"].map(parse), [7, 128 << 10, 2_000_000, 1].map(Ok));
-        for text in ["", "KiB", "-1", "1.5MiB", "1K", "99999999999999999999", "18446744073709551615kB"] {
+        assert_eq!(
+            ["7", "128KiB", " 2 mb ", "1B"].map(parse),
+            [7, 128 << 10, 2_000_000, 1].map(Ok)
+        );
+        for text in [
+            "",
+            "KiB",
+            "-1",
+            "1.5MiB",
+            "1K",
+            "99999999999999999999",
+            "18446744073709551615kB",
+        ] {
             assert!(parse(text).unwrap_err().contains("such as 65536"), "{text}");
         }
 
-        let read = |value| serde_json::from_str::<Config>(&format!("{{\"state_max\":{value}}}")).unwrap().state_max;
+        let read = |value| {
+            serde_json::from_str::<Config>(&format!("{{\"state_max\":{value}}}"))
+                .unwrap()
+                .state_max
+        };
         assert_eq!(["null", "7", "\"1KiB\""].map(read), [None, Some(7), Some(1024)]);
     }
 }

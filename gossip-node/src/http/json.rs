@@ -71,15 +71,25 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
         let segment = Path::from_request_parts(parts, state).await;
-        segment.map(|Path(text)| Self(text)).map_err(|error: PathRejection| not_valid(None, &error.body_text()))
+        segment
+            .map(|Path(text)| Self(text))
+            .map_err(|error: PathRejection| not_valid(None, &error.body_text()))
     }
 }
 
 /// Builds the error for input that cannot be parsed. If `field` is `None`, the field's name is taken from a reason such
 /// as ``missing field `name` ``.
 fn not_valid(field: Option<String>, reason: &str) -> Problem {
-    let quoted = || reason.contains("field `").then(|| reason.split('`').nth(1).map(str::to_owned)).flatten();
-    Problem { field: field.or_else(quoted), ..Problem::new(400, "not valid", reason) }
+    let quoted = || {
+        reason
+            .contains("field `")
+            .then(|| reason.split('`').nth(1).map(str::to_owned))
+            .flatten()
+    };
+    Problem {
+        field: field.or_else(quoted),
+        ..Problem::new(400, "not valid", reason)
+    }
 }
 
 /// An application's payload in JSON: text if it is valid UTF-8, and Base64 otherwise.
@@ -101,10 +111,15 @@ impl<'a> Payload<'a> {
 /// and sending both is an error.
 pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(Problem::wrong("payload_base64", "there is a payload as well: send one of them")),
+        (Some(_), Some(_)) => Err(Problem::wrong(
+            "payload_base64",
+            "there is a payload as well: send one of them",
+        )),
         (None, Some(base64)) => {
             let bytes = STANDARD.decode(base64);
-            bytes.map(Bytes::from).map_err(|error| Problem::wrong("payload_base64", error))
+            bytes
+                .map(Bytes::from)
+                .map_err(|error| Problem::wrong("payload_base64", error))
         }
         (text, None) => Ok(text.unwrap_or_default().into()),
     }
@@ -182,7 +197,9 @@ pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Se
 
     let ltime = Some(stamp.time).filter(|&time| time > 0);
     let coalesce = stamp.coalesce;
-    let from = origin.filter(|_| !matches!(contents, Contents::Member { .. })).map(|origin| origin.address);
+    let from = origin
+        .filter(|_| !matches!(contents, Contents::Member { .. }))
+        .map(|origin| origin.address);
     let Event { id, at, who, what } = event;
     let generation = origin.map(|origin| origin.generation);
 
@@ -223,7 +240,15 @@ impl MemberRow {
 impl From<(Member, u32)> for MemberRow {
     fn from((Member { name, address, state, tags, rtt }, generation): (Member, u32)) -> Self {
         let rtt_ms = rtt.map(|rtt| rtt.as_micros() as f64 / 1000.0);
-        Self { name, address, state: word(state), tags, generation, rtt_ms, version: None }
+        Self {
+            name,
+            address,
+            state: word(state),
+            tags,
+            generation,
+            rtt_ms,
+            version: None,
+        }
     }
 }
 

@@ -28,7 +28,10 @@ pub(super) struct Bounded<L> {
 
 impl<L> Bounded<L> {
     pub(super) fn new(listener: L) -> Self {
-        Self { listener, room: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+        Self {
+            listener,
+            room: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+        }
     }
 }
 
@@ -37,7 +40,10 @@ impl<L: Listener> Listener for Bounded<L> {
     type Addr = L::Addr;
 
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        let room = Arc::clone(&self.room).acquire_owned().await.expect("the semaphore is never closed");
+        let room = Arc::clone(&self.room)
+            .acquire_owned()
+            .await
+            .expect("the semaphore is never closed");
         let (io, peer) = self.listener.accept().await;
         (Connection { io, idle: Box::pin(sleep(IDLE_MAX)), _room: room }, peer)
     }
@@ -59,7 +65,9 @@ impl Connected<IncomingStream<'_, Bounded<TcpListener>>> for Peer {
         let peer = stream.remote_addr().ip();
         // A local client that connects to one of the machine's network addresses has that address as its source.
         let is_own = stream.io().io.local_addr().is_ok_and(|local| local.ip() == peer);
-        Self { is_here: is_own || peer.to_canonical().is_loopback() }
+        Self {
+            is_here: is_own || peer.to_canonical().is_loopback(),
+        }
     }
 }
 
@@ -78,7 +86,10 @@ impl<T: Unpin> Connection<T> {
             self.idle.as_mut().reset(Instant::now() + IDLE_MAX);
             return result;
         }
-        self.idle.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        self.idle
+            .as_mut()
+            .poll(context)
+            .map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 

@@ -35,15 +35,24 @@ pub(super) async fn send(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, Problem> {
     let payload = body.map_err(|error| match error.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            Problem::new(413, "payload too long", format!("at most {LONG_MESSAGE_MAX} bytes are allowed: split it"))
-        }
+        StatusCode::PAYLOAD_TOO_LARGE => Problem::new(
+            413,
+            "payload too long",
+            format!("at most {LONG_MESSAGE_MAX} bytes are allowed: split it"),
+        ),
         status => Problem::new(status.as_u16(), "the body cannot be read", error.body_text()),
     })?;
 
-    let too_slow = |_| Error::Unconfirmed { member: to.clone(), reason: format!("it took more than {SEND_TIMEOUT:?}") };
-    let result = timeout(SEND_TIMEOUT, app.agent.send_long(&to, payload)).await.map_err(too_slow)?;
-    result.map(|()| StatusCode::NO_CONTENT).map_err(|error| Problem::from(error).at_member("to"))
+    let too_slow = |_| Error::Unconfirmed {
+        member: to.clone(),
+        reason: format!("it took more than {SEND_TIMEOUT:?}"),
+    };
+    let result = timeout(SEND_TIMEOUT, app.agent.send_long(&to, payload))
+        .await
+        .map_err(too_slow)?;
+    result
+        .map(|()| StatusCode::NO_CONTENT)
+        .map_err(|error| Problem::from(error).at_member("to"))
 }
 
 /// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.
@@ -56,11 +65,26 @@ pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
 
-    Ok(([("hearsay-who", percent_encode(&who)), ("hearsay-address", address.to_string())], payload).into_response())
+    Ok((
+        [
+            ("hearsay-who", percent_encode(&who)),
+            ("hearsay-address", address.to_string()),
+        ],
+        payload,
+    )
+        .into_response())
 }
 
 /// Percent-encodes a member's name, so that it is a valid header value.
 fn percent_encode(name: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'%';
-    name.bytes().map(|byte| if is_plain(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
+    name.bytes()
+        .map(|byte| {
+            if is_plain(byte) {
+                char::from(byte).into()
+            } else {
+                format!("%{byte:02X}")
+            }
+        })
+        .collect()
 }

@@ -15,10 +15,18 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     let address = app.agent.address();
     let members = app.agent.members().await?;
     let health = app.agent.with(|driver| driver.node().health_score()).await?;
-    let name = members.iter().find(|member| member.address == address).map(|me| me.name.as_str()).unwrap_or_default();
+    let name = members
+        .iter()
+        .find(|member| member.address == address)
+        .map(|me| me.name.as_str())
+        .unwrap_or_default();
 
     let mut text = String::new();
-    let info = format!("version=\"{}\",name=\"{}\",address=\"{address}\"", env!("CARGO_PKG_VERSION"), escape(name));
+    let info = format!(
+        "version=\"{}\",name=\"{}\",address=\"{address}\"",
+        env!("CARGO_PKG_VERSION"),
+        escape(name)
+    );
     gauge(&mut text, "info", "This agent.", [(info.as_str(), 1)]);
 
     let states = [Alive, Dead, Left].map(|state| {
@@ -27,12 +35,22 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     });
     gauge(&mut text, "members", "Members by state.", states);
 
-    gauge(&mut text, "health_score", "Local health score of Lifeguard: 0 is healthy.", [("", health.into())]);
+    gauge(
+        &mut text,
+        "health_score",
+        "Local health score of Lifeguard: 0 is healthy.",
+        [("", health.into())],
+    );
     let streams = STREAMS_MAX - app.streams.available_permits();
     gauge(&mut text, "streams", "Open streams of the API.", [("", streams)]);
 
     let lags = app.agent.state_lag().await?;
-    gauge(&mut text, "state_owners_behind", "Members whose newest known state has not arrived.", [("", lags.len())]);
+    gauge(
+        &mut text,
+        "state_owners_behind",
+        "Members whose newest known state has not arrived.",
+        [("", lags.len())],
+    );
     let lag = lags.first().map_or(0.0, |owner| owner.lag.as_secs_f64());
     let name = "hearsay_state_lag_seconds";
     let about = "Age of the oldest known change of state that has not arrived.";
@@ -53,7 +71,11 @@ pub fn gauge(text: &mut String, name: &str, about: &str, values: impl IntoIterat
     let _ = writeln!(text, "# HELP hearsay_{name} {about}\n# TYPE hearsay_{name} gauge");
     for (labels, value) in values {
         let labels = labels.as_ref();
-        let labels = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
+        let labels = if labels.is_empty() {
+            String::new()
+        } else {
+            format!("{{{labels}}}")
+        };
         let _ = writeln!(text, "hearsay_{name}{labels} {value}");
     }
 }

@@ -134,7 +134,10 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
     #[cfg(unix)]
     let socket = unix_socket::UnixSocket::bind(listen.socket).await?;
     if listen.http.is_none() && !cfg!(unix) {
-        return Err(Error::config("http", "the API has no Unix socket on this system: name a TCP address"));
+        return Err(Error::config(
+            "http",
+            "the API has no Unix socket on this system: name a TCP address",
+        ));
     }
     let tcp = match listen.http {
         Some(address) => Some(bind(address).await?),

@@ -15,8 +15,10 @@ const POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-s
 pub type PageFile = (&'static str, &'static str, &'static str);
 
 /// The files of the agent's own page.
-const FILES: [PageFile; 2] =
-    [("/", "text/html", include_str!("page/index.html")), ("/app.js", "text/javascript", include_str!("page/app.js"))];
+const FILES: [PageFile; 2] = [
+    ("/", "text/html", include_str!("page/index.html")),
+    ("/app.js", "text/javascript", include_str!("page/app.js")),
+];
 
 /// Files that all pages use.
 const SHARED: [PageFile; 3] = [
@@ -29,7 +31,11 @@ const SHARED: [PageFile; 3] = [
 pub fn page_routes<S: Clone + Send + Sync + 'static>(
     files: &[PageFile],
 ) -> impl Iterator<Item = (&'static str, MethodRouter<S>)> {
-    files.iter().copied().chain(SHARED).map(|(path, kind, text)| (path, get(async move || file(kind, text))))
+    files
+        .iter()
+        .copied()
+        .chain(SHARED)
+        .map(|(path, kind, text)| (path, get(async move || file(kind, text))))
 }
 
 /// Returns the routes of the agent's own page.
@@ -43,7 +49,13 @@ pub(super) fn has(path: &str) -> bool {
 }
 
 fn file(kind: &str, text: &'static str) -> impl IntoResponse + use<> {
-    ([(CONTENT_TYPE, format!("{kind}; charset=utf-8")), (CONTENT_SECURITY_POLICY, POLICY.to_owned())], text)
+    (
+        [
+            (CONTENT_TYPE, format!("{kind}; charset=utf-8")),
+            (CONTENT_SECURITY_POLICY, POLICY.to_owned()),
+        ],
+        text,
+    )
 }
 
 #[cfg(test)]

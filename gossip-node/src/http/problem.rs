@@ -27,7 +27,12 @@ impl Problem {
     /// Returns an error with an HTTP status.
     #[must_use]
     pub fn new(status: u16, title: &'static str, detail: impl fmt::Display) -> Self {
-        Self { title, status, field: None, detail: detail.to_string() }
+        Self {
+            title,
+            status,
+            field: None,
+            detail: detail.to_string(),
+        }
     }
 
     /// Names the field that is wrong.
@@ -39,7 +44,11 @@ impl Problem {
 
     /// Names `field` as the wrong one if the error is about an unknown or ambiguous member, which its title shows.
     pub(super) fn at_member(self, field: &str) -> Self {
-        if self.title.ends_with("member") || self.title.ends_with("members") { self.at(field) } else { self }
+        if self.title.ends_with("member") || self.title.ends_with("members") {
+            self.at(field)
+        } else {
+            self
+        }
     }
 
     /// Returns a 400 error for an invalid field.
@@ -87,9 +96,11 @@ impl From<CommandError> for Problem {
                 Self::new(429, "too many queries", format!("{error}: wait until one of them ends"))
             }
             CommandError::NoRoom | CommandError::Busy => Self::new(429, "no room", format!("{error}: try again later")),
-            CommandError::NoSuchQuery => {
-                Self::new(404, "no such query", "it is unknown or over, or a flood displaced it: answer sooner")
-            }
+            CommandError::NoSuchQuery => Self::new(
+                404,
+                "no such query",
+                "it is unknown or over, or a flood displaced it: answer sooner",
+            ),
             CommandError::NotAMember => Self::new(404, "no such member", "it is not alive: wait until it is"),
             CommandError::NotDead => Self::new(409, "not dead", error),
             CommandError::Left => Self::new(503, "the agent is leaving", "start another one"),
@@ -103,6 +114,12 @@ impl IntoResponse for Problem {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let body = serde_json::to_vec(&self).unwrap_or_default();
         let retry = (status == StatusCode::TOO_MANY_REQUESTS).then_some([(header::RETRY_AFTER, "1")]);
-        (status, retry, [(header::CONTENT_TYPE, "application/problem+json")], body).into_response()
+        (
+            status,
+            retry,
+            [(header::CONTENT_TYPE, "application/problem+json")],
+            body,
+        )
+            .into_response()
     }
 }

@@ -60,7 +60,12 @@ struct Row<'a> {
 impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
     fn from((answer, origin): &'a (Answer, Option<Origin>)) -> Self {
         let (from, generation) = origin.map(|origin| (origin.address, origin.generation)).unzip();
-        Self { who: &answer.who, from, generation, payload: Payload::new(&answer.payload) }
+        Self {
+            who: &answer.who,
+            from,
+            generation,
+            payload: Payload::new(&answer.payload),
+        }
     }
 }
 
@@ -78,7 +83,11 @@ pub(super) async fn ask(
         query.timeout = timeout(&text)?;
     }
 
-    let permit = if wants_stream(&headers) { Some(app.permit()?) } else { None };
+    let permit = if wants_stream(&headers) {
+        Some(app.permit()?)
+    } else {
+        None
+    };
     if permit.is_none() && query.timeout > SILENCE_MAX {
         let detail = format!("at most {SILENCE_MAX:?}, or ask for a stream: Accept: text/event-stream");
         return Err(Problem::wrong("timeout", detail));
@@ -106,7 +115,11 @@ pub(super) async fn ask(
     while let Some(answer) = answers.next().await {
         list.push((answer, answers.origin()));
     }
-    Ok(Json(Answered { members, answers: list.iter().map(Row::from).collect() }).into_response())
+    Ok(Json(Answered {
+        members,
+        answers: list.iter().map(Row::from).collect(),
+    })
+    .into_response())
 }
 
 #[derive(Deserialize)]
@@ -123,8 +136,14 @@ pub(super) struct NewRequest {
 pub(super) async fn request(State(app): State<App>, Body(new): Body<NewRequest>) -> Result<Response, Problem> {
     let payload = payload(new.payload, new.payload_base64)?;
     let timeout = new.timeout.as_deref().unwrap_or("5s");
-    let response = app.agent.request(&new.to, &new.name, payload, short_timeout(timeout)?).await;
-    Ok(Json(Payload::new(&response.map_err(|error| Problem::from(error).at_member("to"))?)).into_response())
+    let response = app
+        .agent
+        .request(&new.to, &new.name, payload, short_timeout(timeout)?)
+        .await;
+    Ok(Json(Payload::new(
+        &response.map_err(|error| Problem::from(error).at_member("to"))?,
+    ))
+    .into_response())
 }
 
 /// The body of an answer: either a payload or, for a request, an error.
@@ -144,7 +163,11 @@ pub(super) async fn answer(
 ) -> Result<StatusCode, Problem> {
     let id = number("id", &id)?;
     match reply {
-        Reply { error: Some(reason), payload: None, payload_base64: None } => app.agent.fail(id, reason).await?,
+        Reply {
+            error: Some(reason),
+            payload: None,
+            payload_base64: None,
+        } => app.agent.fail(id, reason).await?,
         Reply { error: Some(_), .. } => {
             return Err(Problem::wrong("error", "there is a payload as well: send one of them"));
         }

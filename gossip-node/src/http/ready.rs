@@ -22,7 +22,9 @@ pub(super) async fn ready(State(app): State<App>, RawQuery(query): RawQuery) -> 
         Some("true") => app.agent.check_synced().await,
         Some(other) => return Err(Problem::wrong("synced", format!("{other:?} is neither true nor false"))),
     };
-    checked.map(|()| "ok\n").map_err(|error| Problem::new(503, "not ready", error))
+    checked
+        .map(|()| "ok\n")
+        .map_err(|error| Problem::new(503, "not ready", error))
 }
 
 #[derive(Deserialize)]
@@ -33,6 +35,8 @@ pub(super) struct Wait {
 
 /// Handles `POST /api/sync`: waits until the agent is synced.
 pub(super) async fn sync(State(app): State<App>, Parameters(wait): Parameters<Wait>) -> Result<StatusCode, Problem> {
-    app.agent.wait_until_synced(short_timeout(wait.timeout.as_deref().unwrap_or("30s"))?).await?;
+    app.agent
+        .wait_until_synced(short_timeout(wait.timeout.as_deref().unwrap_or("30s"))?)
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }

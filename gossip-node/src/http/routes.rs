@@ -29,15 +29,27 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
         ("/api/members/{member}", delete(remove)),
         ("/api/events", get(stream::events).post(event)),
         ("/api/queries", post(queries::ask)),
-        ("/api/queries/{id}/answer", post(queries::answer).layer(limit(queries::BODY_MAX))),
+        (
+            "/api/queries/{id}/answer",
+            post(queries::answer).layer(limit(queries::BODY_MAX)),
+        ),
         ("/api/requests", post(queries::request)),
         ("/api/messages", post(send)),
         #[cfg(feature = "long-messages")]
-        ("/api/long-messages", post(super::long::send).layer(limit(crate::LONG_MESSAGE_MAX))),
+        (
+            "/api/long-messages",
+            post(super::long::send).layer(limit(crate::LONG_MESSAGE_MAX)),
+        ),
         #[cfg(feature = "long-messages")]
         ("/api/long-messages/take", post(super::long::take)),
         ("/api/state", get(state::list)),
-        ("/api/state/{*key}", get(state::get).put(state::set).delete(state::remove).layer(limit(state::BODY_MAX))),
+        (
+            "/api/state/{*key}",
+            get(state::get)
+                .put(state::set)
+                .delete(state::remove)
+                .layer(limit(state::BODY_MAX)),
+        ),
         ("/api/join", post(join)),
         ("/api/sync", post(ready::sync)),
         ("/api/leave", post(leave)),
@@ -56,7 +68,11 @@ pub(super) fn router(app: App, others: Router) -> Router {
 
     let no_route = async || Problem::new(404, "no such route", "GET /api/openapi.json lists them");
     let no_method = async || Problem::new(405, "no such method", "the header Allow has those of this route");
-    let router = router.with_state(app).merge(others).fallback(no_route).method_not_allowed_fallback(no_method);
+    let router = router
+        .with_state(app)
+        .merge(others)
+        .fallback(no_route)
+        .method_not_allowed_fallback(no_method);
     router.layer(DefaultBodyLimit::max(BODY_MAX))
 }
 
@@ -78,7 +94,11 @@ struct Myself {
 async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     let read = |driver: &mut Driver| {
         let keys = driver.keyring.iter().flat_map(Keyring::ids).collect();
-        (driver.node().health_score(), driver.config.network.clone().unwrap_or_default(), keys)
+        (
+            driver.node().health_score(),
+            driver.config.network.clone().unwrap_or_default(),
+            keys,
+        )
     };
     let (health_score, network, key_ids) = app.agent.with(read).await?;
 
@@ -93,7 +113,17 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     let (name, tags) = me.map_or_else(|| (address.to_string(), Tags::new()), |me| (me.name, me.tags));
     let page = app.page.as_deref().map(str::to_owned);
     let version = env!("CARGO_PKG_VERSION");
-    Ok(Json(Myself { name, address, version, network, tags, members, health_score, key_ids, page }))
+    Ok(Json(Myself {
+        name,
+        address,
+        version,
+        network,
+        tags,
+        members,
+        health_score,
+        key_ids,
+        page,
+    }))
 }
 
 /// The body of `PATCH /api/self`.
@@ -125,9 +155,16 @@ async fn members(
     State(app): State<App>,
     Parameters(Listed { state, versions: wants_versions }): Parameters<Listed>,
 ) -> Result<impl IntoResponse, Problem> {
-    let wanted: Vec<&str> = state.iter().flat_map(|state| state.split(',')).filter(|state| !state.is_empty()).collect();
+    let wanted: Vec<&str> = state
+        .iter()
+        .flat_map(|state| state.split(','))
+        .filter(|state| !state.is_empty())
+        .collect();
     if let Some(unknown) = wanted.iter().find(|state| !["alive", "dead", "left"].contains(state)) {
-        return Err(Problem::wrong("state", format!("{unknown:?} is none of alive, dead, left")));
+        return Err(Problem::wrong(
+            "state",
+            format!("{unknown:?} is none of alive, dead, left"),
+        ));
     }
 
     // The id is read before the list, so that a stream which starts after this id misses no change.
@@ -183,7 +220,10 @@ struct Message {
 /// Handles `POST /api/messages`: sends a message to one member.
 async fn send(State(app): State<App>, Body(message): Body<Message>) -> Result<StatusCode, Problem> {
     let payload = payload(message.payload, message.payload_base64)?;
-    app.agent.send(&message.to, payload).await.map_err(|error| Problem::from(error).at_member("to"))?;
+    app.agent
+        .send(&message.to, payload)
+        .await
+        .map_err(|error| Problem::from(error).at_member("to"))?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -221,7 +261,10 @@ async fn join(
 
     // The option is a `Prefer` header (RFC 7240), because older agents ignore that, but would refuse an unknown field.
     let preferences = headers.get_all("prefer").into_iter().flat_map(HeaderValue::to_str);
-    if preferences.flat_map(|list| list.split(',')).any(|preference| preference.trim() == "return=representation") {
+    if preferences
+        .flat_map(|list| list.split(','))
+        .any(|preference| preference.trim() == "return=representation")
+    {
         return Ok(Json(Joined { not_joined: app.agent.join_all(&seeds).await? }).into_response());
     }
 

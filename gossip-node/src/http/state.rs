@@ -46,13 +46,18 @@ pub(super) struct Value {
 impl Value {
     fn new(bytes: &Bytes) -> Self {
         let value = str::from_utf8(bytes).ok().map(str::to_owned);
-        Self { value_base64: value.is_none().then(|| BASE64_STANDARD.encode(bytes)), value }
+        Self {
+            value_base64: value.is_none().then(|| BASE64_STANDARD.encode(bytes)),
+            value,
+        }
     }
 
     fn into_bytes(self) -> Result<Vec<u8>, Problem> {
         match (self.value, self.value_base64) {
             (Some(text), None) => Ok(text.into()),
-            (None, Some(coded)) => BASE64_STANDARD.decode(coded).map_err(|error| Problem::wrong("value_base64", error)),
+            (None, Some(coded)) => BASE64_STANDARD
+                .decode(coded)
+                .map_err(|error| Problem::wrong("value_base64", error)),
             _ => Err(Problem::wrong("value", "send either value or value_base64")),
         }
     }
@@ -91,12 +96,21 @@ pub(super) async fn list(
     }
 
     if member.is_some() {
-        return Err(Problem::wrong("member", "a stream has the changes of all members: leave it out"));
+        return Err(Problem::wrong(
+            "member",
+            "a stream has the changes of all members: leave it out",
+        ));
     }
 
     let changes = app.agent.watch_state(prefix).map(|change| {
         let value = change.value.as_ref().map(Value::new).unwrap_or_default();
-        message(&Row { who: &change.who, address: change.address, key: &change.key, value, departed: false })
+        message(&Row {
+            who: &change.who,
+            address: change.address,
+            key: &change.key,
+            value,
+            departed: false,
+        })
     });
     Ok(app.stream(app.permit()?, changes))
 }
@@ -107,7 +121,9 @@ pub(super) async fn get(
     Segment(key): Segment,
     Parameters(Owner { member }): Parameters<Owner>,
 ) -> Result<Response, Problem> {
-    let nobody = member.as_ref().map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
+    let nobody = member
+        .as_ref()
+        .map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
     let mut list = read(&app, member, &key).await?;
     list.entries.retain(|entry| entry.key == key);
 
@@ -144,7 +160,10 @@ pub(super) async fn remove(
 }
 
 async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateList, Problem> {
-    app.agent.state_of(member.as_deref(), prefix).await.map_err(|error| Problem::from(error).at_member("member"))
+    app.agent
+        .state_of(member.as_deref(), prefix)
+        .await
+        .map_err(|error| Problem::from(error).at_member("member"))
 }
 
 /// Renders a list of entries as JSON, with the names of the members whose state is missing.

@@ -51,16 +51,24 @@ pub(super) async fn events(
 
     if wants_stream(&headers) {
         if selection.limit.is_some() {
-            return Err(Problem::wrong("limit", "a stream has no limit: leave it out, and close the stream"));
+            return Err(Problem::wrong(
+                "limit",
+                "a stream has no limit: leave it out, and close the stream",
+            ));
         }
 
-        let last =
-            headers.get("last-event-id").map(|id| number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
+        let last = headers
+            .get("last-event-id")
+            .map(|id| number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
         return follow(&app, last.transpose()?.or(after), filter);
     }
 
-    let limit = selection.limit.map_or(Ok(LIMIT_MAX as u64), |limit| number("limit", &limit))?;
-    let limit = usize::try_from(limit).ok().filter(|limit| (1..=LIMIT_MAX).contains(limit));
+    let limit = selection
+        .limit
+        .map_or(Ok(LIMIT_MAX as u64), |limit| number("limit", &limit))?;
+    let limit = usize::try_from(limit)
+        .ok()
+        .filter(|limit| (1..=LIMIT_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Problem::wrong("limit", format!("it must be 1 to {LIMIT_MAX}")))?;
 
     let mut events = app.agent.events(after.or(Some(0)));
@@ -78,7 +86,13 @@ pub(super) async fn events(
         lines.push_back((event, events.details()));
     }
 
-    Ok(Json(lines.iter().map(|(event, details)| line(event, *details)).collect::<Vec<_>>()).into_response())
+    Ok(Json(
+        lines
+            .iter()
+            .map(|(event, details)| line(event, *details))
+            .collect::<Vec<_>>(),
+    )
+    .into_response())
 }
 
 /// Streams the lines that follow line `after`, or all future lines if it is `None`.
@@ -90,7 +104,10 @@ fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Pro
         loop {
             let event = events.next().await?;
             if filter.takes(&event) {
-                return Some((message(&line(&event, events.details())).id(event.id.to_string()), (events, filter)));
+                return Some((
+                    message(&line(&event, events.details())).id(event.id.to_string()),
+                    (events, filter),
+                ));
             }
         }
     });
@@ -124,7 +141,11 @@ impl App {
         });
 
         // nginx holds back a response until its buffer is full, unless this header is present.
-        ([("x-accel-buffering", "no")], Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE))).into_response()
+        (
+            [("x-accel-buffering", "no")],
+            Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE)),
+        )
+            .into_response()
     }
 }
 
@@ -140,7 +161,8 @@ pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
 
 /// Parses a non-negative integer. An error names `field`.
 pub(super) fn number(field: &'static str, text: &str) -> Result<u64, Problem> {
-    text.parse().map_err(|_| Problem::wrong(field, format!("{text:?} is not a whole number from 0 on")))
+    text.parse()
+        .map_err(|_| Problem::wrong(field, format!("{text:?} is not a whole number from 0 on")))
 }
 
 /// The kinds of line that a client wants. An empty filter accepts all lines, and gaps are always accepted.
@@ -170,10 +192,15 @@ impl Filter {
         ];
 
         let pattern = |part: &str| {
-            let (kind, name) = part.split_once(':').map_or((part, None), |(kind, name)| (kind, Some(name.to_owned())));
+            let (kind, name) = part
+                .split_once(':')
+                .map_or((part, None), |(kind, name)| (kind, Some(name.to_owned())));
             if !KINDS.contains(&kind) || (name.is_some() && !["event", "query"].contains(&kind)) {
                 let known = KINDS.join(", ");
-                return Err(Problem::wrong("what", format!("{part:?} is none of {known}, event:NAME, query:NAME")));
+                return Err(Problem::wrong(
+                    "what",
+                    format!("{part:?} is none of {known}, event:NAME, query:NAME"),
+                ));
             }
             Ok(Pattern { kind: kind.to_owned(), name })
         };

@@ -31,7 +31,9 @@ impl Token {
     pub(super) fn new(given: Option<String>) -> Result<Self, Error> {
         let drawn = || -> Result<String, Error> {
             let mut bytes = [0; 16];
-            SysRng.try_fill_bytes(&mut bytes).map_err(|error| Error::config("token", error.to_string()))?;
+            SysRng
+                .try_fill_bytes(&mut bytes)
+                .map_err(|error| Error::config("token", error.to_string()))?;
             Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
         };
         let token = given.map_or_else(drawn, Ok)?;
@@ -50,7 +52,11 @@ impl Token {
     /// no log.
     pub(super) fn page(&self, mut address: SocketAddr) -> String {
         if address.ip().is_unspecified() {
-            address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
         }
         format!("http://{address}/#{}", self.0)
     }
@@ -58,7 +64,9 @@ impl Token {
     /// Returns true if the headers carry this token. The comparison takes constant time.
     fn is_in(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
-        let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(SCHEME.len())) else { return false };
+        let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(SCHEME.len())) else {
+            return false;
+        };
         scheme.eq_ignore_ascii_case(SCHEME.as_bytes()) && given.ct_eq(self.0.as_bytes()).into()
     }
 }
@@ -106,7 +114,10 @@ impl Token {
 /// Returns true if the `Host` header is an IP address or `localhost`. A foreign web page that uses DNS rebinding sends
 /// its own host name instead.
 fn is_address(headers: &HeaderMap) -> bool {
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = headers
+        .get(header::HOST)
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default();
     let name = host
         .rsplit_once(':')
         .filter(|(_, port)| port.bytes().all(|byte| byte.is_ascii_digit()))
@@ -165,7 +176,9 @@ mod tests {
             assert!(Token::new(Some(text.to_owned())).is_err(), "{text:?}");
         }
 
-        let page = Token::new(Some("secret".to_owned())).unwrap().page("0.0.0.0:7402".parse().unwrap());
+        let page = Token::new(Some("secret".to_owned()))
+            .unwrap()
+            .page("0.0.0.0:7402".parse().unwrap());
         assert_eq!(page, "http://127.0.0.1:7402/#secret");
     }
 }

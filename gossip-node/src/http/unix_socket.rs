@@ -33,7 +33,11 @@ impl UnixSocket {
                     std::fs::remove_file(&path).map_err(|error| wrong(error.to_string()))?;
                 }
                 // Other errors count as in use too, because a full accept queue also makes the connection fail.
-                _ => return Err(wrong("another agent serves this socket: stop it, or name another one".to_owned())),
+                _ => {
+                    return Err(wrong(
+                        "another agent serves this socket: stop it, or name another one".to_owned(),
+                    ));
+                }
             }
         }
 
@@ -65,7 +69,9 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 /// Finds the id of the group `hearsay` in the contents of `/etc/group`.
 fn group_id(groups: &str) -> Option<u32> {
     let fields = groups.lines().map(|line| line.split(':').collect::<Vec<_>>());
-    fields.filter(|fields| fields[0] == GROUP).find_map(|fields| fields.get(2)?.parse().ok())
+    fields
+        .filter(|fields| fields[0] == GROUP)
+        .find_map(|fields| fields.get(2)?.parse().ok())
 }
 
 impl Drop for UnixSocket {

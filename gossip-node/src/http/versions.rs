@@ -34,7 +34,9 @@ pub(super) async fn ask(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<Soc
             calls.spawn(async move { (member, agent.call(member, Service::Hello, Bytes::new()).await) });
         }
 
-        let Ok(Some(finished)) = timeout_at(deadline, calls.join_next()).await else { return versions };
+        let Ok(Some(finished)) = timeout_at(deadline, calls.join_next()).await else {
+            return versions;
+        };
         if let Ok((member, response)) = finished
             && let Some(version) = version_in(response.as_deref())
         {

@@ -137,12 +137,17 @@ impl KeyFile {
 fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
     let lines: Vec<_> = text.lines().map(|line| (line, parse(line).ok())).collect();
     let line_of = |key: &Key| {
-        let old = lines.iter().find(|(_, held)| held.as_ref().is_some_and(|held| held.keys().contains(key)));
+        let old = lines
+            .iter()
+            .find(|(_, held)| held.as_ref().is_some_and(|held| held.keys().contains(key)));
         let digits: String = key.secret().iter().map(|byte| format!("{byte:02x}")).collect();
         old.map_or_else(|| format!("{} {digits}\n", key.id()), |(line, _)| format!("{line}\n"))
     };
 
-    let others = lines.iter().filter(|(_, held)| held.is_none()).map(|(line, _)| format!("{line}\n"));
+    let others = lines
+        .iter()
+        .filter(|(_, held)| held.is_none())
+        .map(|(line, _)| format!("{line}\n"));
     others.chain(keyring.keys().iter().map(line_of)).collect()
 }
 
@@ -156,7 +161,9 @@ fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem>
     })?;
 
     let metadata = file.metadata()?;
-    if !may_own(metadata.uid(), user, || std::fs::read_to_string("/etc/passwd").unwrap_or_default()) {
+    if !may_own(metadata.uid(), user, || {
+        std::fs::read_to_string("/etc/passwd").unwrap_or_default()
+    }) {
         return Err(Problem::Foreign(metadata.uid()));
     }
 
@@ -210,7 +217,10 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         #[cfg(feature = "serf")]
         return json::parse(text);
         #[cfg(not(feature = "serf"))]
-        return Err((None, Problem::Syntax("Serf's JSON needs the feature `serf` of gossip-node")));
+        return Err((
+            None,
+            Problem::Syntax("Serf's JSON needs the feature `serf` of gossip-node"),
+        ));
     }
 
     let mut keys = Vec::new();
@@ -227,7 +237,9 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         }
 
         let Some((first, second)) = line.split_once(char::is_whitespace) else {
-            return Err(syntax("a line is an id and a key, or `plain` and a word; a key of Serf is written [\"KEY\"]"));
+            return Err(syntax(
+                "a line is an id and a key, or `plain` and a word; a key of Serf is written [\"KEY\"]",
+            ));
         };
         let second = second.trim_start();
 
@@ -244,7 +256,9 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
             continue;
         }
 
-        let id = first.parse().map_err(|_| syntax("the id of a key is a number from 0 to 255"))?;
+        let id = first
+            .parse()
+            .map_err(|_| syntax("the id of a key is a number from 0 to 255"))?;
         let secret = secret(second).ok_or_else(|| syntax("a key is 64 hexadecimal digits"))?;
         if keys.iter().any(|key: &Key| key.id() == id) {
             return Err(syntax("the id of this key was used above"));
@@ -282,17 +296,30 @@ mod tests {
 
     #[test]
     fn a_file_of_keys_is_read_in_order() {
-        let text = format!("# ours\n\n7 {}\n 200\t{}  # former\nplain accepted\n", "aB".repeat(32), "01".repeat(32));
-        let expected = Keyring::new(&[key(7, 0xab), key(200, 1)]).unwrap().with_plain(Plain::Accepted);
+        let text = format!(
+            "# ours\n\n7 {}\n 200\t{}  # former\nplain accepted\n",
+            "aB".repeat(32),
+            "01".repeat(32)
+        );
+        let expected = Keyring::new(&[key(7, 0xab), key(200, 1)])
+            .unwrap()
+            .with_plain(Plain::Accepted);
         assert_eq!(parse(&text).unwrap(), expected);
 
         for (word, plain) in [("refused", Plain::Refused), ("sent", Plain::Sent)] {
             let text = format!("plain {word}\n7 {}", "ab".repeat(32));
-            assert_eq!(parse(&text).unwrap(), Keyring::new(&[key(7, 0xab)]).unwrap().with_plain(plain));
+            assert_eq!(
+                parse(&text).unwrap(),
+                Keyring::new(&[key(7, 0xab)]).unwrap().with_plain(plain)
+            );
         }
 
         let text = format!("0 {}", "00".repeat(32));
-        assert_eq!(parse(&text).unwrap(), Keyring::new(&[key(0, 0)]).unwrap(), "plain is refused unless it is said");
+        assert_eq!(
+            parse(&text).unwrap(),
+            Keyring::new(&[key(0, 0)]).unwrap(),
+            "plain is refused unless it is said"
+        );
     }
 
     #[test]
@@ -358,7 +385,11 @@ mod tests {
             (0o440, 1000, false, false),
             (0o644, 1000, true, false),
         ] {
-            assert_eq!(check_mode(mode, owner, is_read_only, Readers::Trusted).is_ok(), expected, "{mode:o} {owner}");
+            assert_eq!(
+                check_mode(mode, owner, is_read_only, Readers::Trusted).is_ok(),
+                expected,
+                "{mode:o} {owner}"
+            );
         }
 
         assert!(check_mode(0o644, 1000, false, Readers::Anybody).is_ok());
@@ -370,7 +401,10 @@ mod tests {
         let [one, two, three] = ["01", "02", "03"].map(|digits| digits.repeat(32));
         let text = format!("# ours\n1 {one} # May\n2 {two} # June\n");
         let keyring = Keyring::new(&[key(2, 2), key(3, 3)]).unwrap();
-        assert_eq!(rewrite_lines(&text, &keyring), format!("# ours\n2 {two} # June\n3 {three}\n"));
+        assert_eq!(
+            rewrite_lines(&text, &keyring),
+            format!("# ours\n2 {two} # June\n3 {three}\n")
+        );
     }
 
     #[test]

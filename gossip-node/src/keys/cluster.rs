@@ -57,16 +57,21 @@ pub(crate) struct Listed {
 /// Counts the holders of each key. Secrets are left out while this agent allows unencrypted datagrams.
 pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Error> {
     let with_secrets = check_encrypted(&own_keys(agent).await?).is_ok() && with_secrets;
-    let request = if with_secrets { Request::ListSecrets } else { Request::List };
+    let request = if with_secrets {
+        Request::ListSecrets
+    } else {
+        Request::List
+    };
 
     let members = live_members(agent).await?;
     let mut report = Report { members: members.len(), ..Report::default() };
     for (member, response) in call_all(agent, &members, &request).await {
         let keys: Vec<_> = match response {
             Ok(Response::Inventory(inventory)) => inventory.keys.into_iter().map(|name| (name, None)).collect(),
-            Ok(Response::Secrets(keys)) if with_secrets => {
-                keys.into_iter().map(|key| ((key.id(), fingerprint(&key)), Some(key))).collect()
-            }
+            Ok(Response::Secrets(keys)) if with_secrets => keys
+                .into_iter()
+                .map(|key| ((key.id(), fingerprint(&key)), Some(key)))
+                .collect(),
             other => {
                 report.fail(member, other);
                 continue;
@@ -90,7 +95,9 @@ pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<R
 
     let mut attempts = 1;
     loop {
-        let ticket = SysRng.try_next_u64().map_err(|error| Error::config("keyring", error.to_string()))?;
+        let ticket = SysRng
+            .try_next_u64()
+            .map_err(|error| Error::config("keyring", error.to_string()))?;
         let report = attempt(agent, ticket, action, key).await?;
         if report.is_applied || attempts == ATTEMPTS || report.failures.iter().any(|(_, reason)| reason != BUSY) {
             return Ok(report);
@@ -122,7 +129,9 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
         Ok(edit) if report.failures.is_empty() => return apply(agent, &members, ticket, edit).await,
         Ok(_) => {}
         Err(objections) => {
-            let named = objections.into_iter().map(|(at, reason)| (reserved[at].name.clone(), reason.to_owned()));
+            let named = objections
+                .into_iter()
+                .map(|(at, reason)| (reserved[at].name.clone(), reason.to_owned()));
             report.failures.extend(named);
         }
     }
@@ -133,7 +142,11 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
 
 /// Runs the second round, in which the reserved members save and apply the edit.
 async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Result<Report, Error> {
-    let mut report = Report { members: members.len(), is_applied: true, ..Report::default() };
+    let mut report = Report {
+        members: members.len(),
+        is_applied: true,
+        ..Report::default()
+    };
     for (member, response) in call_all(agent, members, &Request::Apply(ticket, edit)).await {
         if !matches!(response, Ok(Response::Done)) {
             report.fail(member, response);
@@ -163,17 +176,26 @@ impl Report {
         for member in live.into_iter().filter(|member| !asked.contains(&member.address)) {
             self.members += 1;
             self.silent += 1;
-            self.failures.push((member.name, "it joined during the change: try again".to_owned()));
+            self.failures
+                .push((member.name, "it joined during the change: try again".to_owned()));
         }
     }
 }
 
 async fn own_keys(agent: &Agent) -> Result<gossip_core::Keyring, Error> {
-    agent.with(|driver| driver.keyring.clone()).await?.ok_or_else(|| Error::config("keyring", NO_KEYRING))
+    agent
+        .with(|driver| driver.keyring.clone())
+        .await?
+        .ok_or_else(|| Error::config("keyring", NO_KEYRING))
 }
 
 async fn live_members(agent: &Agent) -> Result<Vec<Member>, Error> {
-    Ok(agent.members().await?.into_iter().filter(|member| member.state == State::Alive).collect())
+    Ok(agent
+        .members()
+        .await?
+        .into_iter()
+        .filter(|member| member.state == State::Alive)
+        .collect())
 }
 
 /// Sends a request to all `members` concurrently. Returns each member with its response, in the given order.
@@ -194,7 +216,9 @@ async fn call_all<'a>(
             calls.spawn(async move { (at, agent.call(to, Service::Keys, request).await) });
         }
 
-        let Some(Ok((at, response))) = calls.join_next().await else { return responses };
+        let Some(Ok((at, response))) = calls.join_next().await else {
+            return responses;
+        };
         let unreadable = || Response::Refused("its response cannot be read".to_owned());
         responses[at].1 = response.map(|bytes| Response::read(&bytes).unwrap_or_else(unreadable));
     }

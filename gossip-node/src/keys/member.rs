@@ -23,7 +23,10 @@ pub(super) const NO_KEYRING: &str = "the agent has no keyring, so nothing is enc
 
 /// Serves one encoded request and returns the encoded response. Every request is safe to repeat.
 pub(crate) async fn serve(agent: WeakHandle, from: SocketAddr, request: Bytes) -> Bytes {
-    respond(&agent, from, &request).await.unwrap_or_else(|reason| Response::Refused(reason.to_string())).write()
+    respond(&agent, from, &request)
+        .await
+        .unwrap_or_else(|reason| Response::Refused(reason.to_string()))
+        .write()
 }
 
 /// Fails unless all datagrams are encrypted. Otherwise a secret could be overheard, or a request forged.
@@ -42,7 +45,9 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
 
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let mut reservation = locks.member.lock().await;
-    let (keyring, store) = agent.with(|driver| (driver.keyring.clone(), Store::of(&driver.config))).await?;
+    let (keyring, store) = agent
+        .with(|driver| (driver.keyring.clone(), Store::of(&driver.config)))
+        .await?;
     let keyring = keyring.ok_or(NO_KEYRING)?;
     // A missing store fails only `Reserve` and `Apply`, so keys that the program supplies can still be listed.
     let store = store.ok_or("its program gives it its keys: change them there");
@@ -55,9 +60,17 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
         Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
         Request::Reserve(ticket) => {
             let store = store?;
-            let check = move || store.check(&keyring).map(|stores_ids| Inventory::new(&keyring, stores_ids));
+            let check = move || {
+                store
+                    .check(&keyring)
+                    .map(|stores_ids| Inventory::new(&keyring, stores_ids))
+            };
             let inventory = spawn_blocking(check).await??;
-            if reservation.reserve(Instant::now(), ticket) { Response::Inventory(inventory) } else { Response::Busy }
+            if reservation.reserve(Instant::now(), ticket) {
+                Response::Inventory(inventory)
+            } else {
+                Response::Busy
+            }
         }
         Request::Release(ticket) => {
             reservation.release(ticket);

@@ -70,7 +70,9 @@ pub(super) struct Inventory {
 impl Request {
     pub(super) fn write(&self) -> Bytes {
         let numbers = |kind: u8, numbers: &[u64]| -> Vec<u8> {
-            std::iter::once(kind).chain(numbers.iter().flat_map(|number| number.to_be_bytes())).collect()
+            std::iter::once(kind)
+                .chain(numbers.iter().flat_map(|number| number.to_be_bytes()))
+                .collect()
         };
 
         Bytes::from(match *self {
@@ -125,12 +127,19 @@ impl Response {
             [1, reason @ ..] => Self::Refused(String::from_utf8_lossy(reason).replace(char::is_control, " ")),
             [2] => Self::Busy,
             [3, stores_ids, keys @ ..] => {
-                let keys = keys.chunks(9).map(|mut entry| Some((entry.get_u8(), number(&mut entry)?)));
-                Self::Inventory(Inventory { stores_ids: *stores_ids != 0, keys: keys.collect::<Option<_>>()? })
+                let keys = keys
+                    .chunks(9)
+                    .map(|mut entry| Some((entry.get_u8(), number(&mut entry)?)));
+                Self::Inventory(Inventory {
+                    stores_ids: *stores_ids != 0,
+                    keys: keys.collect::<Option<_>>()?,
+                })
             }
-            [4, keys @ ..] => {
-                Self::Secrets(keys.chunks(1 + KEY_LEN).map(|mut entry| key(&mut entry)).collect::<Option<_>>()?)
-            }
+            [4, keys @ ..] => Self::Secrets(
+                keys.chunks(1 + KEY_LEN)
+                    .map(|mut entry| key(&mut entry))
+                    .collect::<Option<_>>()?,
+            ),
             _ => return None,
         })
     }
@@ -165,9 +174,17 @@ mod tests {
     fn messages_come_back_and_truncated_ones_do_not() {
         let key = Key::new(7, [1; KEY_LEN]);
         let edits = [Edit::Install(key.clone()), Edit::Use(2), Edit::Remove(3)].map(|edit| Request::Apply(1, edit));
-        assert_eq!(edits[1].write()[..], [5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]);
+        assert_eq!(
+            edits[1].write()[..],
+            [5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]
+        );
 
-        let others = [Request::List, Request::ListSecrets, Request::Reserve(1), Request::Release(1)];
+        let others = [
+            Request::List,
+            Request::ListSecrets,
+            Request::Reserve(1),
+            Request::Release(1),
+        ];
         for request in others.into_iter().chain(edits) {
             let bytes = request.write();
             assert!((0..bytes.len()).all(|len| Request::read(&bytes[..len]).is_none()));
@@ -176,7 +193,13 @@ mod tests {
 
         let inventory = Response::Inventory(Inventory { stores_ids: true, keys: vec![(1, 2), (3, 4)] });
         let refused = Response::Refused("no".to_owned());
-        for response in [Response::Done, refused, Response::Busy, inventory, Response::Secrets(vec![key])] {
+        for response in [
+            Response::Done,
+            refused,
+            Response::Busy,
+            inventory,
+            Response::Secrets(vec![key]),
+        ] {
             let bytes = response.write();
             assert!((0..bytes.len()).all(|len| Response::read(&bytes[..len]).as_ref() != Some(&response)));
             assert_eq!(Response::read(&bytes), Some(response));

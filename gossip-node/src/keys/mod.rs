@@ -65,12 +65,18 @@ fn check_no_store(config: &Config) -> Result<(), Error> {
 /// Returns the keys with which an agent starts: `of_program` if the program supplies keys, and otherwise the configured
 /// ones.
 pub(crate) async fn first_keyring(config: &Config, of_program: Option<Keyring>) -> Result<Option<Keyring>, Error> {
-    if of_program.is_some() { check_no_store(config).map(|()| of_program) } else { read_keyring(config).await }
+    if of_program.is_some() {
+        check_no_store(config).map(|()| of_program)
+    } else {
+        read_keyring(config).await
+    }
 }
 
 /// Reads the configured keys, without blocking the runtime. Returns `None` if no keys are configured.
 pub(crate) async fn read_keyring(config: &Config) -> Result<Option<Keyring>, Error> {
-    let Some(store) = Store::of(config) else { return Ok(None) };
+    let Some(store) = Store::of(config) else {
+        return Ok(None);
+    };
     let read = spawn_blocking(move || store.load()).await.map_err(|_| Error::Ended)?;
     read.map(Some).map_err(|reason| Error::config("keyring", reason))
 }

@@ -25,7 +25,10 @@ pub(crate) enum Action {
 /// instead, each with its reason.
 pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<Edit, Vec<(usize, &'static str)>> {
     let key = Key::new(choose_id(key, members), *key.secret());
-    let objections = members.iter().enumerate().filter_map(|(at, member)| Some((at, objection(action, &key, member)?)));
+    let objections = members
+        .iter()
+        .enumerate()
+        .filter_map(|(at, member)| Some((at, objection(action, &key, member)?)));
     let objections: Vec<_> = objections.collect();
 
     match action {
@@ -42,7 +45,11 @@ fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
     let derived = derived_id(key);
     let mut candidates = (0..=u8::MAX).map(|step| derived.wrapping_add(step));
     let free = candidates.find(|&id| !members.iter().any(|member| member.has_taken(id)));
-    members.iter().find_map(|member| member.id_of(key)).or(free).unwrap_or(derived)
+    members
+        .iter()
+        .find_map(|member| member.id_of(key))
+        .or(free)
+        .unwrap_or(derived)
 }
 
 /// Returns the reason why a member cannot carry out an action, or `None` if it can.
@@ -54,7 +61,11 @@ fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static s
         (Action::Install, None) if member.keys.len() >= KEYS_MAX => Some("its keyring is full: remove a key first"),
         (Action::Install, None) => {
             // A file without ids can hold a key only under the id that is derived from its secret.
-            let fits = if member.stores_ids { !member.has_taken(key.id()) } else { key.id() == derived_id(key) };
+            let fits = if member.stores_ids {
+                !member.has_taken(key.id())
+            } else {
+                key.id() == derived_id(key)
+            };
             (!fits).then_some("its key file cannot hold the id that other members need for this key: take another key")
         }
     }
@@ -62,7 +73,10 @@ fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static s
 
 impl Inventory {
     pub(super) fn new(keyring: &Keyring, stores_ids: bool) -> Self {
-        Self { stores_ids, keys: keyring.keys().iter().map(|key| (key.id(), fingerprint(key))).collect() }
+        Self {
+            stores_ids,
+            keys: keyring.keys().iter().map(|key| (key.id(), fingerprint(key))).collect(),
+        }
     }
 
     /// Returns the id under which the member holds this key's secret.
@@ -85,14 +99,19 @@ impl Edit {
             Self::Install(ref key) if keys.contains(key) => {}
             Self::Install(ref key) => keys.push(key.clone()),
             Self::Use(wanted) => {
-                let at = keys.iter().position(|key| fingerprint(key) == wanted).ok_or(NOT_INSTALLED)?;
+                let at = keys
+                    .iter()
+                    .position(|key| fingerprint(key) == wanted)
+                    .ok_or(NOT_INSTALLED)?;
                 keys[..=at].rotate_right(1);
             }
             Self::Remove(unwanted) if fingerprint(&keys[0]) == unwanted => return Err(IS_PRIMARY.to_owned()),
             Self::Remove(unwanted) => keys.retain(|key| fingerprint(key) != unwanted),
         }
 
-        Ok(Keyring::with_shared_ids(&keys).map_err(|error| error.to_string())?.with_plain(keyring.plain()))
+        Ok(Keyring::with_shared_ids(&keys)
+            .map_err(|error| error.to_string())?
+            .with_plain(keyring.plain()))
     }
 }
 
@@ -102,7 +121,10 @@ mod tests {
     use crate::keys::secret::from_bytes;
 
     fn member(stores_ids: bool, keys: &[&Key]) -> Inventory {
-        Inventory { stores_ids, keys: keys.iter().map(|key| (key.id(), fingerprint(key))).collect() }
+        Inventory {
+            stores_ids,
+            keys: keys.iter().map(|key| (key.id(), fingerprint(key))).collect(),
+        }
     }
 
     #[test]
@@ -115,7 +137,14 @@ mod tests {
         assert_eq!(plan(Action::Use, &old, &members), Ok(Edit::Use(fingerprint(&old))));
 
         let renumbered = Key::new(new.id().wrapping_add(1), *new.secret());
-        assert!(plan(Action::Use, &new, &[member(true, &[&old, &new]), member(true, &[&old, &renumbered])]).is_err());
+        assert!(
+            plan(
+                Action::Use,
+                &new,
+                &[member(true, &[&old, &new]), member(true, &[&old, &renumbered])]
+            )
+            .is_err()
+        );
         assert!(plan(Action::Install, &new, &[member(false, &[&old; KEYS_MAX])]).is_err());
     }
 

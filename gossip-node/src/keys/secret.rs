@@ -25,9 +25,15 @@ pub(crate) fn derived_id(key: &Key) -> u8 {
 
 /// Pads a secret of 16, 24 or 32 bytes, and returns it as a key with its derived id.
 pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Key, String> {
-    let padded = PADDINGS.iter().find_map(|padding| <[u8; KEY_LEN]>::try_from([bytes, padding].concat()).ok());
-    let secret = padded
-        .ok_or_else(|| format!("a key has 16, 24 or 32 bytes, not {}: make one with \"serf keygen\"", bytes.len()))?;
+    let padded = PADDINGS
+        .iter()
+        .find_map(|padding| <[u8; KEY_LEN]>::try_from([bytes, padding].concat()).ok());
+    let secret = padded.ok_or_else(|| {
+        format!(
+            "a key has 16, 24 or 32 bytes, not {}: make one with \"serf keygen\"",
+            bytes.len()
+        )
+    })?;
     if secret == [0; KEY_LEN] {
         return Err("the key consists of zeros: make one with \"serf keygen\"".to_owned());
     }
@@ -54,13 +60,17 @@ mod text {
 
     /// Decodes a key from Base64. The error contains no part of the key.
     pub(crate) fn decode(text: &str) -> Result<Key, String> {
-        let bytes = BASE64.decode(text.trim()).map_err(|_| "a key is in Base64: make one with \"serf keygen\"")?;
+        let bytes = BASE64
+            .decode(text.trim())
+            .map_err(|_| "a key is in Base64: make one with \"serf keygen\"")?;
         super::from_bytes(&bytes)
     }
 
     /// Returns the secret in Base64, without the constant that was appended to a short key.
     pub(crate) fn encode(key: &Key) -> String {
-        let bare = super::PADDINGS.iter().find_map(|padding| key.secret().strip_suffix(*padding));
+        let bare = super::PADDINGS
+            .iter()
+            .find_map(|padding| key.secret().strip_suffix(*padding));
         BASE64.encode(bare.unwrap_or(key.secret()))
     }
 }

@@ -26,7 +26,10 @@ impl Store {
     pub(super) fn of(config: &Config) -> Option<Self> {
         let serf = &config.serf;
         if let Some(key) = &serf.encrypt_key {
-            let saved = config.data.as_ref().map(|data| data.join(format!("keys-{:016x}.json", fingerprint(key))));
+            let saved = config
+                .data
+                .as_ref()
+                .map(|data| data.join(format!("keys-{:016x}.json", fingerprint(key))));
             return Some(Self::Setting(key.clone(), saved));
         }
 
@@ -46,7 +49,10 @@ impl Store {
                 );
             }
             Self::Setting(key, Some(path)) if file.keyring.keys() != std::slice::from_ref(key) => {
-                warn!("encrypt_key is superseded by {}, which \"serf keys\" has written", path.display());
+                warn!(
+                    "encrypt_key is superseded by {}, which \"serf keys\" has written",
+                    path.display()
+                );
             }
             _ => {}
         }
@@ -60,7 +66,11 @@ impl Store {
         let path = self.path()?;
         let file = self.read()?;
         file::check_writable(path).map_err(|error| unwritable(path, &error))?;
-        if file.keyring == *in_use { Ok(file.stores_ids()) } else { Err(edited(path)) }
+        if file.keyring == *in_use {
+            Ok(file.stores_ids())
+        } else {
+            Err(edited(path))
+        }
     }
 
     /// Replaces the keys in use with `new`, durably.
@@ -72,7 +82,9 @@ impl Store {
             return Err(edited(path));
         }
 
-        let text = file.rewrite(new).ok_or_else(|| format!("{} cannot hold this key: take another", path.display()))?;
+        let text = file
+            .rewrite(new)
+            .ok_or_else(|| format!("{} cannot hold this key: take another", path.display()))?;
         file::replace(path, text.as_bytes()).map_err(|error| unwritable(path, &error))
     }
 
@@ -114,10 +126,16 @@ fn looks_like_key(text: &str) -> bool {
 }
 
 fn unwritable(path: &Path, error: &std::io::Error) -> String {
-    format!("cannot write {}: {error}. Make it writable, or change it at its source and reload", path.display())
+    format!(
+        "cannot write {}: {error}. Make it writable, or change it at its source and reload",
+        path.display()
+    )
 }
 
 /// Returns the error message for a key file that was edited after the agent read it.
 fn edited(path: &Path) -> String {
-    format!("{} differs from the keys in use: reload that agent first", path.display())
+    format!(
+        "{} differs from the keys in use: reload that agent first",
+        path.display()
+    )
 }

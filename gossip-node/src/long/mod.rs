@@ -81,7 +81,10 @@ impl LongMessages {
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 2] {
-        [("long_messages_received", self.received), ("long_messages_refused", self.refused)]
+        [
+            ("long_messages_received", self.received),
+            ("long_messages_refused", self.refused),
+        ]
     }
 }
 
@@ -117,7 +120,10 @@ impl Agent {
         match receipt.map(|frame| sending.on_receipt(&frame)) {
             Ok(Some(Ok(()))) => Ok(()),
             Ok(Some(Err(refusal))) => Err(Error::NotDelivered { member, reason: refusal.reason().to_owned() }),
-            Ok(None) => Err(Error::Unconfirmed { member, reason: "its receipt was changed on the way".to_owned() }),
+            Ok(None) => Err(Error::Unconfirmed {
+                member,
+                reason: "its receipt was changed on the way".to_owned(),
+            }),
             Err(error) => Err(Error::Unconfirmed { member, reason: explain(&error, to) }),
         }
     }
@@ -130,7 +136,10 @@ impl Agent {
     pub async fn receive_long(&self) -> Result<LongMessage, Error> {
         let inbox = self.with(|driver| driver.long.inbox.clone()).await?;
         let inbox = inbox.ok_or_else(|| {
-            Error::config("long_messages", "this agent accepts none: restart it with long_messages = true")
+            Error::config(
+                "long_messages",
+                "this agent accepts none: restart it with long_messages = true",
+            )
         })?;
 
         tokio::select! {
@@ -179,6 +188,10 @@ fn explain(error: &io::Error, to: SocketAddr) -> String {
 
 impl Driver {
     fn identity(&self) -> Identity {
-        Identity { address: self.node.local(), cluster: self.node.config().cluster, keyring: self.keyring.clone() }
+        Identity {
+            address: self.node.local(),
+            cluster: self.node.config().cluster,
+            keyring: self.keyring.clone(),
+        }
     }
 }

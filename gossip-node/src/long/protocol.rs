@@ -66,7 +66,10 @@ impl Refusal {
         if code == [0] {
             return Ok(());
         }
-        Err(Self::ALL.into_iter().find(|&known| code == [known as u8]).unwrap_or(Self::Unreadable))
+        Err(Self::ALL
+            .into_iter()
+            .find(|&known| code == [known as u8])
+            .unwrap_or(Self::Unreadable))
     }
 
     /// Encodes a verdict: 0 for success, or the refusal's code.
@@ -145,7 +148,11 @@ impl Greeting {
         let mut envelope = [0; 64];
         let mut writer = Writer::new(&mut envelope);
         let len = u32::try_from(payload.len()).map_err(|_| Refusal::TooLong)?;
-        writer.address(&own.address).and(writer.address(&to)).and(writer.u32(len)).expect("they take 42 bytes");
+        writer
+            .address(&own.address)
+            .and(writer.address(&to))
+            .and(writer.u32(len))
+            .expect("they take 42 bytes");
 
         let first = output(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
         Ok((Self { noise, payload }, [prologue, first].concat()))
@@ -171,12 +178,16 @@ impl Sending {
         let mut rest = self.rest.take()?;
         let chunk = rest.split_to(rest.len().min(FRAME_MAX - TAG_LEN));
         self.rest = Some(rest).filter(|rest| !rest.is_empty());
-        Some(output(chunk.len() + TAG_LEN, |out| self.noise.write_message(&chunk, out)))
+        Some(output(chunk.len() + TAG_LEN, |out| {
+            self.noise.write_message(&chunk, out)
+        }))
     }
 
     /// Returns the receiver's verdict, or `None` if the frame cannot be authenticated as coming from the receiver.
     pub(super) fn on_receipt(mut self, frame: &[u8]) -> Option<Result<(), Refusal>> {
-        output(SHORT_FRAME_MAX, |out| self.noise.read_message(frame, out)).ok().map(|code| Refusal::read(&code))
+        output(SHORT_FRAME_MAX, |out| self.noise.read_message(frame, out))
+            .ok()
+            .map(|code| Refusal::read(&code))
     }
 }
 
@@ -207,18 +218,36 @@ impl Greeted {
             return Err(Refusal::OtherNetwork);
         }
 
-        let accepts_plain = own.keyring.as_ref().is_none_or(|keyring| keyring.plain() != Plain::Refused);
+        let accepts_plain = own
+            .keyring
+            .as_ref()
+            .is_none_or(|keyring| keyring.plain() != Plain::Refused);
         // Several keys may share an id, so each of them is tried.
-        let keys = own.keyring.iter().flat_map(Keyring::keys).filter(|key| has_key == 1 && key.id() == id);
-        let mut keys = keys.map(Key::secret).chain((has_key == 0 && accepts_plain).then_some(&NO_KEY));
+        let keys = own
+            .keyring
+            .iter()
+            .flat_map(Keyring::keys)
+            .filter(|key| has_key == 1 && key.id() == id);
+        let mut keys = keys
+            .map(Key::secret)
+            .chain((has_key == 0 && accepts_plain).then_some(&NO_KEY));
         let open = |key| {
             let mut noise = noise(prologue, key).and_then(Builder::build_responder).ok()?;
-            Some((output(SHORT_FRAME_MAX, |out| noise.read_message(first, out)).ok()?, noise))
+            Some((
+                output(SHORT_FRAME_MAX, |out| noise.read_message(first, out)).ok()?,
+                noise,
+            ))
         };
         let (envelope, noise) = keys.find_map(open).ok_or(Refusal::OtherKeys)?;
 
         let reader = &mut Reader::new(&envelope);
-        let mut read = || Some((reader.address()?, reader.address::<SocketAddr>()?, reader.u32()? as usize));
+        let mut read = || {
+            Some((
+                reader.address()?,
+                reader.address::<SocketAddr>()?,
+                reader.u32()? as usize,
+            ))
+        };
         match read().ok_or(Refusal::Unreadable)? {
             (_, to, _) if to != own.address => Err(Refusal::OtherAddress),
             (.., len) if len > LONG_MESSAGE_MAX => Err(Refusal::TooLong),
@@ -228,11 +257,20 @@ impl Greeted {
 
     /// Answers the hello with a verdict. Returns the reply frame, and the next state unless the verdict is a refusal.
     pub(super) fn reply(mut self, verdict: Result<(), Refusal>) -> (Vec<u8>, Option<Receiving>) {
-        let second = output(SHORT_FRAME_MAX, |out| self.noise.write_message(&Refusal::code(verdict), out));
+        let second = output(SHORT_FRAME_MAX, |out| {
+            self.noise.write_message(&Refusal::code(verdict), out)
+        });
         let frame = second.map_or_else(Refusal::in_cleartext, |second| [&[1], &second[..]].concat());
 
         let noise = verdict.ok().and_then(|()| self.noise.into_transport_mode().ok());
-        (frame, noise.map(|noise| Receiving { noise, len: self.len, payload: BytesMut::with_capacity(self.len) }))
+        (
+            frame,
+            noise.map(|noise| Receiving {
+                noise,
+                len: self.len,
+                payload: BytesMut::with_capacity(self.len),
+            }),
+        )
     }
 }
 
@@ -251,7 +289,9 @@ impl Receiving {
 
     /// Returns the encrypted frame that tells the sender whether the message was delivered.
     pub(super) fn receipt(mut self, verdict: Result<(), Refusal>) -> Result<Vec<u8>, Refusal> {
-        output(SHORT_FRAME_MAX, |out| self.noise.write_message(&Refusal::code(verdict), out))
+        output(SHORT_FRAME_MAX, |out| {
+            self.noise.write_message(&Refusal::code(verdict), out)
+        })
     }
 }
 
@@ -259,9 +299,17 @@ impl Receiving {
 /// accepted is a hello without a key.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) {
-    let own = Identity { address: ([10, 0, 0, 1], 7400).into(), cluster: ClusterTag(0), keyring: None };
+    let own = Identity {
+        address: ([10, 0, 0, 1], 7400).into(),
+        cluster: ClusterTag(0),
+        keyring: None,
+    };
     let greet = || Greeting::new(&own, own.address, Bytes::new()).unwrap();
-    assert!(Greeted::new(&own, bytes).ok().is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX));
+    assert!(
+        Greeted::new(&own, bytes)
+            .ok()
+            .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
+    );
     assert!(greet().0.on_reply(bytes).is_err());
 
     let (greeting, hello) = greet();
@@ -273,6 +321,8 @@ pub(super) fn check(bytes: &[u8]) {
     let mut sender = noise(prologue, &NO_KEY).unwrap().build_initiator().unwrap();
     let first = output(FRAME_MAX, |out| sender.write_message(bytes, out)).unwrap();
     assert!(
-        Greeted::new(&own, &[prologue, &first].concat()).ok().is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
+        Greeted::new(&own, &[prologue, &first].concat())
+            .ok()
+            .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
     );
 }

@@ -54,8 +54,13 @@ pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<In
 async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc<Semaphore>) {
     let is_taken = receive(&mut link, &agent, &inbox, &memory).await.unwrap_or(false);
 
-    let count =
-        move |driver: &mut Driver| *if is_taken { &mut driver.long.received } else { &mut driver.long.refused } += 1;
+    let count = move |driver: &mut Driver| {
+        *if is_taken {
+            &mut driver.long.received
+        } else {
+            &mut driver.long.refused
+        } += 1
+    };
     // This fails only if the agent has ended.
     let _ = agent.with(count).await;
 }
@@ -65,7 +70,10 @@ async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc
 async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
     let unreadable = |refusal: Refusal| io::Error::other(refusal.reason());
     let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
-    let greeted = match Greeted::new(&agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?, &hello) {
+    let greeted = match Greeted::new(
+        &agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?,
+        &hello,
+    ) {
         Ok(greeted) => greeted,
         Err(refusal) => return link.write(&refusal.in_cleartext()).await.map(|()| false),
     };
@@ -75,18 +83,28 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
     let room = admit(&greeted, agent, memory).await;
     let (reply, receiving) = greeted.reply(room.as_ref().map(drop).map_err(|&refusal| refusal));
     link.write(&reply).await?;
-    let Some(mut receiving) = receiving else { return Ok(false) };
+    let Some(mut receiving) = receiving else {
+        return Ok(false);
+    };
 
     let payload = loop {
-        if let Some(payload) = receiving.on_frame(&link.read(FRAME_MAX, FRAME_TIMEOUT).await?).map_err(unreadable)? {
+        if let Some(payload) = receiving
+            .on_frame(&link.read(FRAME_MAX, FRAME_TIMEOUT).await?)
+            .map_err(unreadable)?
+        {
             break payload;
         }
     };
 
-    let who = agent.with(move |driver| driver.who(address)).await.map_err(io::Error::other)?;
+    let who = agent
+        .with(move |driver| driver.who(address))
+        .await
+        .map_err(io::Error::other)?;
     let is_taken = inbox.offer(LongMessage { who, address, payload }, TAKE_TIMEOUT).await;
 
-    let receipt = receiving.receipt(if is_taken { Ok(()) } else { Err(Refusal::NotTaken) }).map_err(unreadable)?;
+    let receipt = receiving
+        .receipt(if is_taken { Ok(()) } else { Err(Refusal::NotTaken) })
+        .map_err(unreadable)?;
     // The application's verdict stands even if the receipt cannot be sent.
     let _ = link.write(&receipt).await;
     Ok(is_taken)

@@ -10,8 +10,14 @@ use super::protocol::{Greeted, Greeting, Identity, LONG_MESSAGE_MAX, Refusal, ch
 /// Without keys, the agent has no keyring.
 fn identity(host: u8, keys: &[(u8, u8)], plain: Plain) -> Identity {
     let keys: Vec<_> = keys.iter().map(|&(id, byte)| Key::new(id, [byte; 32])).collect();
-    let keyring = Keyring::with_shared_ids(&keys).ok().map(|keyring| keyring.with_plain(plain));
-    Identity { address: ([10, 0, 0, host], 7400).into(), cluster: ClusterTag(0), keyring }
+    let keyring = Keyring::with_shared_ids(&keys)
+        .ok()
+        .map(|keyring| keyring.with_plain(plain));
+    Identity {
+        address: ([10, 0, 0, host], 7400).into(),
+        cluster: ClusterTag(0),
+        keyring,
+    }
 }
 
 /// Transfers a message to the address of host 2, where `to` answers. Returns the payload that arrives, and all frames
@@ -38,7 +44,9 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
         message = receiving.on_frame(&carry(frame?))?;
     }
 
-    sending.on_receipt(&carry(receiving.receipt(Ok(()))?)).ok_or(Refusal::Unreadable)??;
+    sending
+        .on_receipt(&carry(receiving.receipt(Ok(()))?))
+        .ok_or(Refusal::Unreadable)??;
     Ok((message.unwrap(), frames))
 }
 
@@ -54,7 +62,10 @@ fn messages_around_the_length_of_a_frame_arrive_whole_and_encrypted() {
         assert!(!frames.concat().windows(6).any(|window| window == b"secret"));
     }
 
-    assert!((0..4).all(|frame| exchange(&from, &to, b"text", frame).is_err()), "no damage goes unnoticed");
+    assert!(
+        (0..4).all(|frame| exchange(&from, &to, b"text", frame).is_err()),
+        "no damage goes unnoticed"
+    );
 }
 
 #[test]
@@ -71,8 +82,17 @@ fn keys_count_as_for_datagrams() {
         ((old, Refused), (other, Accepted), false),
         ((both, Refused), (old, Refused), false),
     ] {
-        let result = exchange(&identity(1, from.0, from.1), &identity(2, to.0, to.1), b"text", usize::MAX);
-        assert_eq!(result.err(), (!arrives).then_some(Refusal::OtherKeys), "{from:?} to {to:?}");
+        let result = exchange(
+            &identity(1, from.0, from.1),
+            &identity(2, to.0, to.1),
+            b"text",
+            usize::MAX,
+        );
+        assert_eq!(
+            result.err(),
+            (!arrives).then_some(Refusal::OtherKeys),
+            "{from:?} to {to:?}"
+        );
     }
 }
 
@@ -81,7 +101,10 @@ fn a_message_for_another_agent_or_beyond_the_limit_is_refused_before_its_data() 
     let [from, to, third] = [1, 2, 3].map(|host| identity(host, &[], Plain::Refused));
     let refusal = |to: &Identity, len| exchange(&from, to, &vec![0; len], usize::MAX).unwrap_err();
     assert_eq!(refusal(&third, 1), Refusal::OtherAddress);
-    assert_eq!(refusal(&Identity { cluster: ClusterTag(7), ..to.clone() }, 1), Refusal::OtherNetwork);
+    assert_eq!(
+        refusal(&Identity { cluster: ClusterTag(7), ..to.clone() }, 1),
+        Refusal::OtherNetwork
+    );
     assert_eq!(refusal(&to, LONG_MESSAGE_MAX + 1), Refusal::TooLong);
 }
 

@@ -91,7 +91,11 @@ impl Driver {
 
     /// Appends the postponed line once a member's long tags, which do not fit into its metadata, have been fetched.
     pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
-        if self.is_newcomer(address) { self.introduce(address) } else { self.tell_member(address, Change::Tags) }
+        if self.is_newcomer(address) {
+            self.introduce(address)
+        } else {
+            self.tell_member(address, Change::Tags)
+        }
     }
 
     /// Returns true if another name has taken over the address. In that case, the former member is reported as gone,
@@ -107,7 +111,9 @@ impl Driver {
     /// Reports the member that was shown at an address as dead and forgotten, if a different member has the address
     /// now. Returns true if it did so. Missing metadata count as a different name only if `is_final` is true.
     fn end_former(&mut self, address: SocketAddr, is_final: bool) -> bool {
-        let (Some(old), Some(new)) = (self.shown_of(address), self.node.member(&address)) else { return false };
+        let (Some(old), Some(new)) = (self.shown_of(address), self.node.member(&address)) else {
+            return false;
+        };
         let is_same_life = old.life == new.life();
         let is_renamed =
             is_same_life && old.state == State::Alive && is_same_process(old.version, new.metadata_version);
@@ -137,7 +143,9 @@ impl Driver {
     }
 
     fn lacks_metadata(&self, address: SocketAddr) -> bool {
-        self.node.member(&address).is_some_and(|member| member.metadata_version == 0)
+        self.node
+            .member(&address)
+            .is_some_and(|member| member.metadata_version == 0)
     }
 
     /// Returns true if the metadata that were shown belong to a former life, and the new ones have not arrived.
@@ -149,7 +157,12 @@ impl Driver {
     fn await_name(&mut self, at: Instant, address: SocketAddr) {
         let is_live = self.node.member(&address).is_some_and(|member| member.state.is_live());
         if is_live && !self.is_newcomer(address) {
-            let due = at + if self.has_lost_metadata(address) { SUCCESSION_MAX } else { INTRODUCTION_MAX };
+            let due = at
+                + if self.has_lost_metadata(address) {
+                    SUCCESSION_MAX
+                } else {
+                    INTRODUCTION_MAX
+                };
             let waiting = &mut self.shown.arrivals.waiting;
             waiting.insert(waiting.partition_point(|&(other, _)| other <= due), (due, address));
             self.hide_state_until_named(address, due);
@@ -189,11 +202,19 @@ impl Driver {
     /// Removes a member from the newcomers, and returns true if it was one.
     fn take_newcomer(&mut self, address: SocketAddr) -> bool {
         let waiting = &mut self.shown.arrivals.waiting;
-        waiting.iter().position(|&(_, newcomer)| newcomer == address).and_then(|place| waiting.remove(place)).is_some()
+        waiting
+            .iter()
+            .position(|&(_, newcomer)| newcomer == address)
+            .and_then(|place| waiting.remove(place))
+            .is_some()
     }
 
     fn is_newcomer(&self, address: SocketAddr) -> bool {
-        self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| newcomer == address)
+        self.shown
+            .arrivals
+            .waiting
+            .iter()
+            .any(|&(_, newcomer)| newcomer == address)
     }
 
     /// Returns true if a member's long tags, or the metadata of its new life, have not arrived yet.
@@ -203,7 +224,11 @@ impl Driver {
 
     /// Returns true if a member has just appeared or restarted, and its name or long tags are on their way.
     pub(crate) fn awaits_tags(&self) -> bool {
-        self.shown.arrivals.waiting.iter().any(|&(_, newcomer)| self.is_incomplete(newcomer))
+        self.shown
+            .arrivals
+            .waiting
+            .iter()
+            .any(|&(_, newcomer)| self.is_incomplete(newcomer))
     }
 
     /// Updates the shown version of metadata whose bytes have not changed, because the core sends no event for that.
@@ -212,7 +237,10 @@ impl Driver {
     pub(crate) fn follow_versions(&self) {
         self.history.with_members(|members| {
             for (address, shown) in members {
-                let same = self.node.member(address).filter(|member| *member.metadata == *shown.metadata);
+                let same = self
+                    .node
+                    .member(address)
+                    .filter(|member| *member.metadata == *shown.metadata);
                 shown.version = same.map_or(shown.version, |member| member.metadata_version);
             }
         });
@@ -240,7 +268,9 @@ impl Driver {
         self.introduce(address);
 
         let old = self.shown_of(address);
-        let Some(new) = self.record_of(address).filter(|_| !is_nameless).or_else(|| old.clone()) else { return };
+        let Some(new) = self.record_of(address).filter(|_| !is_nameless).or_else(|| old.clone()) else {
+            return;
+        };
         let state = match change {
             Change::Alive => State::Alive,
             Change::Dead => State::Dead,
@@ -293,7 +323,8 @@ impl Driver {
             Change::Dead | Change::Left => departed.on_departure(address, name),
             Change::Alive => {
                 if let Some(old) = departed.take(address).filter(|old| old != name) {
-                    self.warnings.note(Trouble::AddressReused { address, names: [old, name.to_owned()] });
+                    self.warnings
+                        .note(Trouble::AddressReused { address, names: [old, name.to_owned()] });
                 }
             }
             _ => {}

@@ -9,7 +9,10 @@ use rustix::fs::{Access, OFlags, access};
 
 /// Opens a file for reading in non-blocking mode, because opening a named pipe would otherwise wait for a writer.
 pub(crate) fn open_without_waiting(path: &Path) -> io::Result<File> {
-    File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path)
+    File::options()
+        .read(true)
+        .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
+        .open(path)
 }
 
 pub(crate) fn check_write_access(path: &Path) -> io::Result<()> {

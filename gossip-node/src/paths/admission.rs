@@ -44,7 +44,9 @@ impl Paths {
             return true;
         }
 
-        let Some(datagram) = decode(view, bytes) else { return true };
+        let Some(datagram) = decode(view, bytes) else {
+            return true;
+        };
         let is_old = datagram.version < VERSION_MIN;
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
 
@@ -89,18 +91,27 @@ impl Paths {
         let now = view.now;
         // An old node that was just found to be behind a virtual address is not asked again at once, because each
         // attempt makes it send its whole member list.
-        if is_old && matches!(self.failures.recent(now, from, REORDERING), Some(Trouble::OldBehind { .. })) {
+        if is_old
+            && matches!(
+                self.failures.recent(now, from, REORDERING),
+                Some(Trouble::OldBehind { .. })
+            )
+        {
             return;
         }
 
-        let since = self.held.recent(now, from, IDENTITY_LIFETIME).map_or(now, |held| held.since);
+        let since = self
+            .held
+            .recent(now, from, IDENTITY_LIFETIME)
+            .map_or(now, |held| held.since);
         self.held.insert(now, from, Held { prove: prove.to_vec(), since });
 
         if !is_old {
             self.greet(view, from, Route::Advertised);
         }
         if is_old || now.since(since) >= PATIENCE {
-            self.outputs.extend(acknowledgement(view, seq).map(|ack| Output::Send(Route::Advertised, from, ack)));
+            self.outputs
+                .extend(acknowledgement(view, seq).map(|ack| Output::Send(Route::Advertised, from, ack)));
         }
     }
 
@@ -113,11 +124,14 @@ impl Paths {
             Item::Update(update) if update.claim.state.is_live() => Some(update.addr),
             _ => None,
         });
-        let Some(member) = live.find(|&member| member != view.node.local()) else { return };
+        let Some(member) = live.find(|&member| member != view.node.local()) else {
+            return;
+        };
 
         if member == from || live.any(|member| member == from) {
             self.failures.remove(from);
-            self.outputs.extend(self.held.remove(from).map(|held| Output::Deliver(from, held.prove)));
+            self.outputs
+                .extend(self.held.remove(from).map(|held| Output::Deliver(from, held.prove)));
         } else if list.version >= VERSION_MIN {
             self.identities.insert(view.now, from, member);
         } else if self.failures.recent(view.now, from, REORDERING).is_none() {
@@ -130,7 +144,10 @@ impl Paths {
 /// any path.
 fn acknowledgement(view: View<'_>, seq: u32) -> Option<Vec<u8>> {
     let node = view.node;
-    let sender = Sender { incarnation: node.member(&node.local())?.incarnation, digest: node.digest() };
+    let sender = Sender {
+        incarnation: node.member(&node.local())?.incarnation,
+        digest: node.digest(),
+    };
 
     let mut buffer = [0; PROVE_MAX];
     let mut encoder = Encoder::new::<SocketAddr>(&mut buffer, node.config().cluster, sender, &Message::Ack { seq })?;

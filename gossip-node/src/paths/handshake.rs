@@ -29,7 +29,11 @@ const fn epoch(now: Instant) -> u64 {
 /// Chooses the source of a handshake message. A translated path uses a second port of the agent, to which nobody sends,
 /// so that a NAT never mistakes the message for a response.
 const fn route_for(flags: u8) -> Route {
-    if flags & TRANSLATED == 0 { Route::Advertised } else { Route::SecondPort }
+    if flags & TRANSLATED == 0 {
+        Route::Advertised
+    } else {
+        Route::SecondPort
+    }
 }
 
 impl Paths {
@@ -48,7 +52,9 @@ impl Paths {
     /// Returns true if a message repeats the nonce of a `Hello` that this agent sent recently.
     fn has_own_nonce(&self, now: Instant, message: &Handshake) -> bool {
         let epochs = [epoch(now), epoch(now).saturating_sub(1)];
-        epochs.into_iter().any(|epoch| self.hash(message.called, Some(epoch)) == message.nonce)
+        epochs
+            .into_iter()
+            .any(|epoch| self.hash(message.called, Some(epoch)) == message.nonce)
     }
 
     /// Sends a `Hello` to ask which agent is at an address.
@@ -68,7 +74,16 @@ impl Paths {
         let cluster = view.node.config().cluster;
         let flags = flags | self.flags_for(called) | if route == Route::Advertised { 0 } else { INDIRECT };
         let nonce = self.hash(called, Some(epoch(view.now)));
-        let hello = Handshake { kind: Kind::Hello, flags, cluster, from, called, seen: from, nonce, ticket: 0 };
+        let hello = Handshake {
+            kind: Kind::Hello,
+            flags,
+            cluster,
+            from,
+            called,
+            seen: from,
+            nonce,
+            ticket: 0,
+        };
 
         if called != from {
             self.send(view, route, called, hello, len_max);
@@ -77,7 +92,11 @@ impl Paths {
 
     /// Returns the flag `TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
-        if self.is_mapped || self.tickets.get(peer).is_some() { TRANSLATED } else { 0 }
+        if self.is_mapped || self.tickets.get(peer).is_some() {
+            TRANSLATED
+        } else {
+            0
+        }
     }
 
     /// Encodes a message and queues it, unless it is longer than `len_max`. If this agent encrypts, every message but a
@@ -85,7 +104,10 @@ impl Paths {
     fn send(&mut self, view: View<'_>, route: Route, to: SocketAddr, message: Handshake, len_max: usize) {
         let mut bytes = Vec::new();
         Packet::Handshake(message, &[]).write(&mut bytes);
-        if let Some(keyring) = view.keyring.filter(|keys| keys.plain() != Plain::Sent && !message.kind.is_refusal()) {
+        if let Some(keyring) = view
+            .keyring
+            .filter(|keys| keys.plain() != Plain::Sent && !message.kind.is_refusal())
+        {
             bytes.extend(keyring.authenticate(&bytes));
         }
 
@@ -151,11 +173,26 @@ impl Paths {
     fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received: usize) {
         let local = view.node.local();
         let is_rewritten = source != hello.from || hello.called != local;
-        let found = if is_rewritten && hello.flags & INDIRECT == 0 { TRANSLATED } else { 0 };
+        let found = if is_rewritten && hello.flags & INDIRECT == 0 {
+            TRANSLATED
+        } else {
+            0
+        };
         let flags = hello.flags | found | self.flags_for(hello.from);
 
-        let seen = Handshake { kind: Kind::Seen, flags, from: local, seen: source, ticket: 0, ..hello };
-        let welcome = Handshake { kind: Kind::Welcome, ticket: self.ticket_for(hello.from), ..seen };
+        let seen = Handshake {
+            kind: Kind::Seen,
+            flags,
+            from: local,
+            seen: source,
+            ticket: 0,
+            ..hello
+        };
+        let welcome = Handshake {
+            kind: Kind::Welcome,
+            ticket: self.ticket_for(hello.from),
+            ..seen
+        };
 
         // The two responses share the amplification limit.
         let len_max = AMPLIFICATION_MAX * received / 2;
@@ -188,7 +225,13 @@ impl Paths {
             if !is_repeated {
                 self.identities.insert(now, called, from);
                 if flags & REDIRECTED == 0 {
-                    self.hello(view, from, flags & TRANSLATED | REDIRECTED, route_for(flags), usize::MAX);
+                    self.hello(
+                        view,
+                        from,
+                        flags & TRANSLATED | REDIRECTED,
+                        route_for(flags),
+                        usize::MAX,
+                    );
                 }
             }
             return;
@@ -198,12 +241,19 @@ impl Paths {
         if flags & TRANSLATED != 0 || source != from {
             let nonce = ticket;
             let ticket = self.ticket_for(from);
-            let grant = Handshake { kind: Kind::Grant, from: local, nonce, ticket, ..response };
+            let grant = Handshake {
+                kind: Kind::Grant,
+                from: local,
+                nonce,
+                ticket,
+                ..response
+            };
             self.send(view, Route::SecondPort, from, grant, usize::MAX);
             self.take_ticket(view, &response);
         }
 
-        self.outputs.extend(held.map(|held| Output::Deliver(called, held.prove)));
+        self.outputs
+            .extend(held.map(|held| Output::Deliver(called, held.prove)));
     }
 
     /// Stores the ticket that the sender of a message has issued to this agent.

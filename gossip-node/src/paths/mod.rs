@@ -132,7 +132,9 @@ impl Paths {
     /// Returns the route and the bytes with which to send a datagram of the core. The datagram is wrapped in an
     /// envelope if this agent holds a ticket from the receiver.
     pub(crate) fn wrap<'b>(&'b mut self, from: SocketAddr, to: SocketAddr, datagram: &'b [u8]) -> (Route, &'b [u8]) {
-        let Some(&ticket) = self.tickets.get(to) else { return (Route::Advertised, datagram) };
+        let Some(&ticket) = self.tickets.get(to) else {
+            return (Route::Advertised, datagram);
+        };
         self.counts.envelopes_sent += 1;
         Packet::Envelope { from, ticket, datagram }.write(&mut self.envelope);
         (Route::SecondPort, &self.envelope)
@@ -180,7 +182,8 @@ impl Paths {
             self.tickets.remove(from);
         }
 
-        self.admits(view, from, bytes).then_some(Inbound { from, bytes, is_stale: false })
+        self.admits(view, from, bytes)
+            .then_some(Inbound { from, bytes, is_stale: false })
     }
 
     /// Drops the ticket from `peer`, and starts a handshake to exchange new tickets.

@@ -38,7 +38,10 @@ impl<T> Table<T> {
 
     /// Returns the value for an address, if it was inserted less than `age` ago.
     pub(super) fn recent(&self, now: Instant, address: SocketAddr, age: Duration) -> Option<&T> {
-        self.entries.get(&address).filter(|(at, _)| now.since(*at) < age).map(|(_, value)| value)
+        self.entries
+            .get(&address)
+            .filter(|(at, _)| now.since(*at) < age)
+            .map(|(_, value)| value)
     }
 
     pub(super) fn remove(&mut self, address: SocketAddr) -> Option<T> {

@@ -31,7 +31,11 @@ impl Host {
     /// Creates a host at `local` that knows one other member.
     fn new(local: SocketAddr, member: SocketAddr, is_encrypted: bool) -> Self {
         let keyring = is_encrypted.then(|| Keyring::new(&[Key::new(1, [1; 32])]).unwrap());
-        let setup = Setup { life: 1, keyring: keyring.as_ref(), ..Setup::new(local) };
+        let setup = Setup {
+            life: 1,
+            keyring: keyring.as_ref(),
+            ..Setup::new(local)
+        };
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
         let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
         Self { node, keyring, paths: Paths::new([1, 2], true, 8) }
@@ -64,14 +68,21 @@ impl Host {
         }
 
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
-            sent.push(self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]).1.to_vec());
+            sent.push(
+                self.paths
+                    .wrap(self.node.local(), transmit.to, &buffer[..transmit.len])
+                    .1
+                    .to_vec(),
+            );
         }
         sent
     }
 
     /// Starts to join through `seed`, and returns the first packet that the host sends.
     fn join(&mut self, seed: SocketAddr) -> Vec<u8> {
-        self.node.handle(NOW, Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
+        self.node
+            .handle(NOW, Input::Command(Command::Join { seeds: vec![seed] }))
+            .unwrap();
         self.sent(NOW).remove(0)
     }
 }
@@ -95,8 +106,12 @@ fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAd
 
 /// Returns the `Prove` with which a seed answers a `Join` from host 1.
 fn prove_for(version: u8, join: &[u8]) -> Vec<u8> {
-    let join = gossip_core::wire::decode::<SocketAddr>(join, Config::lan().cluster).unwrap().message;
-    let Message::Join { seq: echo } = join else { panic!("{join:?}") };
+    let join = gossip_core::wire::decode::<SocketAddr>(join, Config::lan().cluster)
+        .unwrap()
+        .message;
+    let Message::Join { seq: echo } = join else {
+        panic!("{join:?}")
+    };
     plain(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None)
 }
 
@@ -109,32 +124,58 @@ fn written(packet: Packet<'_>) -> Vec<u8> {
 /// Returns a handshake packet without a valid nonce or ticket.
 fn handshake(kind: Kind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
     let cluster = Config::lan().cluster;
-    let message = Handshake { kind, flags: TRANSLATED, cluster, from, called, seen: called, nonce: 0, ticket: 0 };
+    let message = Handshake {
+        kind,
+        flags: TRANSLATED,
+        cluster,
+        from,
+        called,
+        seen: called,
+        nonce: 0,
+        ticket: 0,
+    };
     written(Packet::Handshake(message, &[]))
 }
 
 #[test]
 fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_nothing() {
-    for (address, is_encrypted) in [v4, v6].into_iter().flat_map(|address| [(address, false), (address, true)]) {
+    for (address, is_encrypted) in [v4, v6]
+        .into_iter()
+        .flat_map(|address| [(address, false), (address, true)])
+    {
         let mut host = Host::new(address(1), address(2), is_encrypted);
         let recorded = Host::new(address(3), address(4), is_encrypted).join(address(1));
-        let list = plain(VERSION_MIN, &Message::SyncList { bits: 0, want: true, buckets: 1 }, Some(address(7)));
+        let list = plain(
+            VERSION_MIN,
+            &Message::SyncList { bits: 0, want: true, buckets: 1 },
+            Some(address(7)),
+        );
         let datagrams = [recorded, list, plain(VERSION_MIN, &Message::Answer, None)];
 
         let mut packets = datagrams.to_vec();
         for from in [address(1), address(2), address(3), v4(9)] {
-            packets.extend(datagrams.iter().map(|datagram| written(Packet::Envelope { from, ticket: 0, datagram })));
+            packets.extend(
+                datagrams
+                    .iter()
+                    .map(|datagram| written(Packet::Envelope { from, ticket: 0, datagram })),
+            );
             for kind in [Kind::Hello, Kind::Welcome, Kind::Seen, Kind::Grant, Kind::OtherKeys] {
                 packets.extend([from, v4(1)].map(|called| handshake(kind, from, called)));
             }
         }
 
-        for (packet, at) in packets.iter().flat_map(|packet| (0..packet.len()).map(move |at| (packet, at))) {
+        for (packet, at) in packets
+            .iter()
+            .flat_map(|packet| (0..packet.len()).map(move |at| (packet, at)))
+        {
             let mut damaged = packet.clone();
             damaged[at] ^= 2;
             for bytes in [&packet[..=at], &damaged] {
                 wire::check(bytes);
-                assert!(host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(), "{bytes:?}");
+                assert!(
+                    host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(),
+                    "{bytes:?}"
+                );
             }
         }
 
@@ -168,8 +209,14 @@ fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
         let prove = prove_for(version, &host.join(seed));
 
         // `MAGIC` begins a datagram of the core, and `wire::MAGIC` begins a handshake or an envelope.
-        assert_eq!(host.receive(NOW, seed, &prove)[0][0], if version == 1 { MAGIC } else { wire::MAGIC });
-        assert!(host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC), "it asks for the list");
+        assert_eq!(
+            host.receive(NOW, seed, &prove)[0][0],
+            if version == 1 { MAGIC } else { wire::MAGIC }
+        );
+        assert!(
+            host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC),
+            "it asks for the list"
+        );
         host.receive(later, seed, &plain(version, &Message::Members, Some(member)));
 
         assert_eq!(host.node.member(&seed).is_some(), member == seed);
@@ -204,7 +251,10 @@ fn a_member_that_returns_as_an_older_release_gets_no_envelopes() {
     let mut host = Host::new(v4(1), v4(2), false);
     host.paths.tickets.insert(NOW, v4(2), 7);
     let ping = plain(1, &Message::Ping { seq: 1 }, None);
-    assert_eq!([NOW, NOW + REORDERING].map(|now| host.receive(now, v4(2), &ping)[0][0]), [wire::MAGIC, MAGIC]);
+    assert_eq!(
+        [NOW, NOW + REORDERING].map(|now| host.receive(now, v4(2), &ping)[0][0]),
+        [wire::MAGIC, MAGIC]
+    );
 }
 
 #[test]
@@ -217,8 +267,16 @@ fn a_full_table_evicts_the_oldest() {
 #[test]
 fn the_packets_of_the_corpus_are_read() {
     let hello = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/hello"));
-    let Some(Packet::Handshake(hello, [])) = hello else { panic!("{hello:?}") };
-    assert_eq!((hello.kind, hello.flags, hello.nonce), (Kind::Hello, TRANSLATED, 0x0001_0203_0405_0607));
+    let Some(Packet::Handshake(hello, [])) = hello else {
+        panic!("{hello:?}")
+    };
+    assert_eq!(
+        (hello.kind, hello.flags, hello.nonce),
+        (Kind::Hello, TRANSLATED, 0x0001_0203_0405_0607)
+    );
     let envelope = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/envelope"));
-    assert_eq!(envelope, Some(Packet::Envelope { from: v4(1), ticket: 0, datagram: b"h" }));
+    assert_eq!(
+        envelope,
+        Some(Packet::Envelope { from: v4(1), ticket: 0, datagram: b"h" })
+    );
 }

@@ -44,7 +44,16 @@ pub(crate) enum Kind {
 impl Kind {
     fn from_byte(byte: u8) -> Option<Self> {
         use Kind::{Grant, Hello, OtherFamily, OtherKeys, OtherNetwork, SameAddress, Seen, Welcome};
-        let all = [Hello, Welcome, Seen, Grant, OtherNetwork, OtherKeys, OtherFamily, SameAddress];
+        let all = [
+            Hello,
+            Welcome,
+            Seen,
+            Grant,
+            OtherNetwork,
+            OtherKeys,
+            OtherFamily,
+            SameAddress,
+        ];
         all.into_iter().find(|&kind| kind as u8 == byte)
     }
 
@@ -74,7 +83,11 @@ pub(crate) struct Handshake {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Packet<'a> {
     /// A datagram of the core, with the advertised address of its sender.
-    Envelope { from: SocketAddr, ticket: u64, datagram: &'a [u8] },
+    Envelope {
+        from: SocketAddr,
+        ticket: u64,
+        datagram: &'a [u8],
+    },
     /// A message and its authentication code, which is empty without encryption.
     Handshake(Handshake, &'a [u8]),
 }
@@ -96,7 +109,19 @@ impl<'a> Packet<'a> {
         let called = reader.address()?;
         let seen = reader.address()?;
         let nonce = reader.u64()?;
-        Some(Self::Handshake(Handshake { kind, flags, cluster, from, called, seen, nonce, ticket }, reader.rest()))
+        Some(Self::Handshake(
+            Handshake {
+                kind,
+                flags,
+                cluster,
+                from,
+                called,
+                seen,
+                nonce,
+                ticket,
+            },
+            reader.rest(),
+        ))
     }
 
     /// Encodes the packet into `out`, replacing its contents.

@@ -23,8 +23,10 @@ pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAdd
 /// Returns true if a query is for the member with this name and address.
 pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
     // Only the IP address and the port are compared, because the scope of an IPv6 address differs between machines.
-    let is_own =
-        |text: &String| text.parse().is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()));
+    let is_own = |text: &String| {
+        text.parse()
+            .is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()))
+    };
 
     let (labels, addresses) = to.split_at(to.iter().position(String::is_empty).unwrap_or(to.len()));
     let is_labelled = to.is_empty() || labels.iter().any(|label| label == name || is_own(label));
@@ -47,10 +49,16 @@ mod tests {
         assert_eq!(list(14), ["db"]);
         assert!(!include(&list(15), "web", one), "another name has taken the address");
 
-        for (to, expected) in
-            [(list(15), [true, false]), (list(14), [true; 2]), (vec![other.to_string()], [false, true])]
-        {
-            assert_eq!([one, other].map(|address| include(&to, "db", address)), expected, "{to:?}");
+        for (to, expected) in [
+            (list(15), [true, false]),
+            (list(14), [true; 2]),
+            (vec![other.to_string()], [false, true]),
+        ] {
+            assert_eq!(
+                [one, other].map(|address| include(&to, "db", address)),
+                expected,
+                "{to:?}"
+            );
         }
     }
 }

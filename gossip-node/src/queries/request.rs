@@ -66,7 +66,12 @@ impl Agent {
         let wanted = member.clone();
         let address = self.with(move |driver| driver.find(&wanted, true)).await??;
 
-        let query = Query { name: name.to_owned(), payload, to: vec![member.clone()], timeout };
+        let query = Query {
+            name: name.to_owned(),
+            payload,
+            to: vec![member.clone()],
+            timeout,
+        };
         let mut replies = self.ask(query, None, Wanted::Response).await?;
         let mut is_received = false;
 
@@ -91,7 +96,11 @@ impl Agent {
 
         // The replies also end when the agent does. This empty call turns that case into `Error::Ended`.
         self.with(|_| ()).await?;
-        Err(if is_received { Error::Unanswered(member) } else { Error::NoResponse(member) })
+        Err(if is_received {
+            Error::Unanswered(member)
+        } else {
+            Error::NoResponse(member)
+        })
     }
 
     /// Answers a query or request, given the number of its line in the history. If the response exceeds one datagram,
@@ -120,7 +129,9 @@ impl Agent {
             Ok(id.map(|id| (id, driver.call_room(), driver.queries.begin_sending(id.origin))))
         };
         // A leaving agent waits, up to its timeout, for as long as `_sending` exists.
-        let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else { return Ok(()) };
+        let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else {
+            return Ok(());
+        };
 
         let is_error = result.is_err();
         let whole = result.unwrap_or_else(Bytes::from);
@@ -128,7 +139,10 @@ impl Agent {
         let mut calls = JoinSet::new();
         let mut failure = None;
         loop {
-            for offset in offsets.by_ref().take(if failure.is_none() { WINDOW - calls.len() } else { 0 }) {
+            for offset in offsets
+                .by_ref()
+                .take(if failure.is_none() { WINDOW - calls.len() } else { 0 })
+            {
                 let mut part = sequence.to_be_bytes().to_vec();
                 part.put_u8(is_error.into());
                 part.put_u32(whole.len() as u32);
@@ -140,7 +154,11 @@ impl Agent {
 
             // A failure stops new parts, but the calls in flight are awaited: a repeated part may find the request
             // ended only because another part has completed it.
-            match calls.join_next().await.map(|result| result.unwrap_or(Err(Error::Ended))) {
+            match calls
+                .join_next()
+                .await
+                .map(|result| result.unwrap_or(Err(Error::Ended)))
+            {
                 Some(Ok(response)) if response == COMPLETE => return Ok(()),
                 Some(Ok(response)) if response == TAKEN => {}
                 Some(result) => failure = failure.or(Some(result.err().unwrap_or(CommandError::NoSuchQuery.into()))),
@@ -160,9 +178,10 @@ fn ends(event: &Event, member: SocketAddr) -> bool {
 pub(super) fn check(result: &Outcome, is_request: bool) -> Result<(), Error> {
     let len = result.as_ref().map_or_else(String::len, Bytes::len);
     match result {
-        Err(_) if !is_request => {
-            Err(Error::config("error", "only a request can fail: answer this query, or ignore it"))
-        }
+        Err(_) if !is_request => Err(Error::config(
+            "error",
+            "only a request can fail: answer this query, or ignore it",
+        )),
         _ if is_request && len > RESPONSE_MAX => Err(CommandError::PayloadTooLong { len, max: RESPONSE_MAX }.into()),
         _ => Ok(()),
     }
@@ -172,16 +191,22 @@ impl Driver {
     /// Stores a received part of a response. Returns `TAKEN` or `COMPLETE`, or nothing if the part is invalid or no
     /// open request expects it.
     pub(crate) fn on_response_part(&mut self, from: SocketAddr, mut part: Bytes) -> Bytes {
-        let Ok(sequence) = part.try_get_u64() else { return Bytes::new() };
+        let Ok(sequence) = part.try_get_u64() else {
+            return Bytes::new();
+        };
         let open = self.queries.open.get_mut(&sequence);
         let open = open.filter(|open| open.expected.contains(&from) && !open.answers.is_closed());
-        let Some(assembly) = open.and_then(|open| open.response.as_mut()) else { return Bytes::new() };
+        let Some(assembly) = open.and_then(|open| open.response.as_mut()) else {
+            return Bytes::new();
+        };
 
         if assembly.add(part).is_none() {
             return Bytes::new();
         }
 
-        let Some(result) = assembly.finish() else { return Bytes::from_static(TAKEN) };
+        let Some(result) = assembly.finish() else {
+            return Bytes::from_static(TAKEN);
+        };
         self.on_answer(sequence, from, result);
         Bytes::from_static(COMPLETE)
     }
@@ -204,7 +229,9 @@ impl Assembly {
     fn add(&mut self, mut part: Bytes) -> Option<()> {
         let shape @ (_, len) = (part.try_get_u8().ok()? == 1, part.try_get_u32().ok()? as usize);
         let offset = part.try_get_u32().ok()? as usize;
-        let end = offset.checked_add(part.len()).filter(|&end| end <= len && len <= RESPONSE_MAX)?;
+        let end = offset
+            .checked_add(part.len())
+            .filter(|&end| end <= len && len <= RESPONSE_MAX)?;
 
         if *self.shape.get_or_insert(shape) != shape || self.parts.len() >= PARTS_MAX {
             return None;
@@ -213,7 +240,12 @@ impl Assembly {
         if self.parts.get(&offset) == Some(&part) {
             return Some(());
         }
-        if self.parts.range(..end.max(offset + 1)).next_back().is_some_and(|(at, other)| at + other.len() > offset) {
+        if self
+            .parts
+            .range(..end.max(offset + 1))
+            .next_back()
+            .is_some_and(|(at, other)| at + other.len() > offset)
+        {
             return None;
         }
 
@@ -226,7 +258,11 @@ impl Assembly {
     fn finish(&self) -> Option<Outcome> {
         let (is_error, _) = self.shape.filter(|&(_, len)| len == self.received)?;
         let whole = self.parts.values().map(|part| &part[..]).collect::<Vec<_>>().concat();
-        Some(if is_error { Err(String::from_utf8_lossy(&whole).into_owned()) } else { Ok(whole.into()) })
+        Some(if is_error {
+            Err(String::from_utf8_lossy(&whole).into_owned())
+        } else {
+            Ok(whole.into())
+        })
     }
 }
 
@@ -250,10 +286,18 @@ mod tests {
                 assembly.add([&[0, 0, 0, 0, 8, 0, 0, 0, offset as u8], bytes].concat().into());
             }
 
-            complete += assembly.finish().inspect(|result| assert_eq!(*result, Ok(whole[..].into()))).iter().count();
+            complete += assembly
+                .finish()
+                .inspect(|result| assert_eq!(*result, Ok(whole[..].into())))
+                .iter()
+                .count();
         }
 
         assert!(complete > 100, "{complete}");
-        assert_eq!(Assembly::default().add(Bytes::from_static(b"\0\0\x10\0\x01\0\0\0\0a")), None, "above the limit");
+        assert_eq!(
+            Assembly::default().add(Bytes::from_static(b"\0\0\x10\0\x01\0\0\0\0a")),
+            None,
+            "above the limit"
+        );
     }
 }

@@ -118,13 +118,18 @@ impl Agent {
         if self.handle.downgrade().has(member, QUERIES_BY_ADDRESS).await? {
             return Ok(());
         }
-        Err(Error::OldMember(format!("{member}, which shares the name {name} with a member that is not asked,")))
+        Err(Error::OldMember(format!(
+            "{member}, which shares the name {name} with a member that is not asked,"
+        )))
     }
 
     /// Returns the live members that a filter accepts, once all tags are known.
     async fn matching(&self, filter: &Filter) -> Result<BTreeSet<SocketAddr>, Error> {
         let incomplete = |driver: &mut Driver| {
-            let member = driver.node.members().find(|member| driver.missing_tags(member.addr).is_some())?;
+            let member = driver
+                .node
+                .members()
+                .find(|member| driver.missing_tags(member.addr).is_some())?;
             Some(driver.who(member.addr))
         };
 
@@ -136,8 +141,15 @@ impl Agent {
             sleep(TAGS_INTERVAL).await;
         }
 
-        let live = self.members().await?.into_iter().filter(|member| member.state == State::Alive);
-        Ok(live.filter(|member| filter(member)).map(|member| member.address).collect())
+        let live = self
+            .members()
+            .await?
+            .into_iter()
+            .filter(|member| member.state == State::Alive);
+        Ok(live
+            .filter(|member| filter(member))
+            .map(|member| member.address)
+            .collect())
     }
 }
 
@@ -157,9 +169,16 @@ impl Driver {
             return Err(CommandError::TooManyQueries { max }.into());
         }
 
-        let priority = if self.node.event_backlog() > BACKLOG_MAX { Priority::High } else { Priority::Normal };
+        let priority = if self.node.event_backlog() > BACKLOG_MAX {
+            Priority::High
+        } else {
+            Priority::Normal
+        };
         let options = QueryOptions { priority, receipts };
-        let stamp = Stamp { request, ..self.clock.tick(self.wall.now_ms(), false) };
+        let stamp = Stamp {
+            request,
+            ..self.clock.tick(self.wall.now_ms(), false)
+        };
         let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
         let me = self.node.local();
         let members = parts.iter().map(|(_, asked)| asked.len()).sum();
@@ -184,7 +203,9 @@ impl Driver {
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
             let answers = answers.clone();
             let response = request.then(Assembly::default);
-            self.queries.open.insert(id.sequence, Open { id, line, expected, receipts, answers, response });
+            self.queries
+                .open
+                .insert(id.sequence, Open { id, line, expected, receipts, answers, response });
 
             // If this agent is asked too, its own receipt and its answer to a ping need no datagram.
             self.queries.on_receipt(id.sequence, me, self.who(me));
@@ -199,8 +220,16 @@ impl Driver {
     /// Returns the live members that a query asks, restricted to `matching` if that is given. Fails if a member that
     /// the query names is unknown or not live.
     fn asked(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<BTreeSet<SocketAddr>, Error> {
-        let to = query.to.iter().map(|member| self.find(member, true)).collect::<Result<BTreeSet<_>, _>>()?;
-        let live = self.node.members().filter(|member| member.state.is_live()).map(|member| member.addr);
+        let to = query
+            .to
+            .iter()
+            .map(|member| self.find(member, true))
+            .collect::<Result<BTreeSet<_>, _>>()?;
+        let live = self
+            .node
+            .members()
+            .filter(|member| member.state.is_live())
+            .map(|member| member.addr);
         let mut asked: BTreeSet<SocketAddr> = live.filter(|member| to.is_empty() || to.contains(member)).collect();
         if asked.len() < to.len() {
             return Err(CommandError::NotAMember.into());
@@ -212,9 +241,18 @@ impl Driver {
 
     /// Returns the asked members that share their name with a live member that is not asked.
     fn ambiguous(&self, asked: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
-        let others = self.node.members().filter(|member| member.state.is_live() && !asked.contains(&member.addr));
-        let names: BTreeSet<&str> = others.filter_map(|member| Some(split_name(member.metadata)?.0)).collect();
-        asked.iter().copied().filter(|&member| names.contains(self.who(member).as_str())).collect()
+        let others = self
+            .node
+            .members()
+            .filter(|member| member.state.is_live() && !asked.contains(&member.addr));
+        let names: BTreeSet<&str> = others
+            .filter_map(|member| Some(split_name(member.metadata)?.0))
+            .collect();
+        asked
+            .iter()
+            .copied()
+            .filter(|&member| names.contains(self.who(member).as_str()))
+            .collect()
     }
 
     /// Divides the addressees among as many queries as their names need. The members in `by_address` are listed by
@@ -230,8 +268,13 @@ impl Driver {
         let write = |to: &[String]| frame::write_query(&query.name, &[&mark, to].concat(), &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(write(&[])?.len());
 
-        let label =
-            |member: SocketAddr| if by_address.contains(&member) { member.to_string() } else { self.who(member) };
+        let label = |member: SocketAddr| {
+            if by_address.contains(&member) {
+                member.to_string()
+            } else {
+                self.who(member)
+            }
+        };
         let groups = divide(asked.into_iter().map(|member| (label(member), member)).collect(), room);
         let part = |(labels, asked)| Ok((write(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
@@ -271,11 +314,18 @@ mod tests {
 
     #[test]
     fn a_thousand_addressees_are_each_named_once() {
-        let members: Vec<_> = (0..1000).map(|port| (format!("web-{port:05}"), ([10, 0, 0, 1], port).into())).collect();
+        let members: Vec<_> = (0..1000)
+            .map(|port| (format!("web-{port:05}"), ([10, 0, 0, 1], port).into()))
+            .collect();
         for (room, count) in [(1000, 10), (999, 11), (60_000, 4)] {
             let groups = divide(members.clone(), room);
             assert_eq!(groups.len(), count);
-            assert!(groups.into_iter().flat_map(|(names, asked)| names.into_iter().zip(asked)).eq(members.clone()));
+            assert!(
+                groups
+                    .into_iter()
+                    .flat_map(|(names, asked)| names.into_iter().zip(asked))
+                    .eq(members.clone())
+            );
         }
     }
 }

@@ -140,7 +140,12 @@ impl Book {
     /// Returns the addresses of all seeds. They are interleaved, beginning with the newest seed, so that a seed with
     /// many addresses cannot use up the limit `SEEDS_MAX`.
     fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
-        let lists = self.seeds.iter().rev().map(|seed| seed.addresses(view, paths)).chain([self.restored.clone()]);
+        let lists = self
+            .seeds
+            .iter()
+            .rev()
+            .map(|seed| seed.addresses(view, paths))
+            .chain([self.restored.clone()]);
         let mut all: Vec<_> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
         all.sort_by_key(|&(turn, _)| turn);
         all.into_iter().map(|(_, address)| address).collect()
@@ -149,7 +154,11 @@ impl Book {
     /// Returns the live members among the seeds, the newest first.
     pub(crate) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let mut members = Vec::new();
-        for member in self.addresses(view, paths).into_iter().map(|address| paths.target(view, address)) {
+        for member in self
+            .addresses(view, paths)
+            .into_iter()
+            .map(|address| paths.target(view, address))
+        {
             if member != view.node.local() && view.is_live(member) && !members.contains(&member) {
                 members.push(member);
             }
@@ -162,18 +171,29 @@ impl Book {
     pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
         if view.node.live_members() > 1 {
             self.joined_at = view.now;
-            let is_kept = |seed: &_| view.node.member(seed).is_some_and(|member| member.state != MemberState::Left);
+            let is_kept = |seed: &_| {
+                view.node
+                    .member(seed)
+                    .is_some_and(|member| member.state != MemberState::Left)
+            };
             self.restored.retain(is_kept);
         }
 
         let all = self.addresses(view, paths);
-        let mut calls: Vec<_> = all.iter().take(SEEDS_MAX).map(|&address| paths.target(view, address)).collect();
+        let mut calls: Vec<_> = all
+            .iter()
+            .take(SEEDS_MAX)
+            .map(|&address| paths.target(view, address))
+            .collect();
         calls.retain(|&address| address != view.node.local());
         calls.sort_unstable();
         calls.dedup();
 
         let is_outside = |address: &&SocketAddr| !view.is_live(**address);
-        let is_same = calls.iter().filter(is_outside).eq(self.called.iter().filter(is_outside));
+        let is_same = calls
+            .iter()
+            .filter(is_outside)
+            .eq(self.called.iter().filter(is_outside));
         if !std::mem::take(&mut self.is_call_due) && is_same {
             return None;
         }
@@ -191,7 +211,11 @@ impl Book {
         addresses.retain(|&address| !view.is_live(address));
         self.greeted.retain(|address, _| addresses.contains(address));
 
-        let later = if view.node.live_members() > 1 { GREET_LATER } else { GREET_ALONE };
+        let later = if view.node.live_members() > 1 {
+            GREET_LATER
+        } else {
+            GREET_ALONE
+        };
         for address in addresses {
             let (last, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
             if view.now.since(*last) < if *attempts < ATTEMPTS_FIRST { GREET_FIRST } else { later } {
@@ -201,7 +225,15 @@ impl Book {
 
             let target = paths.target(view, address);
             if !view.is_live(target) {
-                paths.greet(view, target, if *attempts % 2 == 1 { Route::Advertised } else { Route::Routed });
+                paths.greet(
+                    view,
+                    target,
+                    if *attempts % 2 == 1 {
+                        Route::Advertised
+                    } else {
+                        Route::Routed
+                    },
+                );
             }
 
             // A load balancer sends a whole flow to one member, which may be this agent or a dead one. Two new flows in

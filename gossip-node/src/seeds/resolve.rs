@@ -27,15 +27,23 @@ pub(crate) struct Found {
 /// Splits `HOST` or `HOST:PORT` into host and port. An IPv6 address with a port must be in brackets.
 pub(crate) fn split_port(text: &str) -> (&str, Option<u16>) {
     let is_ipv6 = |host: &str| host.matches(':').count() > 1 || host.ends_with(':');
-    let parts = text.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !is_ipv6(host));
-    let (host, port) = parts.and_then(|(host, port)| Some((host, Some(port.parse().ok()?)))).unwrap_or((text, None));
+    let parts = text
+        .rsplit_once(':')
+        .filter(|(host, _)| host.ends_with(']') || !is_ipv6(host));
+    let (host, port) = parts
+        .and_then(|(host, port)| Some((host, Some(port.parse().ok()?))))
+        .unwrap_or((text, None));
     (host.trim_matches(['[', ']']), port)
 }
 
 /// Parses a seed that is an IP address, with or without a port. Returns `None` if the seed needs a lookup.
 pub(crate) fn literal(seed: &str) -> Option<Found> {
     let (host, port) = split_port(seed);
-    Some(Found { ip: host.parse::<IpAddr>().ok()?.to_canonical(), port, is_own_name: false })
+    Some(Found {
+        ip: host.parse::<IpAddr>().ok()?.to_canonical(),
+        port,
+        is_own_name: false,
+    })
 }
 
 /// Returns the addresses of a seed of the form `HOST`, `HOST:PORT` or `dnssrv+NAME`.
@@ -48,7 +56,9 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
         #[cfg(feature = "dns-srv")]
         Some(name) => Box::pin(super::srv::resolve(name)).await,
         #[cfg(not(feature = "dns-srv"))]
-        Some(_) => Err(io::Error::other("this program was built without the feature dns-srv of gossip-node")),
+        Some(_) => Err(io::Error::other(
+            "this program was built without the feature dns-srv of gossip-node",
+        )),
         None => {
             let (host, port) = split_port(seed);
             // The system's resolver would take a bare number for an IPv4 address, and would report the other malformed
@@ -65,7 +75,11 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
 pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Vec<Found>> {
     let addresses = timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await??;
     let machine = crate::os::host_name();
-    let found = |ip| Found { ip, port, is_own_name: is_own_name(host, ip, &machine) };
+    let found = |ip| Found {
+        ip,
+        port,
+        is_own_name: is_own_name(host, ip, &machine),
+    };
     Ok(addresses.map(|address| found(address.ip().to_canonical())).collect())
 }
 
@@ -81,7 +95,16 @@ mod tests {
 
     #[test]
     fn a_port_is_told_from_the_end_of_an_ipv6_address() {
-        for whole in ["h1", "::1", "::", "fd00::1", "fd00::1:7", "fd00::/64", "10.0.0.0/8", "h1:70000"] {
+        for whole in [
+            "h1",
+            "::1",
+            "::",
+            "fd00::1",
+            "fd00::1:7",
+            "fd00::/64",
+            "10.0.0.0/8",
+            "h1:70000",
+        ] {
             assert_eq!(split_port(whole), (whole, None));
         }
 

@@ -34,7 +34,14 @@ pub(super) struct Seed {
 impl Seed {
     pub(super) fn new(now: Instant, text: String) -> Self {
         let hosts = Err(Trouble::Resolving(text.clone()));
-        Self { text, added: now, changed: now, lookup_at: Some(now), pause: PAUSE_MIN, hosts }
+        Self {
+            text,
+            added: now,
+            changed: now,
+            lookup_at: Some(now),
+            pause: PAUSE_MIN,
+            hosts,
+        }
     }
 
     /// Stores the result of a lookup, and schedules the next one. Returns the number of hosts that were dropped because
@@ -45,13 +52,20 @@ impl Seed {
         self.lookup_at = super::literal(&host).is_none().then_some(now + pause);
         self.pause = (pause * 2).min(PAUSE_MAX);
 
-        let mut hosts: Vec<_> = result.iter().flatten().filter_map(|found| candidates(own, found)).collect();
+        let mut hosts: Vec<_> = result
+            .iter()
+            .flatten()
+            .filter_map(|found| candidates(own, found))
+            .collect();
         hosts.sort_unstable();
         hosts.dedup();
         let surplus = hosts.len().saturating_sub(SEEDS_MAX);
         hosts.truncate(SEEDS_MAX);
 
-        if hosts.iter().any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host))) {
+        if hosts
+            .iter()
+            .any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host)))
+        {
             self.changed = now;
         }
 
@@ -69,13 +83,21 @@ impl Seed {
         let local = view.node.local();
         let is_met = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
         let hosts = self.hosts.iter().flatten();
-        let all = hosts.flat_map(|host| host.iter().filter(|address| is_met(address) || !host.iter().any(is_met)));
+        let all = hosts.flat_map(|host| {
+            host.iter()
+                .filter(|address| is_met(address) || !host.iter().any(is_met))
+        });
         all.copied().filter(|&address| address != local).collect()
     }
 
     /// Returns the live members, other than this agent, that the seed leads to.
     pub(super) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
-        let targets = self.hosts.iter().flatten().flatten().map(|&address| paths.target(view, address));
+        let targets = self
+            .hosts
+            .iter()
+            .flatten()
+            .flatten()
+            .map(|&address| paths.target(view, address));
         targets.filter(|&target| is_other_member(view, target)).collect()
     }
 
@@ -102,14 +124,22 @@ fn is_other_member(view: View<'_>, address: SocketAddr) -> bool {
 /// Returns the addresses at which a host's agent may listen, or `None` if the host's IP version differs from this
 /// agent's. An address of this agent is replaced by its advertised address.
 fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
-    let ip = if found.is_own_name { own.source.unwrap_or(own.advertised.ip()) } else { found.ip };
+    let ip = if found.is_own_name {
+        own.source.unwrap_or(own.advertised.ip())
+    } else {
+        found.ip
+    };
     let mut ports = found.port.map_or_else(|| vec![PORT, own.seed_port], |port| vec![port]);
     ports.dedup();
 
     let address = |port| {
         let is_here =
             found.is_own_name || ip == own.bound.ip() || (ip.is_loopback() && own.bound.ip().is_unspecified());
-        if is_here && port == own.bound.port() { own.advertised } else { SocketAddr::new(ip, port) }
+        if is_here && port == own.bound.port() {
+            own.advertised
+        } else {
+            SocketAddr::new(ip, port)
+        }
     };
     (ip.is_ipv4() == own.advertised.is_ipv4()).then(|| ports.into_iter().map(address).collect())
 }
@@ -126,5 +156,8 @@ fn causes(view: View<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),
     });
-    known.map_or_else(|| host.iter().copied().map(Trouble::NoAnswer).collect(), |known| vec![known])
+    known.map_or_else(
+        || host.iter().copied().map(Trouble::NoAnswer).collect(),
+        |known| vec![known],
+    )
 }

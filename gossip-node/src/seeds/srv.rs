@@ -21,8 +21,13 @@ pub(super) async fn resolve(name: &str) -> io::Result<Vec<Found>> {
 async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<Found>> {
     let no_record = || io::Error::other("there is no SRV record");
     let lookup = timeout(LOOKUP_MAX, resolver.srv_lookup(name)).await?;
-    let lookup =
-        lookup.map_err(|error| if error.is_no_records_found() { no_record() } else { io::Error::other(error) })?;
+    let lookup = lookup.map_err(|error| {
+        if error.is_no_records_found() {
+            no_record()
+        } else {
+            io::Error::other(error)
+        }
+    })?;
 
     let targets = lookup.answers().iter().filter_map(|record| match &record.data {
         RData::SRV(srv) if !srv.target.is_root() => Some((srv.priority, srv.target.to_ascii(), srv.port)),
@@ -36,10 +41,20 @@ async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<Fo
         let found = resolve_host(host.trim_end_matches('.'), Some(port)).await;
         found.map_err(|error| io::Error::other(format!("its target {host}: {error}")))
     };
-    let results = targets.into_iter().take(SEEDS_MAX).map(look_up).collect::<JoinSet<_>>().join_all().await;
+    let results = targets
+        .into_iter()
+        .take(SEEDS_MAX)
+        .map(look_up)
+        .collect::<JoinSet<_>>()
+        .join_all()
+        .await;
 
     let found: Vec<Found> = results.iter().flatten().flatten().copied().collect();
-    if found.is_empty() { Err(results.into_iter().find_map(Result::err).unwrap_or_else(no_record)) } else { Ok(found) }
+    if found.is_empty() {
+        Err(results.into_iter().find_map(Result::err).unwrap_or_else(no_record))
+    } else {
+        Ok(found)
+    }
 }
 
 #[cfg(test)]
@@ -59,7 +74,12 @@ mod tests {
             let end = 12 + query[12..].iter().position(|&byte| byte == 0).unwrap() + 5;
             let records = u8::from(query[13] == b'_');
             let record = b"\xc0\x0c\0\x21\0\x01\0\0\0\0\0\x11\0\0\0\0\x1f\x0a\x09localhost\0".repeat(records.into());
-            let response = [&query[..2], &[0x85, 0x80, 0, 1, 0, records, 0, 0, 0, 0], &query[12..end], &record];
+            let response = [
+                &query[..2],
+                &[0x85, 0x80, 0, 1, 0, records, 0, 0, 0, 0],
+                &query[12..end],
+                &record,
+            ];
             socket.send_to(&response.concat(), from).await.unwrap();
         }
     }
@@ -73,10 +93,22 @@ mod tests {
         let mut server = NameServerConfig::udp(address.ip());
         server.connections[0].port = address.port();
         let config = ResolverConfig::from_name_servers(vec![server]);
-        let resolver = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default()).build().unwrap();
+        let resolver = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
+            .build()
+            .unwrap();
 
         let found = resolve_with(&resolver, "_gossip._udp.ring.test").await.unwrap();
-        assert!(found.contains(&Found { ip: address.ip(), port: Some(7946), is_own_name: false }), "{found:?}");
-        assert_eq!(resolve_with(&resolver, "ring.test").await.unwrap_err().to_string(), "there is no SRV record");
+        assert!(
+            found.contains(&Found {
+                ip: address.ip(),
+                port: Some(7946),
+                is_own_name: false
+            }),
+            "{found:?}"
+        );
+        assert_eq!(
+            resolve_with(&resolver, "ring.test").await.unwrap_err().to_string(),
+            "there is no SRV record"
+        );
     }
 }

@@ -17,10 +17,19 @@ fn at(host: u8, port: u16) -> SocketAddr {
 fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
     let bound = at(1, 7946);
     let mut book = Book::new(
-        Own { bound, advertised: bound, source: Some(bound.ip()), seed_port: 7946, is_guess: false },
+        Own {
+            bound,
+            advertised: bound,
+            source: Some(bound.ip()),
+            seed_port: 7946,
+            is_guess: false,
+        },
         restored,
     );
-    book.set(Instant::ZERO, &seeds.iter().map(ToString::to_string).collect::<Vec<_>>());
+    book.set(
+        Instant::ZERO,
+        &seeds.iter().map(ToString::to_string).collect::<Vec<_>>(),
+    );
     book
 }
 
@@ -28,17 +37,30 @@ fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
 fn calls(book: &mut Book) -> Option<Vec<SocketAddr>> {
     let table = MemberTable::new([1, 2].map(|host| (at(host, 7946), 0, &b""[..])));
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(at(1, 7946)), &table).unwrap();
-    book.take_calls(View { now: Instant::ZERO, node, keyring: None }, &Paths::new([0; 2], false, 8))
+    book.take_calls(
+        View { now: Instant::ZERO, node, keyring: None },
+        &Paths::new([0; 2], false, 8),
+    )
 }
 
 /// Returns the result of a name lookup that found these hosts.
 fn found(hosts: impl IntoIterator<Item = u8>) -> Vec<Found> {
-    hosts.into_iter().map(|host| Found { ip: at(host, 0).ip(), port: Some(7946), is_own_name: false }).collect()
+    hosts
+        .into_iter()
+        .map(|host| Found {
+            ip: at(host, 0).ip(),
+            port: Some(7946),
+            is_own_name: false,
+        })
+        .collect()
 }
 
 #[test]
 fn a_seed_without_a_port_is_tried_at_two_until_one_has_a_member() {
-    assert_eq!(calls(&mut book(&["10.0.0.2", "10.0.0.3"], &[])).unwrap(), [at(2, 7946), at(3, 7400), at(3, 7946)]);
+    assert_eq!(
+        calls(&mut book(&["10.0.0.2", "10.0.0.3"], &[])).unwrap(),
+        [at(2, 7946), at(3, 7400), at(3, 7946)]
+    );
 }
 
 #[test]
@@ -49,25 +71,39 @@ fn an_agent_with_members_follows_the_addresses_of_a_name() {
     for second in 0..300 {
         let now = Instant::from_millis(second * 1_000);
         for name in book.take_lookups(now) {
-            book.on_resolved(now, &name, Ok(found(if (100..200).contains(&second) { 1..4 } else { 1..3 })));
+            book.on_resolved(
+                now,
+                &name,
+                Ok(found(if (100..200).contains(&second) { 1..4 } else { 1..3 })),
+            );
         }
         changes.extend(calls(&mut book).map(|calls| (second, calls)));
     }
 
-    assert_eq!(changes, [(121, vec![at(2, 7946), at(3, 7946)]), (211, vec![at(2, 7946)])]);
+    assert_eq!(
+        changes,
+        [(121, vec![at(2, 7946), at(3, 7946)]), (211, vec![at(2, 7946)])]
+    );
 }
 
 #[test]
 fn the_own_name_on_loopback_is_this_agent() {
     let mut book = book(&["h1:7946"], &[]);
-    let own = Found { ip: [127, 0, 1, 1].into(), port: Some(7946), is_own_name: true };
+    let own = Found {
+        ip: [127, 0, 1, 1].into(),
+        port: Some(7946),
+        is_own_name: true,
+    };
     book.on_resolved(Instant::ZERO, "h1:7946", Ok(vec![own]));
     assert_eq!(calls(&mut book), None);
 }
 
 #[test]
 fn a_seed_of_the_snapshot_that_is_no_member_is_dropped_after_joining() {
-    assert_eq!(calls(&mut book(&[], &[at(2, 7946), at(3, 7946)])).unwrap(), [at(2, 7946)]);
+    assert_eq!(
+        calls(&mut book(&[], &[at(2, 7946), at(3, 7946)])).unwrap(),
+        [at(2, 7946)]
+    );
 }
 
 #[test]
@@ -76,5 +112,8 @@ fn a_name_with_many_addresses_leaves_room_for_other_seeds() {
     book.on_resolved(Instant::ZERO, "ring:7946", Ok(found(10..110)));
     let calls = calls(&mut book).unwrap();
     // The seeds have 101 addresses, which is 37 more than `SEEDS_MAX`.
-    assert_eq!((calls.len(), calls.last(), book.dropped), (SEEDS_MAX, Some(&at(250, 7946)), 37));
+    assert_eq!(
+        (calls.len(), calls.last(), book.dropped),
+        (SEEDS_MAX, Some(&at(250, 7946)), 37)
+    );
 }

@@ -44,7 +44,11 @@ impl<T> Coalescer<T> {
         self.ends_ms = (at_ms + QUIET_MS).min(self.began_ms + BURST_MS_MAX);
 
         self.held.retain(|(other, older, _)| *other != name || *older >= time);
-        if !self.held.iter().any(|(other, newer, _)| *other == name && *newer > time) {
+        if !self
+            .held
+            .iter()
+            .any(|(other, newer, _)| *other == name && *newer > time)
+        {
             self.held.push((name, time, event));
         }
     }
@@ -81,10 +85,20 @@ mod tests {
 
     #[test]
     fn the_newest_events_of_each_name_and_burst_remain() {
-        assert_eq!(remaining(&[(0, "a", 1), (1, "b", 1), (2, "a", 3), (3, "a", 2), (4, "a", 3)]), [1, 2, 4]);
+        assert_eq!(
+            remaining(&[(0, "a", 1), (1, "b", 1), (2, "a", 3), (3, "a", 2), (4, "a", 3)]),
+            [1, 2, 4]
+        );
         assert_eq!(remaining(&[(0, "a", 1), (999, "a", 2), (1999, "a", 3)]), [999, 1999]);
-        assert_eq!(remaining(&[0, 900, 1800, 2700, 3000].map(|at| (at, "a", at))), [2700, 3000]);
-        assert_eq!(remaining(&[(5000, "a", 1), (0, "a", 2)]), [5000, 0], "the clock was set back");
+        assert_eq!(
+            remaining(&[0, 900, 1800, 2700, 3000].map(|at| (at, "a", at))),
+            [2700, 3000]
+        );
+        assert_eq!(
+            remaining(&[(5000, "a", 1), (0, "a", 2)]),
+            [5000, 0],
+            "the clock was set back"
+        );
         assert_eq!(remaining(&[(0, "a", 1); HELD_MAX + 1]).len(), HELD_MAX + 1);
     }
 }

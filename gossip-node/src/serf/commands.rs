@@ -44,7 +44,11 @@ pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Memb
 
     retain(&mut members, &filter.name, |member| &member.name)?;
     retain(&mut members, &filter.status, |member| member.status)?;
-    let tags = filter.tags.into_iter().flatten().map(|(key, expression)| (key, anchored(&expression)));
+    let tags = filter
+        .tags
+        .into_iter()
+        .flatten()
+        .map(|(key, expression)| (key, anchored(&expression)));
     let tags = TagFilter::new(tags.collect())?;
     members.retain(|member| tags.matches(&member.tags));
 
@@ -66,8 +70,13 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
     let Node { node, prune } = request;
     let members = agent.members().await?;
     let is_name = members.iter().any(|member| member.name == node);
-    let is_meant =
-        |it: &&crate::Member| if is_name { it.name == node } else { parse_address(&node) == Some(it.address) };
+    let is_meant = |it: &&crate::Member| {
+        if is_name {
+            it.name == node
+        } else {
+            parse_address(&node) == Some(it.address)
+        }
+    };
     let (live, gone): (Vec<_>, Vec<_>) = members.iter().filter(is_meant).partition(|it| it.state == State::Alive);
 
     if gone.iter().all(|member| member.state == State::Left) && !live.is_empty() {
@@ -84,7 +93,7 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
         if prune && let failed @ [first, ..] = &agent.prune(member.address).await?[..] {
             let count = failed.len();
             return Err(
-                format!("{count} members, such as {first}, still list it: they are older or unreachable").into()
+                format!("{count} members, such as {first}, still list it: they are older or unreachable").into(),
             );
         }
     }
@@ -117,13 +126,22 @@ pub(super) struct TagFilter(Vec<(String, Regex)>);
 impl TagFilter {
     pub(super) fn new(tags: Tags) -> Result<Self, Refusal> {
         if tags.len() > TAG_FILTERS_MAX {
-            return Err(format!("{} tags are more than the {TAG_FILTERS_MAX} that are allowed", tags.len()).into());
+            return Err(format!(
+                "{} tags are more than the {TAG_FILTERS_MAX} that are allowed",
+                tags.len()
+            )
+            .into());
         }
-        tags.into_iter().map(|(key, expression)| Ok((key, compile(&expression)?))).collect::<Result<_, _>>().map(Self)
+        tags.into_iter()
+            .map(|(key, expression)| Ok((key, compile(&expression)?)))
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 
     pub(super) fn matches(&self, tags: &Tags) -> bool {
-        self.0.iter().all(|(key, expression)| expression.is_match(tags.get(key).map_or("", String::as_str)))
+        self.0
+            .iter()
+            .all(|(key, expression)| expression.is_match(tags.get(key).map_or("", String::as_str)))
     }
 }
 
@@ -148,12 +166,19 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
     let results = seeds.into_iter().map(join).collect::<JoinSet<_>>().join_all().await;
 
     match results.iter().filter(|result| result.is_ok()).count() {
-        0 => Err(results.into_iter().find_map(Result::err).unwrap_or(Error::NoAnswer).into()),
+        0 => Err(results
+            .into_iter()
+            .find_map(Result::err)
+            .unwrap_or(Error::NoAnswer)
+            .into()),
         num => {
             // The result is ignored: the join has succeeded even if the members run a release that is too old for this
             // sync, or respond too slowly.
-            let _ =
-                agent.handle.downgrade().sync(MEMBERS_TIMEOUT.saturating_sub(began.elapsed()), Scope::Members).await;
+            let _ = agent
+                .handle
+                .downgrade()
+                .sync(MEMBERS_TIMEOUT.saturating_sub(began.elapsed()), Scope::Members)
+                .await;
             Ok(Joined { num })
         }
     }
@@ -163,16 +188,30 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
 pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
     let members = agent.members().await?;
     let counters = agent.counters().await?;
-    let (health, is_encrypted) = agent.with(|driver| (driver.node().health_score(), driver.keyring.is_some())).await?;
+    let (health, is_encrypted) = agent
+        .with(|driver| (driver.node().health_score(), driver.keyring.is_some()))
+        .await?;
 
     let me = members.iter().find(|member| member.address == agent.address());
     let name = me.map(|me| me.name.clone()).unwrap_or_default();
-    let count = |state| members.iter().filter(|member| member.state == state).count().to_string();
-    let section =
-        |rows: &[(&str, String)]| rows.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
+    let count = |state| {
+        members
+            .iter()
+            .filter(|member| member.state == state)
+            .count()
+            .to_string()
+    };
+    let section = |rows: &[(&str, String)]| {
+        rows.iter()
+            .map(|(key, value)| ((*key).to_owned(), value.clone()))
+            .collect()
+    };
 
     Ok(Stats::from([
-        ("agent", section(&[("name", name), ("address", agent.address().to_string())])),
+        (
+            "agent",
+            section(&[("name", name), ("address", agent.address().to_string())]),
+        ),
         ("runtime", section(&[("version", env!("CARGO_PKG_VERSION").to_owned())])),
         (
             "serf",
@@ -187,7 +226,11 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
         ("tags", me.map(|me| me.tags.clone()).unwrap_or_default()),
         (
             "counters",
-            counters.iter().filter(|(_, count)| **count > 0).map(|(k, v)| ((*k).to_owned(), v.to_string())).collect(),
+            counters
+                .iter()
+                .filter(|(_, count)| **count > 0)
+                .map(|(k, v)| ((*k).to_owned(), v.to_string()))
+                .collect(),
         ),
     ]))
 }
@@ -218,7 +261,12 @@ mod tests {
 
     #[test]
     fn the_former_address_of_a_live_name_is_not_listed() {
-        let members = [("a", 1, State::Dead), ("a", 2, State::Alive), ("a", 3, State::Left), ("b", 4, State::Dead)];
+        let members = [
+            ("a", 1, State::Dead),
+            ("a", 2, State::Alive),
+            ("a", 3, State::Left),
+            ("b", 4, State::Dead),
+        ];
         let members = members.map(|(name, port, state)| crate::Member {
             name: name.to_owned(),
             address: ([10, 0, 0, 1], port).into(),
@@ -227,6 +275,11 @@ mod tests {
             rtt: None,
         });
 
-        assert!(without_former(members.into()).iter().map(|member| member.address.port()).eq([2, 4]));
+        assert!(
+            without_former(members.into())
+                .iter()
+                .map(|member| member.address.port())
+                .eq([2, 4])
+        );
     }
 }

@@ -135,12 +135,20 @@ impl Connection {
 
         match request {
             Request::Handshake(handshake) => {
-                let result = if handshake.version == 1 { Ok(()) } else { Err("this agent speaks version 1") };
+                let result = if handshake.version == 1 {
+                    Ok(())
+                } else {
+                    Err("this agent speaks version 1")
+                };
                 self.is_greeted |= result.is_ok();
                 self.write(&confirm(seq, result)).await
             }
             Request::Auth(auth) => {
-                self.is_trusted |= self.access.token.as_ref().is_some_and(|token| is_same(token, &auth.auth_key));
+                self.is_trusted |= self
+                    .access
+                    .token
+                    .as_ref()
+                    .is_some_and(|token| is_same(token, &auth.auth_key));
                 if self.is_trusted {
                     return self.write(&head(seq, "")).await;
                 }
@@ -162,7 +170,11 @@ impl Connection {
                 let log = self.access.log.as_ref().map(|log| log.monitor(&monitor.log_level));
                 self.subscriptions.start_monitor(&self.agent, seq, log);
                 let log = "this program does not share its log".to_owned();
-                let notice = self.access.log.is_none().then(|| message(seq, "", &Record::Log { log }));
+                let notice = self
+                    .access
+                    .log
+                    .is_none()
+                    .then(|| message(seq, "", &Record::Log { log }));
                 [head(seq, ""), notice.unwrap_or_default()].concat()
             }
             Request::Stop(stop) => {
@@ -173,7 +185,12 @@ impl Connection {
                 head(seq, &format!("{QUERIES_MAX} queries are open: wait for the end of one"))
             }
             request => {
-                self.pending = Some(Box::pin(execute(self.agent.clone(), seq, request, Arc::clone(&self.access))));
+                self.pending = Some(Box::pin(execute(
+                    self.agent.clone(),
+                    seq,
+                    request,
+                    Arc::clone(&self.access),
+                )));
                 return Ok(());
             }
         };
@@ -218,9 +235,12 @@ async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) 
             Ok(started) => return (head(seq, ""), Some(started)),
             Err(error) => head(seq, &error.to_string()),
         },
-        Request::Event(event) => {
-            confirm(seq, agent.offer_event(&event.name, event.payload.unwrap_or_default(), event.coalesce).await)
-        }
+        Request::Event(event) => confirm(
+            seq,
+            agent
+                .offer_event(&event.name, event.payload.unwrap_or_default(), event.coalesce)
+                .await,
+        ),
         Request::Respond(reply) => confirm(seq, agent.answer(reply.id, reply.payload.unwrap_or_default()).await),
         Request::Members(filter) => answer(seq, commands::members(&agent, filter).await),
         Request::Tags(change) => confirm(seq, commands::change_tags(&agent, change).await),
@@ -287,7 +307,9 @@ impl Input {
 
 /// Waits for the pending request, or for ever if there is none. Nothing is lost if the wait is cancelled.
 async fn finish(pending: &mut Option<Pending>) -> Outcome {
-    let Some(request) = pending else { return std::future::pending().await };
+    let Some(request) = pending else {
+        return std::future::pending().await;
+    };
     let outcome = request.await;
     *pending = None;
     outcome

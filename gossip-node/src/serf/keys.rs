@@ -22,9 +22,11 @@ pub(super) async fn list(agent: &Agent, seq: u64, may_manage: bool) -> Vec<u8> {
 pub(super) async fn change(agent: &Agent, seq: u64, may_manage: bool, action: Action, request: KeyRequest) -> Vec<u8> {
     let change = async move {
         if !may_manage {
-            return Err("changing keys needs authentication: give the agent rpc_auth or --token, or let all local \
+            return Err(
+                "changing keys needs authentication: give the agent rpc_auth or --token, or let all local \
                         users do it with --serf-keys true"
-                .into());
+                    .into(),
+            );
         }
         Ok(cluster::change(agent, action, &secret::decode(&request.key)?).await?)
     };
@@ -46,8 +48,16 @@ fn summary(Report { failures, members, is_applied, .. }: &Report) -> String {
     }
 
     let names: Vec<_> = failures.iter().take(NAMES_MAX).map(|(name, _)| name.as_str()).collect();
-    let state = if *is_applied { "the others have the change, so repeat it" } else { "no key was changed" };
-    format!("{}/{members} nodes reported failure ({}); {state}", failures.len(), names.join(", "))
+    let state = if *is_applied {
+        "the others have the change, so repeat it"
+    } else {
+        "no key was changed"
+    };
+    format!(
+        "{}/{members} nodes reported failure ({}); {state}",
+        failures.len(),
+        names.join(", ")
+    )
 }
 
 /// Converts a report into the body of the response.

@@ -31,7 +31,9 @@ impl Log {
         if lines.kept.len() == LINES_MAX {
             lines.kept.pop_front();
         }
-        lines.kept.push_back(line[..line.floor_char_boundary(LINE_MAX)].trim_end().to_owned());
+        lines
+            .kept
+            .push_back(line[..line.floor_char_boundary(LINE_MAX)].trim_end().to_owned());
         lines.count.send_modify(|count| *count += 1);
     }
 
@@ -42,7 +44,12 @@ impl Log {
         let next = *lines.count.borrow() - lines.kept.len() as u64;
         // A prefix is enough, because Serf's name for the level ERROR is ERR.
         let least = LEVELS.iter().position(|name| name.starts_with(&level)).unwrap_or(0);
-        Monitor { log: self.clone(), count: lines.count.subscribe(), next, least }
+        Monitor {
+            log: self.clone(),
+            count: lines.count.subscribe(),
+            next,
+            least,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Lines> {
@@ -71,9 +78,18 @@ impl Monitor {
         let new = (count - std::mem::replace(&mut self.next, count)) as usize;
         let missed = new.saturating_sub(lines.kept.len());
 
-        let level = |line: &str| line.split(' ').find_map(|word| LEVELS.iter().position(|name| *name == word));
+        let level = |line: &str| {
+            line.split(' ')
+                .find_map(|word| LEVELS.iter().position(|name| *name == word))
+        };
         let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(new));
-        let wanted = wanted.filter(|line| level(line).is_none_or(|level| level >= self.least)).cloned();
-        (missed > 0).then(|| format!("{missed} lines of the log are missing here")).into_iter().chain(wanted).collect()
+        let wanted = wanted
+            .filter(|line| level(line).is_none_or(|level| level >= self.least))
+            .cloned();
+        (missed > 0)
+            .then(|| format!("{missed} lines of the log are missing here"))
+            .into_iter()
+            .chain(wanted)
+            .collect()
     }
 }

@@ -256,7 +256,11 @@ pub(super) enum Record {
         payload: Bytes,
     },
     #[serde(rename_all = "PascalCase")]
-    Answer { r#type: &'static str, from: String, payload: Bytes },
+    Answer {
+        r#type: &'static str,
+        from: String,
+        payload: Bytes,
+    },
     #[serde(rename_all = "PascalCase")]
     Log { log: String },
 }

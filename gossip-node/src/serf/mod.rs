@@ -83,7 +83,15 @@ pub struct Access {
 /// # Errors
 /// [`Error::Config`] if the address cannot be used, or if other machines reach it and there is no token.
 pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> Result<Server, Error> {
-    serve_with(agent, address, Access { token: token.map(str::to_owned), ..Access::default() }).await
+    serve_with(
+        agent,
+        address,
+        Access {
+            token: token.map(str::to_owned),
+            ..Access::default()
+        },
+    )
+    .await
 }
 
 /// Serves the RPC like [`serve`], with more control over what clients may do.
@@ -97,10 +105,16 @@ pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> R
         return Err(Error::config("token", "it is empty: set one that nobody can guess"));
     }
     if token.is_none() && !address.ip().is_loopback() {
-        return Err(wrong(format!("other machines reach {address}: set a token, or listen at 127.0.0.1")));
+        return Err(wrong(format!(
+            "other machines reach {address}: set a token, or listen at 127.0.0.1"
+        )));
     }
 
-    let failed = |error| wrong(format!("cannot listen at {address}: {error}. Another agent may run there"));
+    let failed = |error| {
+        wrong(format!(
+            "cannot listen at {address}: {error}. Another agent may run there"
+        ))
+    };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
 

@@ -47,8 +47,14 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
     };
 
     let is_ping = query.name == PING;
-    let wanted = if request.request_ack { Wanted::ReceiptsToo } else { Wanted::Answers };
-    let answers = agent.ask(query, is_filtered.then(|| Arc::new(filter) as _), wanted).await?;
+    let wanted = if request.request_ack {
+        Wanted::ReceiptsToo
+    } else {
+        Wanted::Answers
+    };
+    let answers = agent
+        .ask(query, is_filtered.then(|| Arc::new(filter) as _), wanted)
+        .await?;
     Ok(Started { seq, answers, is_ping })
 }
 

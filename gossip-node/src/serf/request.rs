@@ -68,9 +68,15 @@ pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usi
             if bytes.len() < max {
                 return Ok(None);
             }
-            Err(Malformed { seq, reason: format!("the request has more than {max} bytes") })
+            Err(Malformed {
+                seq,
+                reason: format!("the request has more than {max} bytes"),
+            })
         }
-        Err(error) => Err(Malformed { seq, reason: format!("the request cannot be read: {error}") }),
+        Err(error) => Err(Malformed {
+            seq,
+            reason: format!("the request cannot be read: {error}"),
+        }),
     }
 }
 
@@ -115,11 +121,18 @@ fn value<T: for<'de> Deserialize<'de>>(rest: &mut &[u8]) -> Result<T, DecodeErro
 /// without its last byte it is incomplete. Returns true if `bytes` begin with a request.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) -> bool {
-    let Ok(Some((seq, request, len))) = read(bytes, REQUEST_MAX) else { return false };
+    let Ok(Some((seq, request, len))) = read(bytes, REQUEST_MAX) else {
+        return false;
+    };
 
-    let (again, same, _) = read(&bytes[..len], REQUEST_MAX).unwrap().expect("the bytes behind it do not matter");
+    let (again, same, _) = read(&bytes[..len], REQUEST_MAX)
+        .unwrap()
+        .expect("the bytes behind it do not matter");
     assert_eq!((again, format!("{same:?}")), (seq, format!("{request:?}")));
-    assert!(matches!(read(&bytes[..len - 1], REQUEST_MAX), Ok(None)), "{bytes:?} needs its last byte");
+    assert!(
+        matches!(read(&bytes[..len - 1], REQUEST_MAX), Ok(None)),
+        "{bytes:?} needs its last byte"
+    );
     true
 }
 
@@ -144,7 +157,11 @@ mod tests {
             command: &'a str,
             seq: u64,
         }
-        [to_vec_named(&Head { command, seq: 7 }).unwrap(), to_vec_named(contents).unwrap()].concat()
+        [
+            to_vec_named(&Head { command, seq: 7 }).unwrap(),
+            to_vec_named(contents).unwrap(),
+        ]
+        .concat()
     }
 
     fn map<T>(key: &str, value: T) -> BTreeMap<&str, T> {
@@ -168,15 +185,22 @@ mod tests {
     fn a_request_is_read_when_its_last_byte_is_there() {
         for bytes in requests() {
             for len in 0..bytes.len() {
-                assert!(matches!(read(&bytes[..len]), Ok(None)), "cut off after {len} of {bytes:?}");
+                assert!(
+                    matches!(read(&bytes[..len]), Ok(None)),
+                    "cut off after {len} of {bytes:?}"
+                );
             }
             let (seq, _, len) = read(&[&bytes[..], b"next"].concat()).unwrap().unwrap();
             assert_eq!((seq, len), (7, bytes.len()));
         }
 
-        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[2]) else { panic!("an event") };
+        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[2]) else {
+            panic!("an event")
+        };
         assert_eq!(event.payload.unwrap(), "text", "clients in Python send text");
-        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[3]) else { panic!("an event") };
+        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[3]) else {
+            panic!("an event")
+        };
         assert_eq!(event.payload, None);
     }
 
@@ -190,7 +214,11 @@ mod tests {
             (request("dance", &()), 7, "there is no command \"dance\""),
             (request("event", &"text"), 7, "cannot be read"),
             ([&level[..level.len() - 1], &nested].concat(), 7, "depth"),
-            (request("event", &map("Payload", "a".repeat(REQUEST_MAX))), 7, "more than 16384 bytes"),
+            (
+                request("event", &map("Payload", "a".repeat(REQUEST_MAX))),
+                7,
+                "more than 16384 bytes",
+            ),
             (b"GET / HTTP/1.1\r\n".to_vec(), 0, "cannot be read"),
             (vec![0xc1], 0, "cannot be read"),
         ] {
@@ -213,7 +241,9 @@ mod tests {
     fn any_bytes_have_one_meaning() {
         let mut state = 1_u64;
         let mut random = |bound: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             (state >> 33) as usize % bound
         };
 
@@ -231,7 +261,11 @@ mod tests {
                 match random(3) {
                     0 => bytes.insert(at, random(256) as u8),
                     1 => bytes.truncate(at.max(1)),
-                    _ => bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte = random(256) as u8),
+                    _ => bytes
+                        .iter_mut()
+                        .skip(at)
+                        .take(1)
+                        .for_each(|byte| *byte = random(256) as u8),
                 }
             }
 

@@ -5,8 +5,16 @@ use super::messages::{Member, Record};
 use crate::{Change, Event, EventKind, Stamp};
 
 /// The kinds of event that a client can ask for.
-const KINDS: [&str; 8] =
-    ["*", "user", "query", "member-join", "member-update", "member-failed", "member-leave", "member-reap"];
+const KINDS: [&str; 8] = [
+    "*",
+    "user",
+    "query",
+    "member-join",
+    "member-update",
+    "member-failed",
+    "member-leave",
+    "member-reap",
+];
 
 /// The events that a client wants, as pairs of a kind and an optional name of a user event or query.
 #[derive(Debug)]
@@ -24,7 +32,10 @@ impl Filter {
             if KINDS.contains(&kind) {
                 Ok((kind.to_owned(), name))
             } else {
-                Err(format!("there is no kind of event {part:?}: use {}, user:NAME or query:NAME", KINDS.join(", ")))
+                Err(format!(
+                    "there is no kind of event {part:?}: use {}, user:NAME or query:NAME",
+                    KINDS.join(", ")
+                ))
             }
         };
 
@@ -58,7 +69,10 @@ pub(super) fn record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Optio
                 Change::Forgotten => ("member-reap", "none"),
                 Change::Restarted | Change::Tags => ("member-update", "alive"),
             };
-            Record::Members { event, members: [Member::new(who, address, tags, status)] }
+            Record::Members {
+                event,
+                members: [Member::new(who, address, tags, status)],
+            }
         }
         EventKind::Event { name, payload } => Record::User { event: "user", time, name, payload, coalesce },
         EventKind::Query { name, payload, .. } => Record::Query { event: "query", id, time, name, payload },
@@ -84,8 +98,16 @@ mod tests {
         let address = "127.0.0.1:7400".parse().unwrap();
         let records = [
             line(EventKind::Event { name: "deploy".to_owned(), payload: "v2".into() }),
-            line(EventKind::Query { name: "load".to_owned(), payload: "".into(), ends_at: 0 }),
-            line(EventKind::Member { change: Change::Dead, address, tags: crate::Tags::new() }),
+            line(EventKind::Query {
+                name: "load".to_owned(),
+                payload: "".into(),
+                ends_at: 0,
+            }),
+            line(EventKind::Member {
+                change: Change::Dead,
+                address,
+                tags: crate::Tags::new(),
+            }),
         ];
 
         for (kinds, wanted) in [
@@ -98,11 +120,18 @@ mod tests {
             ("member-join", [false, false, false]),
         ] {
             let filter = Filter::read(kinds).unwrap();
-            assert_eq!(records.each_ref().map(|record| filter.matches(record)), wanted, "{kinds}");
+            assert_eq!(
+                records.each_ref().map(|record| filter.matches(record)),
+                wanted,
+                "{kinds}"
+            );
         }
 
         for kinds in ["member", "user,deploy", "member-join:n1"] {
-            assert!(Filter::read(kinds).unwrap_err().contains("there is no kind of event"), "{kinds}");
+            assert!(
+                Filter::read(kinds).unwrap_err().contains("there is no kind of event"),
+                "{kinds}"
+            );
         }
     }
 }

@@ -81,7 +81,9 @@ impl Subscriptions {
     /// Waits for history entries or log lines, and returns the encoded records for those that are available. The result
     /// may be empty. Returns `None` when the agent has stopped. Nothing is lost if the wait is cancelled.
     pub(super) async fn next(&mut self) -> Option<Vec<u8>> {
-        let Some(events) = &mut self.events else { return std::future::pending().await };
+        let Some(events) = &mut self.events else {
+            return std::future::pending().await;
+        };
         let flush_after = self.coalescer.flush_after(Wall::System.now_ms());
 
         let first = tokio::select! {
@@ -96,7 +98,9 @@ impl Subscriptions {
         };
 
         // Without an entry, either a burst has ended or the agent has stopped. Held events are sent in both cases.
-        let Some(first) = first else { return flush_after.map(|_| self.flush()) };
+        let Some(first) = first else {
+            return flush_after.map(|_| self.flush());
+        };
         let mut bytes = Vec::new();
         let stamp = events.stamp();
         self.on_entry(&mut bytes, first, stamp);
@@ -124,7 +128,10 @@ impl Subscriptions {
 
     fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event, stamp: Stamp) {
         let at = event.at;
-        self.coalescer.advance(at).iter().for_each(|record| self.write(bytes, record));
+        self.coalescer
+            .advance(at)
+            .iter()
+            .for_each(|record| self.write(bytes, record));
 
         let Some(record) = record(event, stamp) else { return };
         match &record {
@@ -135,13 +142,20 @@ impl Subscriptions {
 
     fn flush(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.coalescer.flush().iter().for_each(|record| self.write(&mut bytes, record));
+        self.coalescer
+            .flush()
+            .iter()
+            .for_each(|record| self.write(&mut bytes, record));
         bytes
     }
 
     /// Appends a record once for each subscription that wants it.
     fn write(&self, bytes: &mut Vec<u8>, record: &Record) {
-        let streams = self.streams.iter().filter(|(_, filter)| filter.matches(record)).map(|(&seq, _)| seq);
+        let streams = self
+            .streams
+            .iter()
+            .filter(|(_, filter)| filter.matches(record))
+            .map(|(&seq, _)| seq);
         for seq in streams.chain(self.monitor.filter(|_| matches!(record, Record::Log { .. }))) {
             append(bytes, seq, record);
         }

@@ -26,7 +26,12 @@ pub(super) struct Custom {
 
 impl Custom {
     pub(super) fn new(transport: Box<dyn Transport>) -> Self {
-        Self { transport, buffer: vec![0; DATAGRAM_MAX], received: None, resumes: None }
+        Self {
+            transport,
+            buffer: vec![0; DATAGRAM_MAX],
+            received: None,
+            resumes: None,
+        }
     }
 
     /// Waits for a datagram, and keeps it in the buffer until `receive` takes it.

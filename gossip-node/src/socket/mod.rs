@@ -54,21 +54,35 @@ pub(crate) struct Traffic {
 
 impl Socket {
     pub(crate) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
-        Ok(Self { link: Link::Udp(Udp::bind(address, source)?), traffic: Traffic::default() })
+        Ok(Self {
+            link: Link::Udp(Udp::bind(address, source)?),
+            traffic: Traffic::default(),
+        })
     }
 
     pub(crate) fn custom(transport: Box<dyn Transport>) -> Self {
-        Self { link: Link::Custom(Custom::new(transport)), traffic: Traffic::default() }
+        Self {
+            link: Link::Custom(Custom::new(transport)),
+            traffic: Traffic::default(),
+        }
     }
 
     /// Returns the address to which the UDP socket is bound, or `None` for an application's transport.
     pub(crate) fn bound(&self) -> Option<SocketAddr> {
-        if let Link::Udp(udp) = &self.link { Some(udp.address) } else { None }
+        if let Link::Udp(udp) = &self.link {
+            Some(udp.address)
+        } else {
+            None
+        }
     }
 
     /// Returns the size of the receive buffer that the kernel granted, in bytes. It includes the kernel's own overhead.
     pub(crate) fn receive_buffer(&self) -> u64 {
-        if let Link::Udp(udp) = &self.link { udp.receive_buffer() } else { 0 }
+        if let Link::Udp(udp) = &self.link {
+            udp.receive_buffer()
+        } else {
+            0
+        }
     }
 
     /// Waits until a datagram may be available. Only an application's transport can return an error.
@@ -127,8 +141,16 @@ mod tests {
         }
 
         // An IPv4 socket cannot send to an IPv6 address.
-        one.send(Route::Advertised, "[::1]:1".parse().unwrap(), &[0]).unwrap_err();
-        assert_eq!((one.traffic.datagrams_sent, one.traffic.bytes_sent, one.traffic.send_errors), (3, 6, 1));
+        one.send(Route::Advertised, "[::1]:1".parse().unwrap(), &[0])
+            .unwrap_err();
+        assert_eq!(
+            (
+                one.traffic.datagrams_sent,
+                one.traffic.bytes_sent,
+                one.traffic.send_errors
+            ),
+            (3, 6, 1)
+        );
         assert_eq!((two.traffic.datagrams_received, two.traffic.bytes_received), (3, 6));
     }
 }

@@ -6,8 +6,15 @@ use std::net::SocketAddr;
 /// Returns the number of datagrams that the kernel dropped because the receive buffer of the socket at `bound` was
 /// full. Returns 0 if the kernel's table of sockets cannot be read or does not list the socket.
 pub fn receive_buffer_overflows(bound: SocketAddr) -> u64 {
-    let table = if bound.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
-    std::fs::read_to_string(table).ok().and_then(|table| drops(&table, bound)).unwrap_or(0)
+    let table = if bound.is_ipv4() {
+        "/proc/self/net/udp"
+    } else {
+        "/proc/self/net/udp6"
+    };
+    std::fs::read_to_string(table)
+        .ok()
+        .and_then(|table| drops(&table, bound))
+        .unwrap_or(0)
 }
 
 /// Returns the number of drops, which is the last column of the line for `local` in the kernel's table of UDP sockets.
@@ -17,12 +24,19 @@ fn drops(table: &str, local: SocketAddr) -> Option<u64> {
         SocketAddr::V4(addr) => format!("{:08X}", u32::from_ne_bytes(addr.ip().octets())),
         SocketAddr::V6(addr) => {
             let words = addr.ip().octets();
-            words.as_chunks().0.iter().map(|word| format!("{:08X}", u32::from_ne_bytes(*word))).collect()
+            words
+                .as_chunks()
+                .0
+                .iter()
+                .map(|word| format!("{:08X}", u32::from_ne_bytes(*word)))
+                .collect()
         }
     };
     let key = format!("{address}:{:04X}", local.port());
 
-    let line = table.lines().find(|line| line.split_whitespace().nth(1) == Some(key.as_str()))?;
+    let line = table
+        .lines()
+        .find(|line| line.split_whitespace().nth(1) == Some(key.as_str()))?;
     line.split_whitespace().last()?.parse().ok()
 }
 
@@ -34,9 +48,15 @@ mod tests {
     #[tokio::test]
     async fn the_kernels_table_knows_the_socket() {
         for any in ["127.0.0.1:0", "[::1]:0"] {
-            let Ok(socket) = Socket::bind(any.parse().unwrap(), None) else { continue };
+            let Ok(socket) = Socket::bind(any.parse().unwrap(), None) else {
+                continue;
+            };
             let local = socket.bound().unwrap();
-            let table = if local.is_ipv4() { "/proc/self/net/udp" } else { "/proc/self/net/udp6" };
+            let table = if local.is_ipv4() {
+                "/proc/self/net/udp"
+            } else {
+                "/proc/self/net/udp6"
+            };
             let table = std::fs::read_to_string(table).unwrap();
 
             assert_eq!(drops(&table, local), Some(0));

@@ -48,11 +48,18 @@ impl Udp {
         let socket = Watched::from_std(socket)?;
 
         let source = source.filter(|_| ip.is_unspecified() && cfg!(target_os = "linux"));
-        Ok(Self { socket, address, second: None, source: source.map(|source| packet_info(in_family_of(ip, source))) })
+        Ok(Self {
+            socket,
+            address,
+            second: None,
+            source: source.map(|source| packet_info(in_family_of(ip, source))),
+        })
     }
 
     pub(super) fn receive_buffer(&self) -> u64 {
-        SockRef::from(&self.socket).recv_buffer_size().map_or(0, |bytes| bytes as u64)
+        SockRef::from(&self.socket)
+            .recv_buffer_size()
+            .map_or(0, |bytes| bytes as u64)
     }
 
     pub(super) async fn readable(&self) {
@@ -83,7 +90,10 @@ impl Udp {
             // waiting, so the readiness is kept.
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => None,
             // This clears the readiness, so that a lasting error causes no busy loop.
-            Err(_) => self.socket.try_io(Interest::READABLE, || Err(io::ErrorKind::WouldBlock.into())).ok(),
+            Err(_) => self
+                .socket
+                .try_io(Interest::READABLE, || Err(io::ErrorKind::WouldBlock.into()))
+                .ok(),
         }
     }
 
@@ -102,8 +112,13 @@ impl Udp {
 
         let to = to.into();
         let buffers = [IoSlice::new(bytes)];
-        let Some(source) = &self.source else { return socket.send_to(bytes, &to) };
-        socket.sendmsg(&MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source), 0)
+        let Some(source) = &self.source else {
+            return socket.send_to(bytes, &to);
+        };
+        socket.sendmsg(
+            &MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source),
+            0,
+        )
     }
 }
 

@@ -76,18 +76,36 @@ impl Fetch {
     pub(super) fn new(offer: Offer, base: u64, due: Instant) -> Self {
         let (log, early) = Default::default();
         let (next, gap, newest, open) = Default::default();
-        Self { offer, next, due, failures: 0, base, position: base, gap, newest, log, open, early }
+        Self {
+            offer,
+            next,
+            due,
+            failures: 0,
+            base,
+            position: base,
+            gap,
+            newest,
+            log,
+            open,
+            early,
+        }
     }
 
     /// Returns the request for the records that are still missing.
     pub(super) const fn want(&self) -> Message {
-        Message::Want { owner: self.offer.head.owner, after: (self.offer.head.epoch, self.position) }
+        Message::Want {
+            owner: self.offer.head.owner,
+            after: (self.offer.head.epoch, self.position),
+        }
     }
 
     /// Estimates the number of datagrams in the response to the next request, from 1 to `BURST`.
     pub(super) fn weight(&self) -> usize {
         let Head { version, size, .. } = self.offer.head;
-        (version.saturating_sub(self.position) / 4).min(u64::from(size) / 1024).min(BURST as u64 - 1) as usize + 1
+        (version.saturating_sub(self.position) / 4)
+            .min(u64::from(size) / 1024)
+            .min(BURST as u64 - 1) as usize
+            + 1
     }
 
     /// Returns true if this segment would complete the transfer.
@@ -131,7 +149,10 @@ impl Fetch {
 
     fn append(&mut self, Segment { head, to, records, .. }: Segment) {
         let position = std::mem::replace(&mut self.position, to);
-        self.newest = self.newest.filter(|newest| newest.version > head.version).or(Some(head));
+        self.newest = self
+            .newest
+            .filter(|newest| newest.version > head.version)
+            .or(Some(head));
 
         for (version, record) in records.into_iter().filter(|&(version, _)| version > position) {
             match record {
@@ -145,7 +166,12 @@ impl Fetch {
                 }
                 Record::Set(key, bytes) => {
                     self.close();
-                    self.open = Some(Open { key, first: version, last: version, value: bytes.into() });
+                    self.open = Some(Open {
+                        key,
+                        first: version,
+                        last: version,
+                        value: bytes.into(),
+                    });
                 }
                 Record::Delete(key) => {
                     self.close();
@@ -158,7 +184,13 @@ impl Fetch {
     /// Moves the open value, if there is one, into the log.
     fn close(&mut self) {
         if let Some(Open { key, first, value, .. }) = self.open.take() {
-            self.log.put(key, Entry { version: first, value: Some(value.into_boxed_slice().into()) });
+            self.log.put(
+                key,
+                Entry {
+                    version: first,
+                    value: Some(value.into_boxed_slice().into()),
+                },
+            );
         }
     }
 

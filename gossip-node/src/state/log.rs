@@ -77,11 +77,17 @@ impl Log {
         if let Some(old) = Arc::make_mut(&mut self.entries).remove(&key) {
             Arc::make_mut(&mut self.order).remove(&old.version);
             let usage = self.usage_of(&old);
-            *usage = Usage { keys: usage.keys - 1, bytes: usage.bytes - len(&key, &old) };
+            *usage = Usage {
+                keys: usage.keys - 1,
+                bytes: usage.bytes - len(&key, &old),
+            };
         }
 
         let usage = self.usage_of(&entry);
-        *usage = Usage { keys: usage.keys + 1, bytes: usage.bytes + len(&key, &entry) };
+        *usage = Usage {
+            keys: usage.keys + 1,
+            bytes: usage.bytes + len(&key, &entry),
+        };
 
         let last = last_version(&key, &entry);
         Arc::make_mut(&mut self.order).insert(entry.version, Arc::clone(&key));
@@ -90,18 +96,31 @@ impl Log {
     }
 
     fn usage_of(&mut self, entry: &Entry) -> &mut Usage {
-        if entry.value.is_some() { &mut self.live } else { &mut self.deleted }
+        if entry.value.is_some() {
+            &mut self.live
+        } else {
+            &mut self.deleted
+        }
     }
 
     /// Returns the entries in the order of their versions.
     pub(super) fn into_entries(self) -> impl Iterator<Item = (Arc<str>, Entry)> {
         let mut entries = Arc::unwrap_or_clone(self.entries);
-        Arc::unwrap_or_clone(self.order).into_values().filter_map(move |key| entries.remove_entry(&key))
+        Arc::unwrap_or_clone(self.order)
+            .into_values()
+            .filter_map(move |key| entries.remove_entry(&key))
     }
 
     /// Returns the segment that begins after the version `from`, with as many records as fit into `room` bytes.
     pub(super) fn segment(&self, head: Head, from: u64, room: usize) -> Segment {
-        let mut segment = Segment { head, from, to: head.version, records: Vec::new(), is_news: false, is_last: false };
+        let mut segment = Segment {
+            head,
+            from,
+            to: head.version,
+            records: Vec::new(),
+            is_news: false,
+            is_last: false,
+        };
         // The number of records is a varint, which may grow by two bytes.
         let mut used = Message::Segment(segment.clone()).to_bytes().len() + 2;
 
@@ -122,7 +141,11 @@ impl Log {
     /// Returns the records whose version is above `from`, in order and each with its version.
     fn records_after(&self, from: u64) -> impl Iterator<Item = (u64, Record)> + '_ {
         // The last entry that begins at or before `from` may have further records after it.
-        let first = self.order.range(..=from).next_back().map_or(from, |(&version, _)| version);
+        let first = self
+            .order
+            .range(..=from)
+            .next_back()
+            .map_or(from, |(&version, _)| version);
         self.order.range(first..).flat_map(move |(_, key)| {
             let entry = &self.entries[key];
             let versions = entry.version.max(from + 1)..=last_version(key, entry);
@@ -142,8 +165,14 @@ fn last_version(key: &str, entry: &Entry) -> u64 {
 /// Returns the record of an entry that has this number, counted from 0. The first record also carries the key, and so
 /// holds less of the value.
 fn record(key: &Arc<str>, entry: &Entry, number: usize) -> Record {
-    let Some(value) = &entry.value else { return Record::Delete(Arc::clone(key)) };
+    let Some(value) = &entry.value else {
+        return Record::Delete(Arc::clone(key));
+    };
     let offset = |number: usize| (number * CHUNK_LEN).saturating_sub(key.len()).min(value.len());
     let chunk = value.slice(offset(number)..offset(number + 1));
-    if number == 0 { Record::Set(Arc::clone(key), chunk) } else { Record::More(chunk) }
+    if number == 0 {
+        Record::Set(Arc::clone(key), chunk)
+    } else {
+        Record::More(chunk)
+    }
 }

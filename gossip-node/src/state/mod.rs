@@ -105,7 +105,10 @@ impl Snapshot {
     /// Returns the keys that begin with `prefix`, with their values. Deleted keys are left out.
     fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Bytes)> {
         let range = (Bound::Included(prefix), Bound::Unbounded);
-        let entries = self.entries.iter().flat_map(move |entries| entries.range::<str, _>(range));
+        let entries = self
+            .entries
+            .iter()
+            .flat_map(move |entries| entries.range::<str, _>(range));
         let chosen = entries.take_while(move |(key, _)| key.starts_with(prefix));
         chosen.filter_map(|(key, entry)| Some((&**key, entry.value.as_ref()?)))
     }
@@ -133,20 +136,33 @@ impl Replication {
             keeps_departed: config.keep_departed_state,
         };
         if limits.own > OWN_MAX {
-            return Err(Error::config("state_max", format!("all members store this state: at most {OWN_MAX} bytes")));
+            return Err(Error::config(
+                "state_max",
+                format!("all members store this state: at most {OWN_MAX} bytes"),
+            ));
         }
 
         let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
-        Ok(Self { replicator, watchers: Watchers::default(), name_waits: NameWaits::default(), refused: 0 })
+        Ok(Self {
+            replicator,
+            watchers: Watchers::default(),
+            name_waits: NameWaits::default(),
+            refused: 0,
+        })
     }
 
     /// Merges the initial state from the configuration with the one from the program, and checks it against the limits.
     /// The program's value wins if both set a key.
     pub(crate) fn check_initial(&self, config: &Config, of_program: Changes) -> Result<Changes, Error> {
-        let configured = config.initial_state.iter().map(|(key, value)| (key.clone(), Some(value.clone().into())));
+        let configured = config
+            .initial_state
+            .iter()
+            .map(|(key, value)| (key.clone(), Some(value.clone().into())));
         let changes: Changes = configured.chain(of_program).collect();
         let checked = self.replicator.check_first(changes.clone());
-        checked.map(|()| changes).map_err(|error| Error::config("initial_state", error.to_string()))
+        checked
+            .map(|()| changes)
+            .map_err(|error| Error::config("initial_state", error.to_string()))
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 4] {
@@ -182,7 +198,9 @@ impl Agent {
         changes: impl IntoIterator<Item = (impl Into<String>, Option<impl AsRef<[u8]>>)>,
     ) -> Result<usize, Error> {
         let copy = |value: &[u8]| Bytes::copy_from_slice(value);
-        let changes = changes.into_iter().map(|(key, value)| (key.into(), value.map(|value| copy(value.as_ref()))));
+        let changes = changes
+            .into_iter()
+            .map(|(key, value)| (key.into(), value.map(|value| copy(value.as_ref()))));
         let changes = changes.collect();
 
         self.with(move |driver| driver.change_state(changes)).await?
@@ -230,7 +248,13 @@ impl Agent {
                 let who = who.clone();
                 let key = key.into();
                 let value = value.clone();
-                list.entries.push(StateEntry { who, address: *address, key, value, departed: *departed });
+                list.entries.push(StateEntry {
+                    who,
+                    address: *address,
+                    key,
+                    value,
+                    departed: *departed,
+                });
             }
         }
 
@@ -240,7 +264,9 @@ impl Agent {
     async fn snapshots(&self, member: Option<&str>) -> Result<Vec<Snapshot>, Error> {
         let member = member.map(str::to_owned);
         let read = move |driver: &mut Driver| {
-            let Some(member) = member else { return Ok(driver.snapshots().collect()) };
+            let Some(member) = member else {
+                return Ok(driver.snapshots().collect());
+            };
             let owner = if driver.config.keep_departed_state {
                 driver.find(&member, true)?
             } else {
@@ -255,7 +281,10 @@ impl Agent {
 
 impl Driver {
     fn snapshots(&self) -> impl Iterator<Item = Snapshot> {
-        self.state.replicator.owners().filter_map(|owner| self.snapshot_of(owner))
+        self.state
+            .replicator
+            .owners()
+            .filter_map(|owner| self.snapshot_of(owner))
     }
 
     /// Returns a member's state as readers see it, or `None` if there is none or it is still hidden.
@@ -266,7 +295,12 @@ impl Driver {
         }
 
         let departed = self.node.member(&address).is_some_and(|owner| !owner.state.is_live());
-        Some(Snapshot { who: self.who(address), address, departed, entries: entries.cloned() })
+        Some(Snapshot {
+            who: self.who(address),
+            address,
+            departed,
+            entries: entries.cloned(),
+        })
     }
 
     /// Returns true if this agent holds a member's state, but does not know yet who wrote it.
@@ -307,21 +341,35 @@ impl Driver {
     fn state_lag(&mut self) -> Vec<StateLag> {
         let now = self.now();
         let lags = self.state.replicator.lags(&self.node);
-        let mut lags: Vec<_> =
-            lags.map(|(address, since)| StateLag { who: self.who(address), address, lag: now.since(since) }).collect();
+        let mut lags: Vec<_> = lags
+            .map(|(address, since)| StateLag {
+                who: self.who(address),
+                address,
+                lag: now.since(since),
+            })
+            .collect();
         lags.sort_by_key(|owner| std::cmp::Reverse(owner.lag));
         lags
     }
 
     pub(crate) fn warn_of_lag(&mut self) {
-        if let Some(owner) = self.state_lag().into_iter().next().filter(|owner| owner.lag >= LAG_WARNING) {
+        if let Some(owner) = self
+            .state_lag()
+            .into_iter()
+            .next()
+            .filter(|owner| owner.lag >= LAG_WARNING)
+        {
             self.warnings.note(Trouble::StateLags(owner.who));
         }
     }
 
     /// Returns the head of a member's state, if this agent can send it.
     pub(crate) fn state_head(&self, owner: SocketAddr) -> Option<Head> {
-        self.state.replicator.state(&self.node, owner).filter(|(_, entries)| entries.is_some()).map(|(head, _)| head)
+        self.state
+            .replicator
+            .state(&self.node, owner)
+            .filter(|(_, entries)| entries.is_some())
+            .map(|(head, _)| head)
     }
 
     /// Fetches the state `head` from `source` if this agent lacks it. Returns true if there is nothing left to wait
@@ -329,7 +377,9 @@ impl Driver {
     pub(crate) fn obtain_state(&mut self, head: Head, source: SocketAddr) -> Result<bool, Error> {
         if self.state.replicator.lacks(&self.node, &head) {
             let now = self.now();
-            self.state.replicator.on_offer(View { now, node: &self.node }, Offer { head, source, is_news: false });
+            self.state
+                .replicator
+                .on_offer(View { now, node: &self.node }, Offer { head, source, is_news: false });
         }
 
         match self.state.replicator.state(&self.node, head.owner) {

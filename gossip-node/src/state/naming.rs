@@ -59,7 +59,9 @@ impl NameWaits {
 
     /// Ends the wait for an owner's metadata. Returns false if there was no such wait.
     pub(super) fn accept_as_named(&mut self, owner: SocketAddr) -> bool {
-        let Some(until) = self.unnamed.remove(&owner) else { return false };
+        let Some(until) = self.unnamed.remove(&owner) else {
+            return false;
+        };
         self.deadlines.remove(&(until, owner, Awaited::Metadata));
         true
     }

@@ -28,7 +28,10 @@ pub(super) struct Own {
 
 impl Own {
     pub(super) fn new(owner: SocketAddr, epoch: Epoch) -> Self {
-        Self { head: Head { owner, epoch, version: 0, size: 0 }, log: Log::default() }
+        Self {
+            head: Head { owner, epoch, version: 0, size: 0 },
+            log: Log::default(),
+        }
     }
 
     /// Applies all changes, or none if the keys and values would then exceed `max` bytes or another limit. Returns the
@@ -47,12 +50,17 @@ impl Own {
             return Err(Error::StateTooLarge { len: usage.bytes, max });
         }
         if usage.keys > KEYS_MAX {
-            return Err(Error::config("key", format!("a member can have at most {KEYS_MAX} keys: delete some")));
+            return Err(Error::config(
+                "key",
+                format!("a member can have at most {KEYS_MAX} keys: delete some"),
+            ));
         }
 
         changes.retain(|key, value| self.log.get(key) != value.as_ref());
         let count = changes.len();
-        changes.into_iter().for_each(|(key, value)| self.append(key.into(), value));
+        changes
+            .into_iter()
+            .for_each(|(key, value)| self.append(key.into(), value));
         Ok(count)
     }
 
@@ -82,6 +90,9 @@ fn check_key(key: &str) -> Result<(), Error> {
     }
 
     let start: String = key.chars().take(32).collect();
-    let reason = format!("{start:?} has {} bytes: a key is 1 to {KEY_MAX} bytes without control characters", key.len());
+    let reason = format!(
+        "{start:?} has {} bytes: a key is 1 to {KEY_MAX} bytes without control characters",
+        key.len()
+    );
     Err(Error::config("key", reason))
 }

@@ -43,7 +43,10 @@ pub(super) struct Pins(Vec<Pin>);
 impl Pins {
     /// Returns the pinned state whose transfer a request of `reader` continues, if there is one.
     pub(super) fn get(&mut self, now: Instant, reader: SocketAddr, owner: SocketAddr, after: Rank) -> Option<&mut Pin> {
-        let pin = self.0.iter_mut().find(|pin| pin.continues(owner, after) && pin.readers.contains(&reader))?;
+        let pin = self
+            .0
+            .iter_mut()
+            .find(|pin| pin.continues(owner, after) && pin.readers.contains(&reader))?;
         pin.used = now;
         Some(pin)
     }
@@ -62,10 +65,19 @@ impl Pins {
             .retain_mut(|pin| pin.head.owner != head.owner || !pin.readers.remove(&reader) || !pin.readers.is_empty());
 
         if self.0.iter().all(|pin| pin.head != head) && self.make_room(head) {
-            self.0.push(Pin { head, log, is_sent: false, readers: BTreeSet::new(), used: now });
+            self.0.push(Pin {
+                head,
+                log,
+                is_sent: false,
+                readers: BTreeSet::new(),
+                used: now,
+            });
         }
 
-        let pin = self.0.iter_mut().rfind(|pin| pin.continues(head.owner, (head.epoch, version)))?;
+        let pin = self
+            .0
+            .iter_mut()
+            .rfind(|pin| pin.continues(head.owner, (head.epoch, version)))?;
         pin.readers.insert(reader);
         pin.used = now;
         Some(pin)
@@ -78,9 +90,17 @@ impl Pins {
 
     /// Drops completely sent states, oldest first, until the state `head` fits. Returns false if it still does not fit.
     fn make_room(&mut self, head: Head) -> bool {
-        let mut memory: usize = self.0.iter().map(|pin| pin.head).chain([head]).map(|head| head.size as usize).sum();
+        let mut memory: usize = self
+            .0
+            .iter()
+            .map(|pin| pin.head)
+            .chain([head])
+            .map(|head| head.size as usize)
+            .sum();
         while self.0.len() == STATES_MAX || memory > MEMORY_MAX {
-            let Some(place) = self.0.iter().position(|pin| pin.is_sent) else { return false };
+            let Some(place) = self.0.iter().position(|pin| pin.is_sent) else {
+                return false;
+            };
             memory -= self.0.remove(place).head.size as usize;
         }
         true

@@ -56,7 +56,16 @@ pub(super) struct Store {
 impl Store {
     pub(super) fn new(limit: usize, keeps_departed: bool) -> Self {
         let (replicas, lags, changed) = Default::default();
-        Self { replicas, used: 0, limit, keeps_departed, lags, changed, refused: 0, damaged: 0 }
+        Self {
+            replicas,
+            used: 0,
+            limit,
+            keeps_departed,
+            lags,
+            changed,
+            refused: 0,
+            damaged: 0,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -65,7 +74,11 @@ impl Store {
 
     #[cfg(test)]
     pub(super) fn used(&self) -> usize {
-        self.replicas.values().filter_map(|replica| replica.log.as_ref()).map(|log| REPLICA_OVERHEAD + log.size()).sum()
+        self.replicas
+            .values()
+            .filter_map(|replica| replica.log.as_ref())
+            .map(|log| REPLICA_OVERHEAD + log.size())
+            .sum()
     }
 
     pub(super) fn get(&self, owner: SocketAddr) -> Option<(Head, &Log)> {
@@ -80,22 +93,36 @@ impl Store {
 
     /// Returns an owner's state if readers may see it. A state that did not fit into memory has no entries.
     pub(super) fn readable(&self, node: &Members, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
-        let replica = self.replicas.get(&owner).filter(|it| is_visible(node, &it.head, self.keeps_departed))?;
+        let replica = self
+            .replicas
+            .get(&owner)
+            .filter(|it| is_visible(node, &it.head, self.keeps_departed))?;
         Some((replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
     /// Returns true if readers would see the state `head`, but only an older state or none is known.
     pub(super) fn lacks(&self, node: &Members, head: &Head) -> bool {
         is_visible(node, head, self.keeps_departed)
-            && self.replicas.get(&head.owner).is_none_or(|it| it.head.rank() < head.rank())
+            && self
+                .replicas
+                .get(&head.owner)
+                .is_none_or(|it| it.head.rank() < head.rank())
     }
 
     /// Returns the members that are dead or have left, each with the rank of its stored state. The list is empty unless
     /// the states of such members are kept.
     pub(super) fn departed(&self, node: &Members) -> Vec<(SocketAddr, Rank)> {
         let members = self.keeps_departed.then(|| node.members()).into_iter().flatten();
-        let rank = |owner| self.replicas.get(&owner).map(|replica| replica.head.rank()).unwrap_or_default();
-        members.filter(|member| !member.state.is_live()).map(|member| (member.addr, rank(member.addr))).collect()
+        let rank = |owner| {
+            self.replicas
+                .get(&owner)
+                .map(|replica| replica.head.rank())
+                .unwrap_or_default()
+        };
+        members
+            .filter(|member| !member.state.is_live())
+            .map(|member| (member.addr, rank(member.addr)))
+            .collect()
     }
 
     /// Returns the live owners whose newest known state has not arrived, each with the time at which the lag began.
@@ -108,7 +135,10 @@ impl Store {
 
     /// Returns the states of the live members. A state that did not fit into memory has no entries.
     pub(super) fn visible(&self, node: &Members) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
-        let visible = self.replicas.values().filter(move |replica| is_visible(node, &replica.head, false));
+        let visible = self
+            .replicas
+            .values()
+            .filter(move |replica| is_visible(node, &replica.head, false));
         visible.map(|replica| (replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
@@ -150,13 +180,20 @@ impl Store {
         if node.member(&head.owner).is_some() {
             self.lags.on_lacking(now, head);
         }
-        Some(self.get(head.owner).filter(|(known, _)| known.epoch == head.epoch).map_or(0, |(known, _)| known.version))
+        Some(
+            self.get(head.owner)
+                .filter(|(known, _)| known.epoch == head.epoch)
+                .map_or(0, |(known, _)| known.version),
+        )
     }
 
     /// Applies the result of a transfer. Returns false if it no longer matches the replica, does not fit into memory,
     /// or yields a state of the wrong size.
     pub(super) fn apply(&mut self, now: Instant, node: &Members, Patch { head, base, mut log }: Patch) -> bool {
-        if self.admit(now, node, head).is_none_or(|version| base != 0 && base != version) {
+        if self
+            .admit(now, node, head)
+            .is_none_or(|version| base != 0 && base != version)
+        {
             return false;
         }
 
@@ -187,7 +224,12 @@ impl Store {
             Some(_) => !is_current(node, &replica.head),
             None => now.since(replica.stored) > STRANGER_LIFETIME,
         };
-        let obsolete: Vec<_> = self.replicas.values().filter(is_obsolete).map(|replica| replica.head.owner).collect();
+        let obsolete: Vec<_> = self
+            .replicas
+            .values()
+            .filter(is_obsolete)
+            .map(|replica| replica.head.owner)
+            .collect();
         obsolete.into_iter().for_each(|owner| self.forget(owner));
 
         self.lags.retain(|head| is_visible(node, head, false));
@@ -234,7 +276,8 @@ const fn cost(head: &Head) -> usize {
 
 /// Returns true unless the state was written by a life that is known to be over.
 pub(super) fn is_current(node: &Members, head: &Head) -> bool {
-    node.member(&head.owner).is_none_or(|owner| head.epoch.life >= owner.life())
+    node.member(&head.owner)
+        .is_none_or(|owner| head.epoch.life >= owner.life())
 }
 
 /// Returns true if the state's owner is a known member and its life is not over. The owner must also be live, unless

@@ -76,14 +76,19 @@ struct Watcher {
 impl Driver {
     /// Notifies the watches that a change of `owner` concerns, and drops the records of closed watches.
     pub(crate) fn tell_watchers(&mut self, owner: SocketAddr) {
-        self.state.watchers.by_number.retain(|_, watcher| !watcher.signal.is_closed());
+        self.state
+            .watchers
+            .by_number
+            .retain(|_, watcher| !watcher.signal.is_closed());
         if self.state.watchers.by_number.is_empty() {
             return;
         }
 
         let snapshot = self.snapshot_of(owner);
         for watcher in self.state.watchers.by_number.values_mut() {
-            let matches = snapshot.as_ref().is_some_and(|it| it.with_prefix(&watcher.prefix).next().is_some());
+            let matches = snapshot
+                .as_ref()
+                .is_some_and(|it| it.with_prefix(&watcher.prefix).next().is_some());
             if (matches || watcher.matching.contains(&owner)) && watcher.changed.insert(owner) {
                 watcher.signal.send_replace(());
             }
@@ -107,8 +112,14 @@ impl Driver {
         let mut watcher = self.state.watchers.by_number.remove(&number)?;
 
         let look = |owner| {
-            let snapshot = self.snapshot_of(owner).filter(|it| it.with_prefix(&watcher.prefix).next().is_some());
-            let _ = if snapshot.is_some() { watcher.matching.insert(owner) } else { watcher.matching.remove(&owner) };
+            let snapshot = self
+                .snapshot_of(owner)
+                .filter(|it| it.with_prefix(&watcher.prefix).next().is_some());
+            let _ = if snapshot.is_some() {
+                watcher.matching.insert(owner)
+            } else {
+                watcher.matching.remove(&owner)
+            };
             (owner, snapshot)
         };
         let owners = std::mem::take(&mut watcher.changed).into_iter().map(look).collect();
@@ -125,7 +136,14 @@ impl Agent {
     #[must_use]
     pub fn watch_state(&self, prefix: impl Into<String>) -> StateWatch {
         let (look, seen, changes) = Default::default();
-        StateWatch { handle: self.handle.clone(), prefix: prefix.into(), place: None, look, seen, changes }
+        StateWatch {
+            handle: self.handle.clone(),
+            prefix: prefix.into(),
+            place: None,
+            look,
+            seen,
+            changes,
+        }
     }
 }
 
@@ -137,8 +155,14 @@ impl StateWatch {
 
     /// Queues the differences between the last snapshots and the new ones in `owners`. Removed keys come first.
     fn compare(&mut self, owners: Owners) {
-        let old: BTreeMap<_, _> = owners.keys().filter_map(|owner| self.seen.remove_entry(owner)).collect();
-        let new: BTreeMap<_, _> = owners.into_iter().filter_map(|(owner, snapshot)| Some((owner, snapshot?))).collect();
+        let old: BTreeMap<_, _> = owners
+            .keys()
+            .filter_map(|owner| self.seen.remove_entry(owner))
+            .collect();
+        let new: BTreeMap<_, _> = owners
+            .into_iter()
+            .filter_map(|(owner, snapshot)| Some((owner, snapshot?)))
+            .collect();
 
         for (from, to, is_removal) in [(&old, &new, true), (&new, &old, false)] {
             for snapshot @ Snapshot { who, address, entries, .. } in from.values() {
@@ -151,11 +175,15 @@ impl StateWatch {
                 }
 
                 for (key, value) in snapshot.with_prefix(&self.prefix) {
-                    if other.and_then(|other| other.get(key)).is_none_or(|other| !is_removal && other != value) {
+                    if other
+                        .and_then(|other| other.get(key))
+                        .is_none_or(|other| !is_removal && other != value)
+                    {
                         let who = who.clone();
                         let key = key.to_owned();
                         let value = (!is_removal).then(|| value.clone());
-                        self.changes.push_back(StateChange { who, address: *address, key, value });
+                        self.changes
+                            .push_back(StateChange { who, address: *address, key, value });
                     }
                 }
             }
@@ -172,7 +200,9 @@ impl Stream for StateWatch {
         let this = self.get_mut();
         while this.changes.is_empty() {
             let start = || look(this.handle.clone(), this.prefix.clone(), this.place.take());
-            let Some((place, owners)) = ready!(this.look.poll(context, start)) else { return Poll::Ready(None) };
+            let Some((place, owners)) = ready!(this.look.poll(context, start)) else {
+                return Poll::Ready(None);
+            };
             this.place = Some(place);
             this.compare(owners);
         }

@@ -156,8 +156,14 @@ impl Message {
             1 => Self::Digest(reader.u64()?),
             2 => Self::Buckets((0..1 << bits(reader)?).map(|_| reader.u32()).collect::<Option<_>>()?),
             3 => Self::List { bits: bits(reader)?, buckets: reader.u64()? },
-            4 => Self::Have { is_news: reader.u8().filter(|&flags| flags <= NEWS)? == NEWS, head: read_head(reader)? },
-            5 => Self::Want { owner: reader.address()?, after: read_rank(reader)? },
+            4 => Self::Have {
+                is_news: reader.u8().filter(|&flags| flags <= NEWS)? == NEWS,
+                head: read_head(reader)?,
+            },
+            5 => Self::Want {
+                owner: reader.address()?,
+                after: read_rank(reader)?,
+            },
             6 => Self::Segment(read_segment(reader)?),
             _ => return None,
         })
@@ -168,7 +174,12 @@ impl Record {
     /// Returns the record's length on the wire, if its version is `distance` above the previous one.
     pub(super) fn len(&self, distance: u64) -> usize {
         let varint = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
-        self.parts().1.into_iter().flatten().map(|part| varint(part.len() as u64) + part.len()).sum::<usize>()
+        self.parts()
+            .1
+            .into_iter()
+            .flatten()
+            .map(|part| varint(part.len() as u64) + part.len())
+            .sum::<usize>()
             + varint(distance)
             + 1
     }
@@ -208,7 +219,10 @@ pub(crate) fn put_head(out: &mut Vec<u8>, head: &Head) {
 }
 
 fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
-    out.extend([6, (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST)]);
+    out.extend([
+        6,
+        (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST),
+    ]);
     put_head(out, &segment.head);
     for number in [segment.from, segment.to, segment.records.len() as u64] {
         put_varint(out, number);
@@ -231,7 +245,10 @@ fn read_version(reader: &mut Reader<'_>) -> Option<u64> {
 }
 
 fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
-    Some((Epoch { life: reader.varint32()?, number: reader.u64()? }, read_version(reader)?))
+    Some((
+        Epoch { life: reader.varint32()?, number: reader.u64()? },
+        read_version(reader)?,
+    ))
 }
 
 pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
@@ -253,7 +270,14 @@ fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
         records.push((version, read_record(reader)?));
     }
 
-    Some(Segment { head, from, to, records, is_news: flags & NEWS != 0, is_last: flags & LAST != 0 })
+    Some(Segment {
+        head,
+        from,
+        to,
+        records,
+        is_news: flags & NEWS != 0,
+        is_last: flags & LAST != 0,
+    })
 }
 
 fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
@@ -266,7 +290,10 @@ fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
     if kind == 1 {
         return Some(Record::Delete(key.into()));
     }
-    Some(Record::Set(key.into(), Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?)))
+    Some(Record::Set(
+        key.into(),
+        Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?),
+    ))
 }
 
 /// Returns true if `text` is valid as a key.

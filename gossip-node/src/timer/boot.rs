@@ -57,7 +57,10 @@ impl Timer {
         self.due = Some(due);
         // A time of zero would disarm the timer.
         let wait = wait.max(Duration::from_nanos(1));
-        let value = Timespec { tv_sec: wait.as_secs() as i64, tv_nsec: wait.subsec_nanos().into() };
+        let value = Timespec {
+            tv_sec: wait.as_secs() as i64,
+            tv_nsec: wait.subsec_nanos().into(),
+        };
         let once = Itimerspec { it_interval: Timespec::default(), it_value: value };
         timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once).expect("the descriptor is a timer");
     }

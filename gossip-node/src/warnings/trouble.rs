@@ -125,7 +125,11 @@ impl Trouble {
             Self::OutOfContact(name) => format!("{} confirms no events, and may miss some", name.escape_debug()),
             Self::QueriesDropped => "queries of others were dropped without a response".to_owned(),
             Self::AddressReused { address, names: [old, new] } => {
-                format!("{} has joined at {address}, the address of {}", new.escape_debug(), old.escape_debug())
+                format!(
+                    "{} has joined at {address}, the address of {}",
+                    new.escape_debug(),
+                    old.escape_debug()
+                )
             }
             Self::GuessedAddress(own) => format!("this machine has no route to a seed, so {own} is a guess"),
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
@@ -151,9 +155,10 @@ impl Trouble {
             Self::OtherNetwork(_) => "give both the same --network",
             Self::OtherKeys(_) => "both need the same --keyring; a member that missed a rotation needs the new one",
             Self::SameAddress(_) => "give each its own --advertise",
-            Self::NotReached { seen, .. } => {
-                &format!("set --advertise to an address and UDP port that lead here (it is seen at {})", seen.ip())
-            }
+            Self::NotReached { seen, .. } => &format!(
+                "set --advertise to an address and UDP port that lead here (it is seen at {})",
+                seen.ip()
+            ),
             Self::Misadvertised { .. } => "correct --advertise of that agent, or open its UDP port",
             Self::OldSeesOther { .. } => "it cannot follow address translation: upgrade it, or correct --advertise",
             Self::OldBehind { .. } => "it cannot follow address translation: upgrade it, or join it at that address",
@@ -173,7 +178,10 @@ impl Trouble {
                 "its long events arrive, but cannot be passed on. Set the same value under [protocol] on all hosts"
             }
             Self::ReceiveFailed(_) => "check this program's transport",
-            Self::LongLost => &format!("set datagram_max = {} under [protocol] on all hosts", gossip_core::SHORT_LEN),
+            Self::LongLost => &format!(
+                "set datagram_max = {} under [protocol] on all hosts",
+                gossip_core::SHORT_LEN
+            ),
         };
 
         text.to_owned()

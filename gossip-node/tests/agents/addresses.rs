@@ -46,7 +46,10 @@ async fn proxy(targets: Vec<SocketAddr>) -> String {
 
 /// Returns a free port at the address `127.0.25.host`, which no other test uses.
 fn free(host: u8) -> SocketAddr {
-    std::net::UdpSocket::bind(SocketAddr::from(([127, 0, 25, host], 0))).unwrap().local_addr().unwrap()
+    std::net::UdpSocket::bind(SocketAddr::from(([127, 0, 25, host], 0)))
+        .unwrap()
+        .local_addr()
+        .unwrap()
 }
 
 /// Creates a key file with one key, whose secret repeats the hexadecimal `byte`.
@@ -72,7 +75,12 @@ async fn start(config: Config) -> Agent {
 async fn assert_healthy(agents: &[&Agent]) {
     let size = agents.len();
     for agent in agents {
-        let counts = async || agent.with(|it| (it.node().live_members(), it.node().members().count())).await.unwrap();
+        let counts = async || {
+            agent
+                .with(|it| (it.node().live_members(), it.node().members().count()))
+                .await
+                .unwrap()
+        };
         until_async("all are members", async || counts().await == (size as u32, size)).await;
         agent.check_joined().await.unwrap();
     }
@@ -80,7 +88,9 @@ async fn assert_healthy(agents: &[&Agent]) {
     for origin in agents {
         // The error for an oversized event reveals the maximum length.
         let refused = origin.event("longest", vec![b'x'; 2_000]).await;
-        let Err(Error::Refused(CommandError::PayloadTooLong { max, .. })) = refused else { panic!("{refused:?}") };
+        let Err(Error::Refused(CommandError::PayloadTooLong { max, .. })) = refused else {
+            panic!("{refused:?}")
+        };
 
         let readers: Vec<_> = agents.iter().map(|agent| agent.events(None)).collect();
         origin.event("longest", vec![b'x'; max]).await.unwrap();
@@ -94,7 +104,11 @@ async fn assert_healthy(agents: &[&Agent]) {
 async fn agents_behind_port_mappings_join_and_return_after_a_restart() {
     for keys in [None, Some(&key_file("5a"))] {
         let mapped = async |name, inner: SocketAddr| {
-            with(name, keys, &[("bind", &inner.to_string()), ("advertise", &proxy(vec![inner]).await)])
+            with(
+                name,
+                keys,
+                &[("bind", &inner.to_string()), ("advertise", &proxy(vec![inner]).await)],
+            )
         };
         let first = mapped("n1", free(1)).await;
         let one = start(first.clone()).await;
@@ -120,7 +134,12 @@ async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself()
         assert_healthy(&[&one, &two, &three]).await;
 
         let inner = free(4);
-        let alone = start(with("n4", keys, &[("bind", &inner.to_string()), ("join", &proxy(vec![inner]).await)])).await;
+        let alone = start(with(
+            "n4",
+            keys,
+            &[("bind", &inner.to_string()), ("join", &proxy(vec![inner]).await)],
+        ))
+        .await;
         until_async("it is its only seed", async || alone.check_joined().await.is_ok()).await;
     }
 }
@@ -131,14 +150,25 @@ async fn all_forms_of_an_address_join_without_envelopes() {
     let seed = start(with("seed", Some(&keys), &[])).await;
     let has_ipv6 = std::net::UdpSocket::bind("[::]:0").is_ok();
     let wildcards = [":0", "0.0.0.0:0", if has_ipv6 { "[::]:0" } else { ":0" }];
-    let derived = ["lo:0", "127.0.0.0/8:0", "localhost:0"].into_iter().chain(wildcards).map(|bind| (bind, None));
+    let derived = ["lo:0", "127.0.0.0/8:0", "localhost:0"]
+        .into_iter()
+        .chain(wildcards)
+        .map(|bind| (bind, None));
 
     for (bind, advertise) in derived.chain(wildcards.map(|bind| (bind, Some("127.0.25.5")))) {
-        let mut config = with("n1", Some(&keys), &[("bind", bind), ("join", &seed.address().to_string())]);
+        let mut config = with(
+            "n1",
+            Some(&keys),
+            &[("bind", bind), ("join", &seed.address().to_string())],
+        );
         config.advertise = advertise.map(str::to_owned);
         let agent = start(config).await;
 
-        assert_eq!(agent.address().ip().to_string(), advertise.unwrap_or("127.0.0.1"), "{bind}");
+        assert_eq!(
+            agent.address().ip().to_string(),
+            advertise.unwrap_or("127.0.0.1"),
+            "{bind}"
+        );
         until_async(bind, async || agent.check_joined().await.is_ok()).await;
         assert_eq!(agent.counters().await.unwrap()["envelopes_sent"], 0, "{bind}");
     }
@@ -151,7 +181,12 @@ async fn a_failure_to_join_names_its_cause() {
     let hidden = free(6).to_string();
     let keys = Some(&keys);
     let seed = start(with("seed", keys, &[])).await;
-    let _hidden = start(with("hidden", keys, &[("bind", &hidden), ("advertise", "127.0.25.7:9")])).await;
+    let _hidden = start(with(
+        "hidden",
+        keys,
+        &[("bind", &hidden), ("advertise", "127.0.25.7:9")],
+    ))
+    .await;
 
     let mut rotated = key_file("7c");
     writeln!(rotated, "2 {}", "8d".repeat(32)).unwrap();
@@ -164,11 +199,31 @@ async fn a_failure_to_join_names_its_cause() {
     for (config, seed, cause) in [
         (with("n", None, &[]), address, "has other keys"),
         (with("n", Some(&others), &[]), address, "has other keys"),
-        (with("n", Some(&behind), &[]), &ahead.address().to_string(), "has other keys"),
-        (with("n", keys, &[("network", "blue")]), address, "is in another network"),
-        (with("n", keys, &[("advertise", "127.0.25.8:9")]), address, "at its advertised address 127.0.25.8:9"),
-        (with("n", keys, &[]), &hidden, "advertises 127.0.25.7:9, which does not respond"),
-        (with("n", keys, &[("advertise", "127.0.25.7:9")]), &hidden, "advertises the same address"),
+        (
+            with("n", Some(&behind), &[]),
+            &ahead.address().to_string(),
+            "has other keys",
+        ),
+        (
+            with("n", keys, &[("network", "blue")]),
+            address,
+            "is in another network",
+        ),
+        (
+            with("n", keys, &[("advertise", "127.0.25.8:9")]),
+            address,
+            "at its advertised address 127.0.25.8:9",
+        ),
+        (
+            with("n", keys, &[]),
+            &hidden,
+            "advertises 127.0.25.7:9, which does not respond",
+        ),
+        (
+            with("n", keys, &[("advertise", "127.0.25.7:9")]),
+            &hidden,
+            "advertises the same address",
+        ),
         (with("n", keys, &[]), "::1", "another address family"),
         (with("n", keys, &[]), "127.255.255.255", "cannot send from"),
         (with("n", keys, &[]), "h1:74000", "a seed is HOST or HOST:PORT"),
@@ -181,7 +236,10 @@ async fn a_failure_to_join_names_its_cause() {
         checks.spawn(async move {
             agent.check_joined().await.unwrap();
             let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_with_causes(&seeds));
-            assert!(matches!(plain, Err(Error::NoAnswer)), "programs retry after this error: {plain:?}");
+            assert!(
+                matches!(plain, Err(Error::NoAnswer)),
+                "programs retry after this error: {plain:?}"
+            );
             for error in [explained.unwrap_err(), agent.check_joined().await.unwrap_err()] {
                 assert!(error.to_string().contains(cause), "{cause}: {error}");
             }

@@ -57,10 +57,19 @@ async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
     let (agents, readers): (Vec<_>, Vec<_>) = cluster(3).await.into_iter().unzip();
     let readers: JoinSet<_> = readers.into_iter().map(|events| read(events, 12_000)).collect();
 
-    agents.iter().map(|agent| burst(agent.clone(), 4_000)).collect::<JoinSet<_>>().join_all().await;
+    agents
+        .iter()
+        .map(|agent| burst(agent.clone(), 4_000))
+        .collect::<JoinSet<_>>()
+        .join_all()
+        .await;
     let results = readers.join_all().await;
 
-    assert!(results.iter().all(|(delivered, gaps)| gaps.is_empty() && *delivered == results[0].0));
+    assert!(
+        results
+            .iter()
+            .all(|(delivered, gaps)| gaps.is_empty() && *delivered == results[0].0)
+    );
 }
 
 #[tokio::test]
@@ -88,8 +97,9 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         let mut seed = config("n1", &[]);
         seed.bind = Some("127.0.0.1:0".to_owned());
         let agents = cluster_around(seed, 2).await;
-        let (agent, _) =
-            Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port()))).await.unwrap();
+        let (agent, _) = Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port())))
+            .await
+            .unwrap();
 
         burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
@@ -103,7 +113,9 @@ async fn leave_hands_events_over_even_right_after_the_start() {
 #[tokio::test]
 async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string())).await.unwrap();
+    let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string()))
+        .await
+        .unwrap();
     burst(stranded.clone(), 3).await;
     assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
 

@@ -10,7 +10,10 @@ use crate::{cluster, config, next};
 /// Returns the state in which `agent` lists the member `name`, or `None` if it does not list it.
 async fn state(agent: &Agent, name: &str) -> Option<State> {
     let members = agent.members().await.unwrap();
-    members.iter().find(|member| member.name == name).map(|member| member.state)
+    members
+        .iter()
+        .find(|member| member.name == name)
+        .map(|member| member.state)
 }
 
 #[tokio::test]
@@ -23,7 +26,10 @@ async fn an_agent_leaves_when_nobody_holds_it_any_more() {
     assert_eq!(state(&agents[0].0, "n3").await, Some(State::Alive), "a reader keeps it");
 
     drop(events);
-    until_async("it has left", async || state(&agents[0].0, "n3").await == Some(State::Left)).await;
+    until_async("it has left", async || {
+        state(&agents[0].0, "n3").await == Some(State::Left)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -39,10 +45,17 @@ async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
         last = Some(event);
     }
 
-    assert!(last.unwrap().to_string().ends_with("n2  event  last words"), "what happened before the end can be read");
+    assert!(
+        last.unwrap().to_string().ends_with("n2  event  last words"),
+        "what happened before the end can be read"
+    );
     assert!(matches!(handle.members().await, Err(Error::Ended)));
     assert!(matches!(handle.leave().await, Err(Error::Ended)));
-    assert_eq!(state(&agents[0].0, "n2").await, Some(State::Left), "the goodbye was said before the call returned");
+    assert_eq!(
+        state(&agents[0].0, "n2").await,
+        Some(State::Left),
+        "the goodbye was said before the call returned"
+    );
 }
 
 #[test]
@@ -52,11 +65,18 @@ fn the_end_of_a_runtime_is_a_goodbye() {
     let ends = runtime();
     let (one, _events) = stays.block_on(Agent::start(config("n1", &[]))).unwrap();
     let (two, _) = ends.block_on(Agent::start(config("n2", &[&one]))).unwrap();
-    stays.block_on(until_async("they know each other", async || state(&one, "n2").await == Some(State::Alive)));
+    stays.block_on(until_async("they know each other", async || {
+        state(&one, "n2").await == Some(State::Alive)
+    }));
 
     drop(ends);
-    stays.block_on(until_async("it has left", async || state(&one, "n2").await == Some(State::Left)));
-    assert!(matches!(stays.block_on(two.event("too", "late")), Err(Error::Ended)), "an error, and no wait for ever");
+    stays.block_on(until_async("it has left", async || {
+        state(&one, "n2").await == Some(State::Left)
+    }));
+    assert!(
+        matches!(stays.block_on(two.event("too", "late")), Err(Error::Ended)),
+        "an error, and no wait for ever"
+    );
 }
 
 #[tokio::test]
@@ -89,7 +109,10 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let mut fourth = config("n3", &[&one]);
     (fourth.bind, fourth.data) = (Some(address), Some(folder.path().join("new")));
     let (agent, _) = Agent::start(fourth).await.unwrap();
-    until_async("it has joined again", async || agent.members().await.unwrap().len() == 3).await;
+    until_async("it has joined again", async || {
+        agent.members().await.unwrap().len() == 3
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -104,5 +127,8 @@ async fn a_dead_member_is_removed_everywhere_and_a_live_one_is_not() {
     }
 
     agents[0].0.remove("n3").await.unwrap();
-    until_async("all know it", async || state(&agents[1].0, "n3").await == Some(State::Left)).await;
+    until_async("all know it", async || {
+        state(&agents[1].0, "n3").await == Some(State::Left)
+    })
+    .await;
 }

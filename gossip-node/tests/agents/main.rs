@@ -52,7 +52,9 @@ async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
 
 /// Returns the next line, or `None` if the agent has ended. Panics if no line arrives in time.
 async fn next(events: &mut Events) -> Option<Event> {
-    tokio::time::timeout(TIMEOUT, events.next()).await.expect("a line in time")
+    tokio::time::timeout(TIMEOUT, events.next())
+        .await
+        .expect("a line in time")
 }
 
 /// Returns the next line that is not about a member, as text: its sender, kind and contents.

@@ -17,11 +17,20 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
     for (agent, events) in &mut agents {
         let mut lines = [next_news(events).await, next_news(events).await];
         lines.sort();
-        assert_eq!(lines, ["n2  event  deploy v2", "n3  event  stop"], "at {}", agent.address());
+        assert_eq!(
+            lines,
+            ["n2  event  deploy v2", "n3  event  stop"],
+            "at {}",
+            agent.address()
+        );
     }
 
     let mut again = agents[1].0.events(Some(id - 1));
-    assert_eq!(next(&mut again).await.unwrap().id, id, "the number that the call returned");
+    assert_eq!(
+        next(&mut again).await.unwrap().id,
+        id,
+        "the number that the call returned"
+    );
 }
 
 #[tokio::test]
@@ -33,7 +42,10 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
 
     let reading = tokio::spawn(async move {
         for number in 0..5_000 {
-            assert_eq!(next(&mut quick).await.unwrap().to_string()[10..], format!("n1  event  flood {number}"));
+            assert_eq!(
+                next(&mut quick).await.unwrap().to_string()[10..],
+                format!("n1  event  flood {number}")
+            );
         }
     });
 
@@ -46,7 +58,10 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
     // The history keeps 4,096 lines.
     assert_eq!(gap.what, EventKind::Gap { missed: Some(5_000 - 4_096) });
     let first = next(&mut slow).await.unwrap();
-    assert_eq!((first.id, &first.to_string()[10..]), (gap.id + 1, "n1  event  flood 904"));
+    assert_eq!(
+        (first.id, &first.to_string()[10..]),
+        (gap.id + 1, "n1  event  flood 904")
+    );
 }
 
 #[tokio::test]
@@ -62,7 +77,14 @@ async fn a_message_goes_to_one_member_by_name_or_address() {
         lines.push(next_news(&mut agents[1].1).await);
     }
     lines.sort();
-    assert_eq!(lines, ["n1  message  by address", "n1  message  by name", "n2  message  to itself"]);
+    assert_eq!(
+        lines,
+        [
+            "n1  message  by address",
+            "n1  message  by name",
+            "n2  message  to itself"
+        ]
+    );
 
     for (to, part) in [("n9", "no member n9"), ("127.0.0.1:9", "no member 127.0.0.1:9")] {
         let error = agents[0].0.send(to, "x").await.unwrap_err().to_string();
@@ -81,10 +103,15 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
 
     for events in &mut readers {
         let event = next(events).await.unwrap();
-        let EventKind::Member { change: Change::Tags, tags: told, .. } = event.what else { panic!("{event:?}") };
+        let EventKind::Member { change: Change::Tags, tags: told, .. } = event.what else {
+            panic!("{event:?}")
+        };
         assert_eq!((event.who.as_str(), told), ("n2", tags.clone()));
     }
-    until_async("the list has them", async || agents[0].0.members().await.unwrap()[1].tags == tags).await;
+    until_async("the list has them", async || {
+        agents[0].0.members().await.unwrap()[1].tags == tags
+    })
+    .await;
 
     let long = Tags::from([("key".to_owned(), "v".repeat(508))]);
     let error = agents[1].0.set_tags(long).await.unwrap_err().to_string();
@@ -100,7 +127,10 @@ async fn members_come_and_go_as_lines_with_their_names() {
     third.leave().await.unwrap();
     let event = next(&mut events).await.unwrap();
     assert_eq!(event.to_string()[10..16], *"n3  me");
-    assert!(matches!(event.what, EventKind::Member { change: Change::Left, .. }), "{event}");
+    assert!(
+        matches!(event.what, EventKind::Member { change: Change::Left, .. }),
+        "{event}"
+    );
 
     // Each member was announced as alive only once, even if its name arrived later.
     let mut all = agents[0].0.events(Some(0));
@@ -121,7 +151,11 @@ async fn the_last_line_about_a_name_that_moved_says_alive() {
     let (heir, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
     former.stop().await.unwrap();
 
-    for expected in [(Change::Alive, heir.address()), (Change::Dead, old), (Change::Alive, heir.address())] {
+    for expected in [
+        (Change::Alive, heir.address()),
+        (Change::Dead, old),
+        (Change::Alive, heir.address()),
+    ] {
         let event = next(&mut events).await.unwrap();
         assert!(
             matches!(event.what, EventKind::Member { change, address, .. } if (change, address) == expected),

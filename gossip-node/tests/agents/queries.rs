@@ -30,7 +30,14 @@ async fn collect(mut answers: Answers) -> Vec<String> {
 #[tokio::test]
 async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too() {
     let mut agents = cluster(3).await;
-    let answers = agents[0].0.query(Query { timeout: Duration::from_secs(30), ..Query::new("load") }).await.unwrap();
+    let answers = agents[0]
+        .0
+        .query(Query {
+            timeout: Duration::from_secs(30),
+            ..Query::new("load")
+        })
+        .await
+        .unwrap();
     assert_eq!(answers.members(), 3);
 
     let start = Instant::now();
@@ -42,7 +49,10 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
     }
 
     assert_eq!(collect(answers).await, ["n1 0", "n2 1", "n3 2"]);
-    assert!(start.elapsed() < Duration::from_secs(20), "nobody waited for the timeout");
+    assert!(
+        start.elapsed() < Duration::from_secs(20),
+        "nobody waited for the timeout"
+    );
 }
 
 #[tokio::test]
@@ -50,7 +60,16 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
     let mut agents = cluster(3).await;
     let to = vec!["n2".to_owned(), agents[2].0.address().to_string()];
     let timeout = Duration::from_millis(800);
-    let answers = agents[0].0.query(Query { to, timeout, payload: "?".into(), ..Query::new("load") }).await.unwrap();
+    let answers = agents[0]
+        .0
+        .query(Query {
+            to,
+            timeout,
+            payload: "?".into(),
+            ..Query::new("load")
+        })
+        .await
+        .unwrap();
     assert_eq!(answers.members(), 2);
 
     let query = asked(&mut agents[1].1).await;
@@ -66,7 +85,10 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
     agents[0].0.event("end", "").await.unwrap();
     let mut lines = agents[0].0.events(Some(0));
     while let Some(event) = next(&mut lines).await {
-        assert!(!matches!(event.what, EventKind::Query { .. }), "the asking agent is not addressed");
+        assert!(
+            !matches!(event.what, EventKind::Query { .. }),
+            "the asking agent is not addressed"
+        );
         if matches!(event.what, EventKind::Event { .. }) {
             break;
         }
@@ -81,16 +103,37 @@ async fn a_query_to_nobody_or_for_nobody_is_refused() {
 
     let error = refused(Query { to: vec!["n7".to_owned()], ..Query::new("load") }).await;
     assert!(error.contains("no member n7"), "{error}");
-    let error = refused(Query { timeout: Duration::from_secs(600), ..Query::new("load") }).await;
+    let error = refused(Query {
+        timeout: Duration::from_secs(600),
+        ..Query::new("load")
+    })
+    .await;
     assert!(error.contains("lifetime or deadline"), "{error}");
-    let error = refused(Query { payload: vec![0; 2_000].into(), ..Query::new("load") }).await;
+    let error = refused(Query {
+        payload: vec![0; 2_000].into(),
+        ..Query::new("load")
+    })
+    .await;
     assert!(error.contains("has 2000 bytes"), "{error}");
 
     assert!(refused(Query::new("")).await.starts_with("name: "));
-    assert!(agent.event("", "v2").await.unwrap_err().to_string().starts_with("name: "));
+    assert!(
+        agent
+            .event("", "v2")
+            .await
+            .unwrap_err()
+            .to_string()
+            .starts_with("name: ")
+    );
     assert!(agent.answer(7, "to nothing").await.is_err());
 
-    let answers = agent.query(Query { timeout: Duration::from_millis(50), ..Query::new("load") }).await.unwrap();
+    let answers = agent
+        .query(Query {
+            timeout: Duration::from_millis(50),
+            ..Query::new("load")
+        })
+        .await
+        .unwrap();
     assert_eq!((answers.members(), collect(answers).await), (1, vec![]), "alone");
 }
 
@@ -127,12 +170,24 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
 #[tokio::test]
 async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_several_datagrams() {
     let mut agents = cluster(4).await;
-    assert_eq!(agents[0].0.query_matching(Query::new("nobody"), |_| false).await.unwrap().members(), 0);
+    assert_eq!(
+        agents[0]
+            .0
+            .query_matching(Query::new("nobody"), |_| false)
+            .await
+            .unwrap()
+            .members(),
+        0
+    );
 
     // With this payload, the query has room for only one addressee, so each member needs a datagram of its own.
     let len = gossip_core::event_payload_max::<std::net::SocketAddr>(&gossip_core::Config::local()) - 6;
     let query = Query { payload: vec![0; len].into(), ..Query::new("q") };
-    let answers = agents[0].0.query_matching(query, |member| member.name != "n4").await.unwrap();
+    let answers = agents[0]
+        .0
+        .query_matching(query, |member| member.name != "n4")
+        .await
+        .unwrap();
 
     for (agent, events) in &mut agents[..3] {
         agent.answer(asked(events).await, "here").await.unwrap();
@@ -146,12 +201,19 @@ async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_seve
 #[tokio::test]
 async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() {
     let mut agents = cluster(4).await;
-    let query = |seconds| Query { to: vec!["n4".to_owned()], timeout: Duration::from_secs(seconds), ..Query::new("q") };
+    let query = |seconds| Query {
+        to: vec!["n4".to_owned()],
+        timeout: Duration::from_secs(seconds),
+        ..Query::new("q")
+    };
 
     let mut open = Vec::new();
     // Each of the three origins stays below its limit of 64 open queries, but n4 has to keep all 180.
     for origin in (0..3).cycle().take(180) {
-        open.push((agents[origin].0.query(query(50)).await.unwrap(), asked(&mut agents[3].1).await));
+        open.push((
+            agents[origin].0.query(query(50)).await.unwrap(),
+            asked(&mut agents[3].1).await,
+        ));
     }
 
     for _ in 0..1_100 {

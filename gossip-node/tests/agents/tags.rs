@@ -13,7 +13,10 @@ use crate::{cluster, config, loopback, next};
 
 /// Returns tags of the maximum size of 512 bytes. Each tag counts two bytes in addition to its key and value.
 fn long(letter: &str) -> Tags {
-    Tags::from([("big".to_owned(), letter.repeat(498)), ("role".to_owned(), "web".to_owned())])
+    Tags::from([
+        ("big".to_owned(), letter.repeat(498)),
+        ("role".to_owned(), "web".to_owned()),
+    ])
 }
 
 /// Waits for the entry of the history that shows a member with these tags, and returns its kind of change.
@@ -33,10 +36,14 @@ async fn old_member(seed: SocketAddr) {
     let began = std::time::Instant::now();
     let now = || Instant::ZERO + began.elapsed();
     // The metadata are the length of the name, and the name.
-    let setup = Setup { metadata: b"\x03old", ..Setup::new(socket.local_addr().unwrap()) };
+    let setup = Setup {
+        metadata: b"\x03old",
+        ..Setup::new(socket.local_addr().unwrap())
+    };
     let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();
     node.emulate_version_1();
-    node.handle(now(), Input::Command(Command::Join { seeds: vec![seed] })).unwrap();
+    node.handle(now(), Input::Command(Command::Join { seeds: vec![seed] }))
+        .unwrap();
 
     let mut buffer = [0; 1400];
     loop {
@@ -62,16 +69,41 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
 
     two.event("early", "").await.unwrap();
     let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
-    let listed = async || three.members().await.unwrap().into_iter().find(|member| member.name == "n2");
-    until_async("n3 lists n2", async || listed().await.inspect(|member| assert_eq!(member.tags, long("a"))).is_some())
-        .await;
+    let listed = async || {
+        three
+            .members()
+            .await
+            .unwrap()
+            .into_iter()
+            .find(|member| member.name == "n2")
+    };
+    until_async("n3 lists n2", async || {
+        listed()
+            .await
+            .inspect(|member| assert_eq!(member.tags, long("a")))
+            .is_some()
+    })
+    .await;
     assert_eq!(shown(&mut late, &long("a")).await, Change::Alive);
 
     for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
-        assert_eq!([shown(&mut events, &tags).await, shown(&mut late, &tags).await], [Change::Tags; 2]);
+        assert_eq!(
+            [shown(&mut events, &tags).await, shown(&mut late, &tags).await],
+            [Change::Tags; 2]
+        );
         for agent in [&one, &two, &three] {
-            assert_eq!(agent.members().await.unwrap().iter().find(|member| member.name == "n2").unwrap().tags, tags);
+            assert_eq!(
+                agent
+                    .members()
+                    .await
+                    .unwrap()
+                    .iter()
+                    .find(|member| member.name == "n2")
+                    .unwrap()
+                    .tags,
+                tags
+            );
         }
     }
 }
@@ -81,8 +113,10 @@ async fn long_tags_are_refused_with_the_name_of_an_old_member() {
     let agents = cluster(2).await;
     tokio::spawn(old_member(agents[0].0.address()));
     let agent = &agents[1].0;
-    until_async("it has joined", async || agent.members().await.unwrap().iter().any(|member| member.name == "old"))
-        .await;
+    until_async("it has joined", async || {
+        agent.members().await.unwrap().iter().any(|member| member.name == "old")
+    })
+    .await;
 
     let error = agent.set_tags(long("a")).await.unwrap_err().to_string();
     assert!(error.contains("old runs an older release"), "{error}");

@@ -24,13 +24,28 @@ async fn a_wrong_configuration_is_refused_in_words() {
     let taken = socket.local_addr().unwrap();
 
     for (config, parts) in [
-        (with("bind", "no such interface"), ["bind", "This machine has 127.0.0.1 (lo)"]),
-        (with("bind", "203.0.113.0/24"), ["bind", "no subnet with an address of this machine"]),
-        (with("advertise", "0.0.0.0"), ["advertise", "others cannot reach 0.0.0.0"]),
+        (
+            with("bind", "no such interface"),
+            ["bind", "This machine has 127.0.0.1 (lo)"],
+        ),
+        (
+            with("bind", "203.0.113.0/24"),
+            ["bind", "no subnet with an address of this machine"],
+        ),
+        (
+            with("advertise", "0.0.0.0"),
+            ["advertise", "others cannot reach 0.0.0.0"],
+        ),
         (with("advertise", "::1"), ["advertise", "::1 is IPv6"]),
-        (with("bind", "192.0.2.1"), ["cannot listen at 192.0.2.1:7400", "this machine"]),
+        (
+            with("bind", "192.0.2.1"),
+            ["cannot listen at 192.0.2.1:7400", "this machine"],
+        ),
         (with("bind", &taken.to_string()), ["cannot listen at", "Another agent"]),
-        (with("join", "::1,fe80::1"), ["join", "::1 is IPv6, and this agent is bound to 127.0.0.1"]),
+        (
+            with("join", "::1,fe80::1"),
+            ["join", "::1 is IPv6, and this agent is bound to 127.0.0.1"],
+        ),
         (with("name", "a\nb"), ["name", "printable"]),
         (with("keyring", "/does/not/exist"), ["keyring", "/does/not/exist"]),
         (with("keyring", "/dev/null"), ["keyring", "device"]),
@@ -44,7 +59,9 @@ async fn a_wrong_configuration_is_refused_in_words() {
 #[tokio::test]
 async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
     let start = Instant::now();
-    let (agent, _) = Agent::start(config("n1", &[]).join("127.0.0.99").join("no.such.host.invalid")).await.unwrap();
+    let (agent, _) = Agent::start(config("n1", &[]).join("127.0.0.99").join("no.such.host.invalid"))
+        .await
+        .unwrap();
     agent.event("alone", "").await.unwrap();
     assert!(start.elapsed() < Duration::from_secs(4));
 
@@ -52,7 +69,10 @@ async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
     assert!(matches!(error, Error::NoAnswer), "{error}");
 
     let (other, _) = Agent::start(config("n2", &[])).await.unwrap();
-    agent.join(&["127.0.0.98".to_owned(), other.address().to_string()]).await.unwrap();
+    agent
+        .join(&["127.0.0.98".to_owned(), other.address().to_string()])
+        .await
+        .unwrap();
     assert_eq!(agent.members().await.unwrap().len(), 2);
 }
 
@@ -73,7 +93,10 @@ async fn more_callers_than_may_wait_all_get_their_answer() {
     }
 
     ids.sort_unstable();
-    assert!(ids.windows(2).all(|pair| pair[0] + 1 == pair[1]), "each has a line of its own");
+    assert!(
+        ids.windows(2).all(|pair| pair[0] + 1 == pair[1]),
+        "each has a line of its own"
+    );
 }
 
 #[tokio::test]
@@ -81,15 +104,29 @@ async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     let agents = cluster(2).await;
 
     let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
-    for bytes in [&b"random bytes"[..], &[0xff; 60_000], b"", b"h\x01\x00\x00\x00\x00\x00\x00"] {
+    for bytes in [
+        &b"random bytes"[..],
+        &[0xff; 60_000],
+        b"",
+        b"h\x01\x00\x00\x00\x00\x00\x00",
+    ] {
         stranger.send_to(bytes, agents[0].0.address()).unwrap();
     }
     // Start an event directly in the core, without the agent's framing. Its first byte claims a name of 200 bytes.
-    agents[1].0.with(|driver| driver.command(gossip_core::Command::event(&[200, 1]))).await.unwrap().unwrap();
+    agents[1]
+        .0
+        .with(|driver| driver.command(gossip_core::Command::event(&[200, 1])))
+        .await
+        .unwrap()
+        .unwrap();
 
     until_async("all are counted", async || {
         let counters = agents[0].0.counters().await.unwrap();
-        (counters["datagrams_foreign"], counters["datagrams_damaged"], counters["frames_refused"]) == (3, 1, 1)
+        (
+            counters["datagrams_foreign"],
+            counters["datagrams_damaged"],
+            counters["frames_refused"],
+        ) == (3, 1, 1)
     })
     .await;
     agents[0].0.event("still", "here").await.unwrap();
@@ -97,8 +134,17 @@ async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
 
 /// Writes a key file with these key ids, the primary key first. Each secret repeats its id.
 fn write_keys(path: &Path, ids: &[u8]) {
-    let lines: String = ids.iter().map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32))).collect();
-    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
+    let lines: String = ids
+        .iter()
+        .map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32)))
+        .collect();
+    let mut file = std::fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .unwrap();
     std::io::Write::write_all(&mut file, lines.as_bytes()).unwrap();
 }
 
@@ -118,7 +164,11 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
 
     let knows = async |name: &str, tags: &Tags| {
         until_async("the other agent sees it", async || {
-            one.members().await.unwrap().iter().any(|member| member.name == name && member.tags == *tags)
+            one.members()
+                .await
+                .unwrap()
+                .iter()
+                .any(|member| member.name == name && member.tags == *tags)
         })
         .await;
     };
@@ -161,7 +211,10 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
 #[tokio::test]
 async fn a_bare_port_and_a_key_in_place_of_a_file_are_named_as_such() {
     let secret = "AAECAwQFBgcICQoLDA0ODw==";
-    for (key, text, remedy) in [("advertise", "7946", "write :7946"), ("keyring", secret, "save it in a file")] {
+    for (key, text, remedy) in [
+        ("advertise", "7946", "write :7946"),
+        ("keyring", secret, "save it in a file"),
+    ] {
         let mut wrong = config("n1", &[]);
         wrong.set(key, text).unwrap();
         let error = Agent::start(wrong).await.unwrap_err().to_string();

@@ -22,7 +22,10 @@ async fn after_64_streams_the_next_is_refused_until_one_closes() {
     assert!(node.get("/metrics").await.body.contains("\nhearsay_streams 64\n"));
 
     streams.pop();
-    until_async("there is room again", async || node.stream("/api/events").await.status == 200).await;
+    until_async("there is room again", async || {
+        node.stream("/api/events").await.status == 200
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -35,7 +38,10 @@ async fn more_than_256_connections_wait_for_each_other() {
 
     let answer = node.get("/healthz");
     tokio::pin!(answer);
-    assert!(timeout(Duration::from_millis(500), &mut answer).await.is_err(), "it waits");
+    assert!(
+        timeout(Duration::from_millis(500), &mut answer).await.is_err(),
+        "it waits"
+    );
 
     open.pop();
     assert_eq!(answer.await.status, 200);
@@ -67,7 +73,9 @@ async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
     let mut stream = node.stream("/api/events").await;
     let mut used = node.connect().await;
     // With HTTP/1.1 the connection stays open.
-    used.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+    used.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .await
+        .unwrap();
     assert!(used.read(&mut [0; 1024]).await.unwrap() > 0);
 
     let start = Instant::now();
@@ -75,7 +83,13 @@ async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
     assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
 
     assert_eq!(stream.next().await, None);
-    assert_eq!((silent.read(&mut [0; 64]).await.unwrap(), used.read(&mut [0; 64]).await.unwrap()), (0, 0));
+    assert_eq!(
+        (
+            silent.read(&mut [0; 64]).await.unwrap(),
+            used.read(&mut [0; 64]).await.unwrap()
+        ),
+        (0, 0)
+    );
     assert!(!node.socket.exists());
     node.agent.event("still", "there").await.unwrap();
 }
@@ -86,7 +100,11 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
     // The seed never responds, so no event is confirmed, and 1,024 events use up all the room.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let seeds = vec![silent.local_addr().unwrap()];
-    node.agent.with(|driver| driver.command(gossip_core::Command::Join { seeds })).await.unwrap().unwrap();
+    node.agent
+        .with(|driver| driver.command(gossip_core::Command::Join { seeds }))
+        .await
+        .unwrap()
+        .unwrap();
 
     for _ in 0..1_024 {
         node.agent.event("accepted", "").await.unwrap();
@@ -94,7 +112,10 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
 
     let post = || node.call("POST", "/api/events", r#"{"name":"refused"}"#);
     for answer in <[_; 2]>::from(tokio::join!(post(), post())) {
-        assert!(answer.status == 429 && answer.head.contains("retry-after: 1"), "{answer:?}");
+        assert!(
+            answer.status == 429 && answer.head.contains("retry-after: 1"),
+            "{answer:?}"
+        );
     }
     assert_eq!(node.agent.counters().await.unwrap()["events_started"], 1_024);
 }

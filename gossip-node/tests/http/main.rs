@@ -40,7 +40,9 @@ impl Node {
 
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("agent.sock");
-        let server = http::serve(&agent, Listen::new(&socket), axum::Router::new()).await.unwrap();
+        let server = http::serve(&agent, Listen::new(&socket), axum::Router::new())
+            .await
+            .unwrap();
         Self { agent, server, socket, _folder: folder }
     }
 
@@ -55,8 +57,11 @@ impl Node {
         for node in &nodes {
             until_async("all know the names of all", async || {
                 let members = node.get("/api/members").await.json();
-                let names =
-                    members.as_array().unwrap().iter().filter(|row| row["name"].as_str().unwrap().starts_with('n'));
+                let names = members
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .filter(|row| row["name"].as_str().unwrap().starts_with('n'));
                 names.count() == size
             })
             .await;
@@ -71,7 +76,10 @@ impl Node {
 
     /// Sends a request on a new connection and returns the response.
     async fn call(&self, method: &str, path: &str, body: &str) -> Response {
-        Request::new(method, path).body(body).send_async(self.connect().await).await
+        Request::new(method, path)
+            .body(body)
+            .send_async(self.connect().await)
+            .await
     }
 
     async fn get(&self, path: &str) -> Response {
@@ -85,7 +93,10 @@ impl Node {
 
     /// Sends a request that asks for server-sent events, and returns the stream.
     async fn open(&self, request: Request) -> Stream {
-        let (response, io) = request.headers(&["Accept: text/event-stream"]).open_async(self.connect().await).await;
+        let (response, io) = request
+            .headers(&["Accept: text/event-stream"])
+            .open_async(self.connect().await)
+            .await;
         Stream { io, status: response.status }
     }
 }
@@ -101,7 +112,12 @@ impl Stream {
     async fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if timeout(TIMEOUT, self.io.read_line(&mut line)).await.expect("a line in time").unwrap() == 0 {
+            if timeout(TIMEOUT, self.io.read_line(&mut line))
+                .await
+                .expect("a line in time")
+                .unwrap()
+                == 0
+            {
                 return None;
             }
             if let Some(data) = line.strip_prefix("data: ") {

@@ -13,7 +13,11 @@ use crate::Node;
 async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let node = Node::start("n1", &[]).await;
     let page = node.get("/").await;
-    assert!(page.head.contains("content-security-policy: default-src 'self'"), "{}", page.head);
+    assert!(
+        page.head.contains("content-security-policy: default-src 'self'"),
+        "{}",
+        page.head
+    );
     assert!(!page.body.contains("://"), "a file from elsewhere");
 
     for (file, kind) in [
@@ -23,7 +27,11 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
         ("vendor/vue.js", "text/javascript"),
     ] {
         let answer = node.get(&format!("/{file}")).await;
-        assert!(answer.status == 200 && answer.head.contains(kind), "{file}: {}", answer.head);
+        assert!(
+            answer.status == 200 && answer.head.contains(kind),
+            "{file}: {}",
+            answer.head
+        );
     }
 }
 
@@ -41,9 +49,17 @@ async fn a_browser_shows_members_and_events() {
 
     let folder = tempfile::tempdir().unwrap();
     let mut browser = Command::new("chromium");
-    browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking"]);
+    browser.args([
+        "--headless",
+        "--no-sandbox",
+        "--disable-gpu",
+        "--no-first-run",
+        "--disable-background-networking",
+    ]);
     browser.args(["--disable-component-update", "--virtual-time-budget=3000", "--dump-dom"]);
-    browser.arg(format!("--user-data-dir={}", folder.path().display())).arg(server.page().unwrap());
+    browser
+        .arg(format!("--user-data-dir={}", folder.path().display()))
+        .arg(server.page().unwrap());
     let output = spawn_blocking(move || browser.output()).await.unwrap().unwrap();
 
     let page = String::from_utf8_lossy(&output.stdout);

@@ -17,13 +17,22 @@ async fn an_agent_tells_about_itself_and_takes_tags() {
     assert_eq!(me, expected);
 
     let tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
-    assert_eq!(tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await, json!({"rack": "7", "old": "1"}));
-    assert_eq!(tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await, json!({"rack": "7", "zone": "b"}));
+    assert_eq!(
+        tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await,
+        json!({"rack": "7", "old": "1"})
+    );
+    assert_eq!(
+        tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await,
+        json!({"rack": "7", "zone": "b"})
+    );
 
     assert_eq!(node.get("/readyz").await.body, "ok\n");
     assert_eq!(node.get("/healthz").await.body, "ok\n");
     let counters = node.get("/api/counters").await.json();
-    assert!(counters["datagrams_sent"].is_u64() && counters["probes"].is_u64(), "{counters}");
+    assert!(
+        counters["datagrams_sent"].is_u64() && counters["probes"].is_u64(),
+        "{counters}"
+    );
 }
 
 #[tokio::test]
@@ -32,19 +41,44 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
     let list = nodes[0].get("/api/members").await.json();
     let address = nodes[2].agent.address().to_string();
     let row = &list[2];
-    assert_eq!((&row["name"], &row["state"], &row["address"]), (&json!("n3"), &json!("alive"), &json!(address)));
-    assert_eq!(nodes[0].call("DELETE", "/api/members/n3", "").await.status, 409, "it is alive");
+    assert_eq!(
+        (&row["name"], &row["state"], &row["address"]),
+        (&json!("n3"), &json!("alive"), &json!(address))
+    );
+    assert_eq!(
+        nodes[0].call("DELETE", "/api/members/n3", "").await.status,
+        409,
+        "it is alive"
+    );
 
     nodes.pop().unwrap().agent.stop().await.unwrap();
-    until_async("it is dead", async || nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3").await;
-    assert_eq!(nodes[0].call("DELETE", &format!("/api/members/{address}"), "").await.status, 204);
+    until_async("it is dead", async || {
+        nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3"
+    })
+    .await;
+    assert_eq!(
+        nodes[0]
+            .call("DELETE", &format!("/api/members/{address}"), "")
+            .await
+            .status,
+        204
+    );
     for node in &nodes {
         until_async("all list it as left", async || {
             node.get("/api/members?state=left").await.json()[0]["name"] == "n3"
         })
         .await;
     }
-    assert_eq!(nodes[1].get("/api/members?state=alive,dead").await.json().as_array().unwrap().len(), 2);
+    assert_eq!(
+        nodes[1]
+            .get("/api/members?state=alive,dead")
+            .await
+            .json()
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
 }
 
 #[tokio::test]
@@ -62,17 +96,34 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
     let nodes = Node::cluster(2).await;
     let mut stream = nodes[1].stream("/api/events?what=event,message").await;
 
-    let started = nodes[0].call("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#).await;
+    let started = nodes[0]
+        .call("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#)
+        .await;
     assert_eq!(started.status, 202);
     let event = stream.next().await.unwrap();
-    assert_eq!((&event["who"], &event["name"], &event["payload"]), (&json!("n1"), &json!("deploy"), &json!("v2 ü")));
+    assert_eq!(
+        (&event["who"], &event["name"], &event["payload"]),
+        (&json!("n1"), &json!("deploy"), &json!("v2 ü"))
+    );
 
     let own = nodes[0].get("/api/events?what=event:deploy").await.json();
-    assert_eq!((own[0]["id"].clone(), own.as_array().unwrap().len()), (started.json()["id"].clone(), 1));
+    assert_eq!(
+        (own[0]["id"].clone(), own.as_array().unwrap().len()),
+        (started.json()["id"].clone(), 1)
+    );
 
-    assert_eq!(nodes[0].call("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#).await.status, 202);
+    assert_eq!(
+        nodes[0]
+            .call("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#)
+            .await
+            .status,
+        202
+    );
     let message = stream.next().await.unwrap();
-    assert_eq!((&message["what"], &message["payload_base64"]), (&json!("message"), &json!("/wA=")));
+    assert_eq!(
+        (&message["what"], &message["payload_base64"]),
+        (&json!("message"), &json!("/wA="))
+    );
     assert_eq!(message.get("payload"), None);
 }
 
@@ -117,8 +168,10 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     assert_eq!(two.call("POST", "/api/leave", "").await.status, 204);
     while stream.next().await.is_some() {}
     assert_eq!(two.get("/api/self").await.status, 503, "the agent has ended");
-    until_async("the other one knows", async || one.get("/api/members?state=left").await.json()[0]["name"] == "n2")
-        .await;
+    until_async("the other one knows", async || {
+        one.get("/api/members?state=left").await.json()[0]["name"] == "n2"
+    })
+    .await;
 
     two.server.end().await;
     assert!(!two.socket.exists());
@@ -138,26 +191,92 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("POST /api/events", "", 400, "", "EOF"),
         ("POST /api/events", r#"{"name":1}"#, 400, "name", "expected a string"),
         ("POST /api/events", r#"{"name":"a"} x"#, 400, "", "trailing characters"),
-        ("POST /api/events", r#"{"name":"a","text":"b"}"#, 400, "text", "expected one of `name`, `payload`"),
-        ("POST /api/events", r#"{"name":"a","payload":"b","payload_base64":""}"#, 400, "payload_base64", "one of them"),
-        ("POST /api/events", r#"{"name":"a","payload_base64":"?"}"#, 400, "payload_base64", "Invalid symbol"),
-        ("POST /api/events", &long, 413, "payload", "5000 bytes are more than the 10"),
+        (
+            "POST /api/events",
+            r#"{"name":"a","text":"b"}"#,
+            400,
+            "text",
+            "expected one of `name`, `payload`",
+        ),
+        (
+            "POST /api/events",
+            r#"{"name":"a","payload":"b","payload_base64":""}"#,
+            400,
+            "payload_base64",
+            "one of them",
+        ),
+        (
+            "POST /api/events",
+            r#"{"name":"a","payload_base64":"?"}"#,
+            400,
+            "payload_base64",
+            "Invalid symbol",
+        ),
+        (
+            "POST /api/events",
+            &long,
+            413,
+            "payload",
+            "5000 bytes are more than the 10",
+        ),
         ("POST /api/events", &huge, 413, "", "send less"),
-        ("PATCH /api/self", r#"{"tags":{"a":7}}"#, 400, "tags.a", "expected a string"),
+        (
+            "PATCH /api/self",
+            r#"{"tags":{"a":7}}"#,
+            400,
+            "tags.a",
+            "expected a string",
+        ),
         ("PATCH /api/self", r#"{"tags":{"":"7"}}"#, 400, "tags", "needs a key"),
         ("PATCH /api/self", &tag, 400, "tags", "at most 512"),
-        ("GET /api/members?state=gone", "", 400, "state", "none of alive, dead, left"),
+        (
+            "GET /api/members?state=gone",
+            "",
+            400,
+            "state",
+            "none of alive, dead, left",
+        ),
         ("GET /api/members?stat=dead", "", 400, "stat", "unknown field"),
         ("DELETE /api/members/n9", "", 404, "", "no member n9"),
         ("DELETE /api/members/%ff", "", 400, "", "UTF-8"),
-        ("GET /api/events?what=evnt", "", 400, "what", "\"evnt\" is none of member, "),
+        (
+            "GET /api/events?what=evnt",
+            "",
+            400,
+            "what",
+            "\"evnt\" is none of member, ",
+        ),
         ("GET /api/events?what=message:a", "", 400, "what", "none of"),
         ("GET /api/events?after=x", "", 400, "after", "not a whole number"),
         ("GET /api/events?limit=0", "", 400, "limit", "1 to 1000"),
-        ("POST /api/queries", r#"{"name":"a","to":["n9"]}"#, 404, "to", "no member n9"),
-        ("POST /api/queries", r#"{"name":"a","timeout":"soon"}"#, 400, "timeout", "as in 5s"),
-        ("POST /api/queries", r#"{"name":"a","timeout":"31s"}"#, 400, "timeout", "ask for a stream"),
-        ("POST /api/queries", r#"{"name":"a","timeout":"0s"}"#, 400, "timeout", "1ms to"),
+        (
+            "POST /api/queries",
+            r#"{"name":"a","to":["n9"]}"#,
+            404,
+            "to",
+            "no member n9",
+        ),
+        (
+            "POST /api/queries",
+            r#"{"name":"a","timeout":"soon"}"#,
+            400,
+            "timeout",
+            "as in 5s",
+        ),
+        (
+            "POST /api/queries",
+            r#"{"name":"a","timeout":"31s"}"#,
+            400,
+            "timeout",
+            "ask for a stream",
+        ),
+        (
+            "POST /api/queries",
+            r#"{"name":"a","timeout":"0s"}"#,
+            400,
+            "timeout",
+            "1ms to",
+        ),
         ("POST /api/queries/7/answer", "{}", 404, "", "unknown or over"),
         ("POST /api/queries/x/answer", "{}", 400, "id", "not a whole number"),
         ("POST /api/messages", r#"{"to":"n9"}"#, 404, "to", "no member n9"),
@@ -171,9 +290,20 @@ async fn each_error_names_the_field_and_the_remedy() {
 
         let problem = answer.json();
         assert!(answer.head.contains("application/problem+json"), "{answer:?}");
-        assert_eq!((answer.status, problem["status"].as_u64()), (status, Some(status.into())), "{request}: {problem}");
-        assert_eq!(problem["field"].as_str().unwrap_or_default(), field, "{request} {body}: {problem}");
-        assert!(problem["detail"].as_str().unwrap().contains(part), "{request}: {problem}");
+        assert_eq!(
+            (answer.status, problem["status"].as_u64()),
+            (status, Some(status.into())),
+            "{request}: {problem}"
+        );
+        assert_eq!(
+            problem["field"].as_str().unwrap_or_default(),
+            field,
+            "{request} {body}: {problem}"
+        );
+        assert!(
+            problem["detail"].as_str().unwrap().contains(part),
+            "{request}: {problem}"
+        );
     }
 }
 
@@ -212,8 +342,11 @@ async fn the_document_names_the_methods_that_the_routes_have() {
         // No route allows TRACE, so the response lists the allowed methods.
         let refused = node.call("TRACE", &path.replace("{id}", "1"), "").await;
         let allowed = refused.header("allow").expect("a list of methods");
-        let mut allowed: Vec<String> =
-            allowed.split(',').map(str::to_lowercase).filter(|method| method != "head").collect();
+        let mut allowed: Vec<String> = allowed
+            .split(',')
+            .map(str::to_lowercase)
+            .filter(|method| method != "head")
+            .collect();
         allowed.sort();
         assert_eq!(
             operations.as_object().unwrap().keys().collect::<Vec<_>>(),

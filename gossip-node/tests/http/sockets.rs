@@ -18,7 +18,10 @@ async fn a_socket_that_nobody_serves_is_replaced_and_a_served_one_is_not() {
 
     let serve = async |path| http::serve(&node.agent, Listen::new(path), Router::new()).await;
     let error = serve(node.socket.clone()).await.unwrap_err().to_string();
-    assert!(error.starts_with("api: ") && error.contains("another agent serves this socket"), "{error}");
+    assert!(
+        error.starts_with("api: ") && error.contains("another agent serves this socket"),
+        "{error}"
+    );
     assert_eq!(node.get("/healthz").await.status, 200, "it is still there");
 
     let folder = tempfile::tempdir().unwrap();
@@ -34,7 +37,10 @@ async fn a_socket_that_nobody_serves_is_replaced_and_a_served_one_is_not() {
     assert!(error.contains("cannot listen"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "a file of somebody");
 
-    let error = serve(folder.path().join("none/agent.sock")).await.unwrap_err().to_string();
+    let error = serve(folder.path().join("none/agent.sock"))
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("No such file"), "{error}");
 }
 
@@ -44,21 +50,46 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
     let mut listen = Listen::new(node.socket.with_extension("two"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
     let reload = post(async || Problem::new(400, "not valid", "line 3").at("bind"));
-    let server = http::serve(&node.agent, listen, Router::new().route("/api/reload", reload)).await.unwrap();
+    let server = http::serve(&node.agent, listen, Router::new().route("/api/reload", reload))
+        .await
+        .unwrap();
 
-    let (address, token) = server.page().unwrap().strip_prefix("http://").unwrap().split_once("/#").unwrap();
+    let (address, token) = server
+        .page()
+        .unwrap()
+        .strip_prefix("http://")
+        .unwrap()
+        .split_once("/#")
+        .unwrap();
     let ask = async |method, path, headers: &[&str]| {
-        Request::new(method, path).headers(headers).send_async(TcpStream::connect(address).await.unwrap()).await
+        Request::new(method, path)
+            .headers(headers)
+            .send_async(TcpStream::connect(address).await.unwrap())
+            .await
     };
 
     let authorization = format!("Authorization: Bearer {token}");
-    assert_eq!(ask("GET", "/api/self", &[&authorization]).await.json()["page"], server.page().unwrap());
-    assert_eq!(ask("POST", "/api/reload", &[&authorization]).await.json()["field"], "bind");
+    assert_eq!(
+        ask("GET", "/api/self", &[&authorization]).await.json()["page"],
+        server.page().unwrap()
+    );
+    assert_eq!(
+        ask("POST", "/api/reload", &[&authorization]).await.json()["field"],
+        "bind"
+    );
 
-    for (method, path) in [("GET", "/api/self"), ("POST", "/api/reload"), ("POST", "/api/leave"), ("GET", "/api/none")]
-    {
+    for (method, path) in [
+        ("GET", "/api/self"),
+        ("POST", "/api/reload"),
+        ("POST", "/api/leave"),
+        ("GET", "/api/none"),
+    ] {
         let refused = ask(method, path, &[]).await;
-        assert_eq!((refused.status, refused.json()["field"].as_str()), (401, Some("Authorization")), "{path}");
+        assert_eq!(
+            (refused.status, refused.json()["field"].as_str()),
+            (401, Some("Authorization")),
+            "{path}"
+        );
     }
 
     let metrics = ask("GET", "/metrics", &[]).await;

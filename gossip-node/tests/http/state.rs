@@ -8,19 +8,36 @@ use crate::Node;
 #[tokio::test]
 async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
     let nodes = Node::cluster(2).await;
-    assert_eq!(nodes[0].call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await.status, 204);
-    until_async("it arrives", async || nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200).await;
+    assert_eq!(
+        nodes[0]
+            .call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#)
+            .await
+            .status,
+        204
+    );
+    until_async("it arrives", async || {
+        nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200
+    })
+    .await;
 
     let address = nodes[0].agent.address();
     let entry = json!({"who": "n1", "address": address, "key": "svc/web", "value": "80"});
-    assert_eq!(nodes[1].get("/api/state?prefix=svc").await.json(), json!({"entries": [entry], "missing": []}));
+    assert_eq!(
+        nodes[1].get("/api/state?prefix=svc").await.json(),
+        json!({"entries": [entry], "missing": []})
+    );
 
     let mut stream = nodes[1].stream("/api/state").await;
     assert_eq!(stream.next().await, Some(entry));
-    nodes[0].call("PUT", "/api/state/svc/web", r#"{"value_base64":"/w=="}"#).await;
+    nodes[0]
+        .call("PUT", "/api/state/svc/web", r#"{"value_base64":"/w=="}"#)
+        .await;
     assert_eq!(stream.next().await.unwrap()["value_base64"], "/w==");
     assert_eq!(nodes[0].call("DELETE", "/api/state/svc/web", "").await.status, 204);
-    assert_eq!(stream.next().await, Some(json!({"who": "n1", "address": address, "key": "svc/web"})));
+    assert_eq!(
+        stream.next().await,
+        Some(json!({"who": "n1", "address": address, "key": "svc/web"}))
+    );
 }
 
 #[tokio::test]
@@ -42,7 +59,11 @@ async fn a_wrong_request_names_its_field_and_changes_nothing() {
         ("GET", "/api/state?member=n9", "", 404, "member"),
     ] {
         let answer = node.call(method, path, body).await;
-        assert_eq!((answer.status, &answer.json()["field"]), (status, &json!(field)), "{method} {path}");
+        assert_eq!(
+            (answer.status, &answer.json()["field"]),
+            (status, &json!(field)),
+            "{method} {path}"
+        );
     }
 
     assert_eq!(node.get("/api/state").await.json()["entries"], json!([]));

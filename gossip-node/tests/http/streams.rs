@@ -15,20 +15,35 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
     }
 
     let first = async |path: &str, headers: &[&str]| {
-        node.open(Request::new("GET", path).headers(headers)).await.next().await.unwrap()
+        node.open(Request::new("GET", path).headers(headers))
+            .await
+            .next()
+            .await
+            .unwrap()
     };
 
     assert_eq!(first("/api/events?after=0&what=event", &[]).await["name"], "a");
     assert_eq!(first(&format!("/api/events?after={}", ids[0]), &[]).await["name"], "b");
     let last = format!("Last-Event-ID: {}", ids[1]);
-    assert_eq!(first("/api/events?after=0", &[&last]).await["name"], "c", "a browser that returns sends both");
+    assert_eq!(
+        first("/api/events?after=0", &[&last]).await["name"],
+        "c",
+        "a browser that returns sends both"
+    );
     assert_eq!(first("/api/events?after=0&what=event:c", &[]).await["name"], "c");
     // The ids of lines begin at a number derived from the agent's start time, so 1 belongs to an earlier run.
     let gap = first("/api/events?what=event", &["Last-Event-ID: 1"]).await;
-    assert_eq!((&gap["what"], &gap["missed"]), (&json!("gap"), &Value::Null), "the agent was restarted since then");
+    assert_eq!(
+        (&gap["what"], &gap["missed"]),
+        (&json!("gap"), &Value::Null),
+        "the agent was restarted since then"
+    );
 
     let members = node.get("/api/members").await;
-    assert!(members.head.contains(&format!("last-event-id: {}", ids[2])), "{members:?}");
+    assert!(
+        members.head.contains(&format!("last-event-id: {}", ids[2])),
+        "{members:?}"
+    );
     let mut now = node.stream("/api/events").await;
     node.agent.event("d", "").await.unwrap();
     assert_eq!(now.next().await.unwrap()["name"], "d");
@@ -44,11 +59,18 @@ async fn a_list_has_the_newest_lines_or_those_after_one() {
 
     let list = async |path: String| {
         let list = node.get(&path).await.json();
-        let list = list.as_array().unwrap().iter().map(|event| event["payload"].as_str().unwrap().to_owned());
+        let list = list
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|event| event["payload"].as_str().unwrap().to_owned());
         list.collect::<Vec<_>>()
     };
 
-    assert_eq!(list("/api/events?what=event&limit=2".to_owned()).await, ["1098", "1099"]);
+    assert_eq!(
+        list("/api/events?what=event&limit=2".to_owned()).await,
+        ["1098", "1099"]
+    );
     assert_eq!(list(format!("/api/events?limit=2&after={}", ids[4])).await, ["5", "6"]);
     assert_eq!(list("/api/events?what=event&after=0".to_owned()).await.len(), 1000);
     assert!(list(format!("/api/events?after={}", ids[1099])).await.is_empty());
@@ -86,7 +108,10 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     }
     let missed = lines.last().unwrap()["missed"].as_u64().unwrap();
     let next = stuck.next().await.unwrap();
-    assert_eq!(next["id"].as_u64().unwrap(), lines[0]["id"].as_u64().unwrap() + lines.len() as u64 - 1 + missed);
+    assert_eq!(
+        next["id"].as_u64().unwrap(),
+        lines[0]["id"].as_u64().unwrap() + lines.len() as u64 - 1 + missed
+    );
     assert!(missed > EVENTS / 2);
 }
 

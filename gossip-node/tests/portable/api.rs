@@ -24,7 +24,10 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
 
     network.partition([n3.address()]);
     let event = events.next().await.unwrap();
-    assert!(matches!(event.what, EventKind::Member { change: Change::Dead, .. }) && event.who == "n3", "{event}");
+    assert!(
+        matches!(event.what, EventKind::Member { change: Change::Dead, .. }) && event.who == "n3",
+        "{event}"
+    );
     assert!((S(3)..S(30)).contains(&cut.elapsed()), "{:?}", cut.elapsed());
 
     sleep(S(600)).await;
@@ -40,10 +43,15 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
 #[tokio::test(start_paused = true)]
 async fn events_and_answers_are_streams_that_end() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
-    let mut queries = n2.events(None).filter(|event| std::future::ready(event.what.kind() == "query"));
+    let mut queries = n2
+        .events(None)
+        .filter(|event| std::future::ready(event.what.kind() == "query"));
     let kinds = tokio::spawn(n2.events(None).map(|event| event.what.kind()).collect::<Vec<_>>());
 
-    assert!(timeout(S(1), queries.next()).await.is_err(), "a cancelled wait loses nothing");
+    assert!(
+        timeout(S(1), queries.next()).await.is_err(),
+        "a cancelled wait loses nothing"
+    );
     n1.event("deploy", "v2").await.unwrap();
     sleep(S(1)).await;
 
@@ -68,7 +76,10 @@ async fn members_and_events_pass_through_serde() {
     n1.event("deploy", [0, 255]).await.unwrap();
     let events: Vec<Event> = n1.events(Some(0)).take(2).collect().await;
     let json = serde_json::to_string(&events).unwrap();
-    assert!(json.ends_with(r#""who":"n1","what":{"event":{"name":"deploy","payload":[0,255]}}}]"#), "{json}");
+    assert!(
+        json.ends_with(r#""who":"n1","what":{"event":{"name":"deploy","payload":[0,255]}}}]"#),
+        "{json}"
+    );
     assert_eq!(serde_json::from_str::<Vec<Event>>(&json).unwrap(), events);
 }
 
@@ -76,16 +87,41 @@ async fn members_and_events_pass_through_serde() {
 async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     let network = MemoryNetwork::new();
     let [n1, _n2] = cluster(&network, |builder| builder).await;
-    n1.event_with("brief", "", EventOptions { lifetime: Some(S(2)), ..EventOptions::default() }).await.unwrap();
+    n1.event_with(
+        "brief",
+        "",
+        EventOptions { lifetime: Some(S(2)), ..EventOptions::default() },
+    )
+    .await
+    .unwrap();
     n1.event("lasting", "").await.unwrap();
     sleep(S(5)).await;
 
     let (_n3, events) = builder(&network, 3).start().await.unwrap();
-    let name = async |event: Event| if let EventKind::Event { name, .. } = event.what { Some(name) } else { None };
-    assert_eq!(events.take_until(sleep(S(5))).filter_map(name).collect::<Vec<_>>().await, ["lasting"]);
+    let name = async |event: Event| {
+        if let EventKind::Event { name, .. } = event.what {
+            Some(name)
+        } else {
+            None
+        }
+    };
+    assert_eq!(
+        events
+            .take_until(sleep(S(5)))
+            .filter_map(name)
+            .collect::<Vec<_>>()
+            .await,
+        ["lasting"]
+    );
 
     // An event cannot live longer than the cluster's `event_lifetime` of 60 s.
-    let error = n1.event_with("long", "", EventOptions { lifetime: Some(S(61)), ..EventOptions::default() }).await;
+    let error = n1
+        .event_with(
+            "long",
+            "",
+            EventOptions { lifetime: Some(S(61)), ..EventOptions::default() },
+        )
+        .await;
     assert!(matches!(error, Err(Error::Refused(CommandError::Lifetime { .. }))));
 
     network.partition([n1.address()]);
@@ -127,7 +163,12 @@ async fn an_agent_outlasts_the_errors_of_its_transport() {
     let network = MemoryNetwork::new();
     let [n1] = cluster(&network, |builder| builder).await;
     let transport = Failing(network.bind(address(2)).unwrap(), Instant::now() + S(20));
-    let (n2, _) = Agent::builder().transport(transport).join(n1.address()).start().await.unwrap();
+    let (n2, _) = Agent::builder()
+        .transport(transport)
+        .join(n1.address())
+        .start()
+        .await
+        .unwrap();
 
     sleep(S(19)).await;
     assert_eq!(alive(&n2).await, 1);

@@ -36,7 +36,10 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
     let (old, _) = builder(&network, 5).keys(keys(&[1])).start().await.unwrap();
     let (new, _) = builder(&network, 6).keys(keys(&[2])).start().await.unwrap();
     sleep(S(10)).await;
-    assert_eq!([alive(&stranger).await, alive(&old).await, alive(&new).await], [1, 1, 4]);
+    assert_eq!(
+        [alive(&stranger).await, alive(&old).await, alive(&new).await],
+        [1, 1, 4]
+    );
 
     let both = builder(&network, 7).keys(keys(&[2])).keyring("keys").start().await;
     assert!(matches!(both, Err(Error::Config { key: "keyring", .. })));
@@ -46,8 +49,13 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
 async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let start =
-        |name, own_thread| Agent::builder().name(name).bind(any).protocol(protocol.clone()).own_thread(own_thread);
+    let start = |name, own_thread| {
+        Agent::builder()
+            .name(name)
+            .bind(any)
+            .protocol(protocol.clone())
+            .own_thread(own_thread)
+    };
 
     let (judge, _) = start("judge", true).start().await.unwrap();
     let (own, _) = start("own", true).join(judge.address()).start().await.unwrap();
@@ -55,9 +63,17 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     let (shared, _) = start("shared", false).join(judge.address()).start().await.unwrap();
     shared.wait_until_synced(S(30)).await.unwrap();
 
-    let state = |name| judge.members_now().iter().find(|member| member.name == name).map(|member| member.state);
+    let state = |name| {
+        judge
+            .members_now()
+            .iter()
+            .find(|member| member.name == name)
+            .map(|member| member.state)
+    };
     // This wait is synchronous, so it blocks the runtime on which the agent `shared` runs.
-    test_support::until("the blocked agent is declared dead", || state("shared") == Some(State::Dead));
+    test_support::until("the blocked agent is declared dead", || {
+        state("shared") == Some(State::Dead)
+    });
     assert_eq!(state("own"), Some(State::Alive));
 
     let address = own.address();
@@ -70,7 +86,11 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
 /// Runs a cluster with packet loss, state, long tags and a restart. Returns the history of one agent, and the number of
 /// datagrams that the agents other than the restarted one have sent.
 fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let network = MemoryNetwork::seeded(seed);
         let [last, agents @ ..] = cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
@@ -85,7 +105,10 @@ fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
         last.stop().await.unwrap();
         sleep(S(20)).await;
         let (_again, _) = builder(&network, 1).join(address(2)).start().await.unwrap();
-        (agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await, sent(&agents).await)
+        (
+            agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await,
+            sent(&agents).await,
+        )
     })
 }
 

@@ -33,7 +33,10 @@ async fn sixteen_mebibytes_arrive_over_tcp_beside_foreign_clients() {
     assert!(message.payload == payload && (message.who.as_str(), message.address) == ("n1", n1.address()));
 
     let error = n1.send_long("n2", vec![0; LONG_MESSAGE_MAX + 1]).await.unwrap_err();
-    assert!(matches!(error, Error::Refused(CommandError::PayloadTooLong { .. })), "{error}");
+    assert!(
+        matches!(error, Error::Refused(CommandError::PayloadTooLong { .. })),
+        "{error}"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,7 +49,10 @@ async fn a_message_that_failed_is_never_delivered() {
     let (n3, _) = builder(&network, 3).start().await.unwrap();
     sleep(S(2)).await;
     assert!(not_delivered(n1.send_long("n3", "closed").await).contains("set long_messages"));
-    assert!(matches!(n3.receive_long().await, Err(Error::Config { key: "long_messages", .. })));
+    assert!(matches!(
+        n3.receive_long().await,
+        Err(Error::Config { key: "long_messages", .. })
+    ));
     let (sent, received) = tokio::join!(n3.send_long("n1", ""), n1.receive_long());
     assert_eq!(sent.and(received).unwrap().who, "n3", "sending needs no setting");
 

@@ -28,7 +28,10 @@ fn address(number: u8) -> SocketAddr {
 
 /// Returns the builder of the agent with this number, such as `n3`. The agent joins through `n1`.
 fn builder(network: &MemoryNetwork, number: u8) -> Builder {
-    Agent::builder().name(format!("n{number}")).transport(network.bind(address(number)).unwrap()).join(address(1))
+    Agent::builder()
+        .name(format!("n{number}"))
+        .transport(network.bind(address(number)).unwrap())
+        .join(address(1))
 }
 
 /// Starts the agents `n1` to `nSIZE`, and checks after five seconds that they know each other. `adjust` changes the
@@ -62,5 +65,11 @@ async fn sent(agents: &[Agent]) -> u64 {
 
 /// Returns the number of members that the agent lists as alive, itself included.
 async fn alive(agent: &Agent) -> usize {
-    agent.members().await.unwrap().iter().filter(|member| member.state == State::Alive).count()
+    agent
+        .members()
+        .await
+        .unwrap()
+        .iter()
+        .filter(|member| member.state == State::Alive)
+        .count()
 }

@@ -10,21 +10,29 @@ use crate::{MS, S, address, builder, cluster};
 /// Returns the builder of an agent at `address(9)` with this name, and with `tag` as its role. If `name` is empty, the
 /// agent has neither.
 fn at_nine(network: &MemoryNetwork, name: &str, tag: &str) -> Builder {
-    let builder = Agent::builder().transport(network.bind(address(9)).unwrap()).join(address(1));
-    if name.is_empty() { builder } else { builder.name(name).tag("role", tag) }
+    let builder = Agent::builder()
+        .transport(network.bind(address(9)).unwrap())
+        .join(address(1));
+    if name.is_empty() {
+        builder
+    } else {
+        builder.name(name).tag("role", tag)
+    }
 }
 
 /// Returns the member changes about `address(9)` that the history holds so far. Each has its kind, the member's name,
 /// and the first two letters of its role.
 async fn lines(events: &mut Events) -> Vec<String> {
-    let lines = events.take_until(sleep(MS(1))).filter_map(async |event| match &event.what {
-        EventKind::Member { address: of, tags, .. } if *of == address(9) => {
-            let role = tags.get("role").map_or("", |role| &role[..2]);
-            // Cut `member.` off the kind.
-            Some(format!("{} {} {role}", &event.what.kind()[7..], event.who))
-        }
-        _ => None,
-    });
+    let lines = events
+        .take_until(sleep(MS(1)))
+        .filter_map(async |event| match &event.what {
+            EventKind::Member { address: of, tags, .. } if *of == address(9) => {
+                let role = tags.get("role").map_or("", |role| &role[..2]);
+                // Cut `member.` off the kind.
+                Some(format!("{} {} {role}", &event.what.kind()[7..], event.who))
+            }
+            _ => None,
+        });
     lines.collect().await
 }
 
@@ -39,7 +47,10 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
 
         let network = MemoryNetwork::seeded(seed as u64);
         let agents: [_; 5] = cluster(&network, |builder| builder).await;
-        let (old, _) = at_nine(&network, "web3", &"we".repeat(len.max(1))).start().await.unwrap();
+        let (old, _) = at_nine(&network, "web3", &"we".repeat(len.max(1)))
+            .start()
+            .await
+            .unwrap();
         sleep(S(5)).await;
         let readers = agents.each_ref().map(|agent| agent.events(None));
 
@@ -50,7 +61,11 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
         sleep(S(10)).await;
 
         let end = format!("{} web3 we", if leaves { "left" } else { "dead" });
-        let start = if name.is_empty() { "alive 10.0.0.9:7400 ".to_owned() } else { format!("alive {name} db") };
+        let start = if name.is_empty() {
+            "alive 10.0.0.9:7400 ".to_owned()
+        } else {
+            format!("alive {name} db")
+        };
         for mut events in readers {
             let mut lines = lines(&mut events).await;
             // Under packet loss, long tags can arrive after the member has been announced.
@@ -77,7 +92,11 @@ async fn a_process_without_a_name_does_not_inherit_tags() {
         sleep(S(10)).await;
 
         for agent in agents {
-            let member = agent.members_now().into_iter().find(|it| it.address == address(9)).unwrap();
+            let member = agent
+                .members_now()
+                .into_iter()
+                .find(|it| it.address == address(9))
+                .unwrap();
             assert_eq!((member.state, member.tags.len()), (State::Alive, 0), "after {pause} s");
         }
     }
@@ -105,9 +124,19 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
         member.reload(config).await.unwrap();
         sleep(S(2)).await;
 
-        let restarts = ["restarted web3 we", "restarted web3 db", "tags web3 db", "dead web3 db", "alive web3 db"];
+        let restarts = [
+            "restarted web3 we",
+            "restarted web3 db",
+            "tags web3 db",
+            "dead web3 db",
+            "alive web3 db",
+        ];
         for mut events in readers {
-            assert_eq!(lines(&mut events).await, [&restarts[..], &["tags db3 db"]].concat(), "seed {seed}");
+            assert_eq!(
+                lines(&mut events).await,
+                [&restarts[..], &["tags db3 db"]].concat(),
+                "seed {seed}"
+            );
         }
     }
 }
@@ -122,7 +151,10 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
 
     let mut at_n1 = n1.events(None);
     let mut at_n2 = n2.events(None);
-    let mut answers = n1.query(Query { to: vec!["n2".into()], ..Query::new("load") }).await.unwrap();
+    let mut answers = n1
+        .query(Query { to: vec!["n2".into()], ..Query::new("load") })
+        .await
+        .unwrap();
     n2.answer(at_n2.next().await.unwrap().id, "0.1").await.unwrap();
     answers.next().await.unwrap();
     let mut origins = vec![answers.origin()];
@@ -135,14 +167,20 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
     }
 
     assert!(
-        origins.iter().all(|it| it.is_some_and(|it| (it.address, it.generation) == (address(2), 1))),
+        origins
+            .iter()
+            .all(|it| it.is_some_and(|it| (it.address, it.generation) == (address(2), 1))),
         "{origins:?}"
     );
 }
 
 /// Returns the changes that a watch reports within the next second.
 async fn changes(watch: &mut MemberWatch) -> Vec<String> {
-    watch.take_until(sleep(S(1))).map(|it| format!("{:?} {}", it.change, it.member.name)).collect().await
+    watch
+        .take_until(sleep(S(1)))
+        .map(|it| format!("{:?} {}", it.change, it.member.name))
+        .collect()
+        .await
 }
 
 #[tokio::test(start_paused = true)]
@@ -154,7 +192,10 @@ async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
     sleep(S(2)).await;
 
     let mut watch = n1.watch_members();
-    assert_eq!(changes(&mut watch).await, ["Alive n1", "Alive n2", "Alive n3", "Alive web3"]);
+    assert_eq!(
+        changes(&mut watch).await,
+        ["Alive n1", "Alive n2", "Alive n3", "Alive web3"]
+    );
     n2.set_tags([("role".into(), "db".into())].into()).await.unwrap();
     assert_eq!(changes(&mut watch).await, ["Tags n2"]);
 
@@ -166,9 +207,17 @@ async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
     for _ in 0..5_000 {
         n1.send("n1", "").await.unwrap();
     }
-    assert_eq!(changes(&mut watch).await, ["Dead web3", "Forgotten web3", "Left n3", "Alive db3"]);
+    assert_eq!(
+        changes(&mut watch).await,
+        ["Dead web3", "Forgotten web3", "Left n3", "Alive db3"]
+    );
 
     let now: Vec<_> = std::thread::spawn(move || n1.members_now()).join().unwrap();
-    let states = now.iter().map(|member| (member.name.as_str(), member.state == State::Alive));
-    assert!(states.eq([("db3", true), ("n1", true), ("n2", true), ("n3", false), ("n4", false)]), "{now:?}");
+    let states = now
+        .iter()
+        .map(|member| (member.name.as_str(), member.state == State::Alive));
+    assert!(
+        states.eq([("db3", true), ("n1", true), ("n2", true), ("n3", false), ("n4", false)]),
+        "{now:?}"
+    );
 }

@@ -17,7 +17,11 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
             tokio::spawn(async move {
                 let mut values = Vec::new();
                 while let Ok(Some(change)) = timeout(S(20), watch.next()).await {
-                    values.extend(change.value.map(|value| format!("{}: {}", change.who, value.escape_ascii())));
+                    values.extend(
+                        change
+                            .value
+                            .map(|value| format!("{}: {}", change.who, value.escape_ascii())),
+                    );
                 }
                 values
             })
@@ -25,14 +29,23 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
         let watchers = agents.each_ref().map(watch);
 
         for name in ["pod1", "pod2", "pod3"] {
-            let (pod, _) = builder(&network, 9).name(name).state("whoami", name).start().await.unwrap();
+            let (pod, _) = builder(&network, 9)
+                .name(name)
+                .state("whoami", name)
+                .start()
+                .await
+                .unwrap();
             sleep(S(3)).await;
             pod.stop().await.unwrap();
             sleep(MS(10)).await;
         }
 
         for watcher in watchers {
-            assert_eq!(watcher.await.unwrap(), ["pod1: pod1", "pod2: pod2", "pod3: pod3"], "seed {seed}");
+            assert_eq!(
+                watcher.await.unwrap(),
+                ["pod1: pod1", "pod2: pod2", "pod3: pod3"],
+                "seed {seed}"
+            );
         }
     }
 }
@@ -62,7 +75,15 @@ async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
 #[tokio::test(start_paused = true)]
 async fn only_the_first_member_becomes_ready_alone_and_not_while_it_is_cut_off() {
     let network = MemoryNetwork::seeded(1);
-    let start = async |number| builder(&network, number).join(address(2)).first_member("n1").start().await.unwrap().0;
+    let start = async |number| {
+        builder(&network, number)
+            .join(address(2))
+            .first_member("n1")
+            .start()
+            .await
+            .unwrap()
+            .0
+    };
 
     let n2 = start(2).await;
     assert!(n2.wait_until_synced(S(20)).await.is_err());
@@ -71,7 +92,10 @@ async fn only_the_first_member_becomes_ready_alone_and_not_while_it_is_cut_off()
     let began = Instant::now();
     let n1 = start(1).await;
     n1.wait_until_synced(S(5)).await.unwrap();
-    assert!(began.elapsed() >= MS(4_500), "a running cluster gets the time to call it");
+    assert!(
+        began.elapsed() >= MS(4_500),
+        "a running cluster gets the time to call it"
+    );
 
     let n2 = start(2).await;
     n2.wait_until_synced(S(10)).await.unwrap();

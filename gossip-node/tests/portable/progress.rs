@@ -53,30 +53,49 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
         for reader in agents {
             let lacking = written.get(seen(reader).await.unwrap() as usize + 1);
             longest = longest.max(lacking.map(Instant::elapsed).unwrap_or_default());
-            reported = reported.max(reader.state_lag().await.unwrap().first().map(|it| it.lag).unwrap_or_default());
+            reported = reported.max(
+                reader
+                    .state_lag()
+                    .await
+                    .unwrap()
+                    .first()
+                    .map(|it| it.lag)
+                    .unwrap_or_default(),
+            );
         }
     }
 
     sleep(S(20)).await;
     for reader in agents {
-        assert_eq!((seen(reader).await, reader.state_lag().await.unwrap()), (Some(written.len() as u32 - 1), vec![]));
+        assert_eq!(
+            (seen(reader).await, reader.state_lag().await.unwrap()),
+            (Some(written.len() as u32 - 1), vec![])
+        );
     }
     [longest, reported, alone]
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
-    for (len, interval, latency, preset) in
-        [(60_000, 500, 40, Preset::Lan), (10_000, 50, 40, Preset::Lan), (60_000, 1_000, 80, Preset::Wan)]
-    {
+    for (len, interval, latency, preset) in [
+        (60_000, 500, 40, Preset::Lan),
+        (10_000, 50, 40, Preset::Lan),
+        (60_000, 1_000, 80, Preset::Wan),
+    ] {
         let network = MemoryNetwork::seeded(1);
         network.set_latency(MS(latency));
         let protocol = Protocol { preset, ..Protocol::default() };
         let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
 
         let [longest, reported, alone] = lags(&agents, len, MS(interval)).await;
-        assert!(longest <= 3 * alone, "{longest:?} against {alone:?} for {len} bytes every {interval} ms");
-        assert!(reported.abs_diff(longest) <= MS(2 * latency + 50), "{reported:?} against {longest:?}");
+        assert!(
+            longest <= 3 * alone,
+            "{longest:?} against {alone:?} for {len} bytes every {interval} ms"
+        );
+        assert!(
+            reported.abs_diff(longest) <= MS(2 * latency + 50),
+            "{reported:?} against {longest:?}"
+        );
     }
 }
 
@@ -135,7 +154,11 @@ async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_h
     assert!(matches!(n2.leave().await, Err(Error::StateNotHandedOver)));
 
     drop(n1);
-    let (alone, _) = builder(&MemoryNetwork::new(), 1).state("role", "web").start().await.unwrap();
+    let (alone, _) = builder(&MemoryNetwork::new(), 1)
+        .state("role", "web")
+        .start()
+        .await
+        .unwrap();
     alone.leave().await.unwrap();
 }
 
@@ -161,7 +184,10 @@ async fn a_member_without_room_for_the_state_confirms_nothing() {
         let [owner, _full] = cluster(&MemoryNetwork::seeded(1), |builder| builder.state_memory(100)).await;
         owner.set_state("pos", "7").await.unwrap();
         sleep(S(age)).await;
-        assert!(matches!(owner.leave().await, Err(Error::StateNotHandedOver)), "after {age} s");
+        assert!(
+            matches!(owner.leave().await, Err(Error::StateNotHandedOver)),
+            "after {age} s"
+        );
     }
 }
 
@@ -180,7 +206,9 @@ async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wan
 
     let list = async || {
         let entries = n1.state("").await.unwrap().entries.into_iter();
-        entries.map(|it| format!("{} {} {}", it.who, it.value.escape_ascii(), it.departed)).collect::<Vec<_>>()
+        entries
+            .map(|it| format!("{} {} {}", it.who, it.value.escape_ascii(), it.departed))
+            .collect::<Vec<_>>()
     };
     assert_eq!(list().await, ["n1 1 false", "n2 2 true", "n3 1 true"]);
     assert_eq!(n1.get_state("n2", "pos").await.unwrap().unwrap(), "2");
@@ -202,7 +230,10 @@ async fn an_initial_state_beyond_the_limits_prevents_the_start() {
     let [agent] = cluster(&network, |builder| builder).await;
     let mut config = gossip_node::Config::default();
     config.set("state_max", "2MiB").unwrap();
-    assert!(matches!(agent.reload(config).await, Err(Error::Config { key: "state_max", .. })));
+    assert!(matches!(
+        agent.reload(config).await,
+        Err(Error::Config { key: "state_max", .. })
+    ));
 }
 
 #[tokio::test(start_paused = true)]

@@ -20,9 +20,15 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
     tokio::spawn(async move {
         loop {
             let event = events.next().await.unwrap();
-            let EventKind::Query { name, payload, .. } = event.what else { continue };
+            let EventKind::Query { name, payload, .. } = event.what else {
+                continue;
+            };
             let result = match name.as_str() {
-                "get" => agent.answer(event.id, bytes(str::from_utf8(&payload).unwrap().parse().unwrap())).await,
+                "get" => {
+                    agent
+                        .answer(event.id, bytes(str::from_utf8(&payload).unwrap().parse().unwrap()))
+                        .await
+                }
                 "fail" => agent.fail(event.id, "disk full").await,
                 _ => Ok(()),
             };
@@ -35,13 +41,19 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
 
 /// Returns a query that asks these members for one byte. An empty list addresses all members.
 fn get(to: &[&str]) -> Query {
-    Query { payload: "1".into(), to: to.iter().map(|&name| name.to_owned()).collect(), ..Query::new("get") }
+    Query {
+        payload: "1".into(),
+        to: to.iter().map(|&name| name.to_owned()).collect(),
+        ..Query::new("get")
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
-    let agents =
-        crate::cluster_of_size(test_support::size(30, 100), &MemoryNetwork::seeded(1), |builder| builder).await;
+    let agents = crate::cluster_of_size(test_support::size(30, 100), &MemoryNetwork::seeded(1), |builder| {
+        builder
+    })
+    .await;
     serve(&agents[6]);
     sleep(S(30)).await;
 
@@ -54,7 +66,11 @@ async fn a_query_to_one_of_many_members_takes_five_datagrams() {
     assert_eq!(agents[1].query(get(&["n7"])).await.unwrap().count().await, 1);
     tokio::time::sleep_until(began + S(10)).await;
 
-    assert_eq!(sent(&agents).await - before - 2 * idle, 5, "query, receipt, answer, and two acknowledgements");
+    assert_eq!(
+        sent(&agents).await - before - 2 * idle,
+        5,
+        "query, receipt, answer, and two acknowledgements"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,7 +79,12 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
     let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
     let servers = [serve(&n1), serve(&n2)];
 
-    for (to, loss, is_cut) in [("n1", 0.0, false), ("n2", 0.0, false), ("n2", 0.1, false), ("n2", 0.0, true)] {
+    for (to, loss, is_cut) in [
+        ("n1", 0.0, false),
+        ("n2", 0.0, false),
+        ("n2", 0.1, false),
+        ("n2", 0.0, true),
+    ] {
         network.set_loss(loss);
         if is_cut {
             network.cut(address(1), address(2));
@@ -71,7 +92,10 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
 
         // 1,042 bytes are the longest payload that fits into one datagram.
         for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
-            assert!(n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len), "{len} bytes");
+            assert!(
+                n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len),
+                "{len} bytes"
+            );
         }
         let error = n1.request(to, "fail", "", S(5)).await.unwrap_err();
         assert_eq!(error.to_string(), format!("the request failed at {to}: disk full"));
@@ -86,11 +110,23 @@ async fn both_sides_learn_what_went_wrong() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2] = cluster(&network, |builder| builder).await;
     let server = serve(&n2);
-    assert!(matches!(n1.request("n2", "other", "", S(1)).await, Err(Error::Unanswered(_))));
-    assert!(matches!(n1.request("n9", "get", "1", S(1)).await, Err(Error::NoMember(_))));
+    assert!(matches!(
+        n1.request("n2", "other", "", S(1)).await,
+        Err(Error::Unanswered(_))
+    ));
+    assert!(matches!(
+        n1.request("n9", "get", "1", S(1)).await,
+        Err(Error::NoMember(_))
+    ));
     // This asks for one byte more than `RESPONSE_MAX`.
-    assert!(matches!(n1.request("n2", "get", "1048577", S(1)).await, Err(Error::Unanswered(_))));
-    assert!(matches!(server.await.unwrap(), Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })));
+    assert!(matches!(
+        n1.request("n2", "get", "1048577", S(1)).await,
+        Err(Error::Unanswered(_))
+    ));
+    assert!(matches!(
+        server.await.unwrap(),
+        Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })
+    ));
 
     let server = serve(&n2);
     n1.query(Query::new("fail")).await.unwrap();
@@ -98,11 +134,20 @@ async fn both_sides_learn_what_went_wrong() {
 
     let server = serve(&n2);
     network.set_latency(MS(50));
-    assert!(matches!(n1.request("n2", "get", "1000000", MS(500)).await, Err(Error::Unanswered(_))));
-    assert!(matches!(server.await.unwrap(), Error::Refused(CommandError::NoSuchQuery)));
+    assert!(matches!(
+        n1.request("n2", "get", "1000000", MS(500)).await,
+        Err(Error::Unanswered(_))
+    ));
+    assert!(matches!(
+        server.await.unwrap(),
+        Error::Refused(CommandError::NoSuchQuery)
+    ));
 
     network.partition([address(2)]);
-    assert!(matches!(n1.request("n2", "get", "1", S(1)).await, Err(Error::NoResponse(_))));
+    assert!(matches!(
+        n1.request("n2", "get", "1", S(1)).await,
+        Err(Error::NoResponse(_))
+    ));
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,7 +170,10 @@ async fn events_answers_and_long_tags_cross_a_cut_link() {
     n2.set_tags([("long".into(), "t".repeat(400))].into()).await.unwrap();
     n4.set_tags([("role".into(), "web".into())].into()).await.unwrap();
     sleep(MS(100)).await;
-    let answers = n3.query_matching(get(&[]), |member| member.tags.contains_key("role")).await.unwrap();
+    let answers = n3
+        .query_matching(get(&[]), |member| member.tags.contains_key("role"))
+        .await
+        .unwrap();
     assert_eq!(answers.map(|answer| answer.who).collect::<Vec<_>>().await, ["n4"]);
 }
 
@@ -140,11 +188,21 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
         let request = tokio::spawn(async move { n1.request("n2", "get", "1", S(30)).await });
         sleep(MS(300)).await;
         if is_replaced {
-            let successor = Agent::builder().name("web").transport(network.bind(address(2)).unwrap()).join(address(1));
+            let successor = Agent::builder()
+                .name("web")
+                .transport(network.bind(address(2)).unwrap())
+                .join(address(1));
             serve(&successor.start().await.unwrap().0);
         }
 
-        assert!(request.await.unwrap().unwrap_err().to_string().contains("n2: it has ended without a response"));
+        assert!(
+            request
+                .await
+                .unwrap()
+                .unwrap_err()
+                .to_string()
+                .contains("n2: it has ended without a response")
+        );
         assert!(began.elapsed() < S(10));
     }
 }

@@ -12,18 +12,34 @@ use crate::alive;
 /// tests out.
 pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
     let mut keys = tempfile::NamedTempFile::new_in(folder).unwrap();
-    write!(keys, "1 {:064x}\r\n", std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)).unwrap();
+    write!(
+        keys,
+        "1 {:064x}\r\n",
+        std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)
+    )
+    .unwrap();
     let (_, keys) = keys.keep().unwrap();
 
     let builder = |name| {
-        let builder = Agent::builder().name(name).bind(([127, 0, 0, 1], 0).into()).keyring(&keys);
+        let builder = Agent::builder()
+            .name(name)
+            .bind(([127, 0, 0, 1], 0).into())
+            .keyring(&keys);
         adjust(builder.data(folder.join(name)))
     };
     let (n1, _) = builder("n1").start().await.unwrap();
     let (n2, _) = builder("n2").join(n1.address()).start().await.unwrap();
 
     for agent in [&n1, &n2] {
-        let names = async || agent.members().await.unwrap().into_iter().map(|member| member.name).collect::<Vec<_>>();
+        let names = async || {
+            agent
+                .members()
+                .await
+                .unwrap()
+                .into_iter()
+                .map(|member| member.name)
+                .collect::<Vec<_>>()
+        };
         until_async("both know both", async || names().await == ["n1", "n2"]).await;
     }
     [n1, n2]
@@ -37,7 +53,10 @@ async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
 
     n2.set_state("blob", vec![7; 60_000]).await.unwrap();
     until_async("it arrives", async || {
-        n1.get_state("n2", "blob").await.unwrap().is_some_and(|it| it == vec![7; 60_000])
+        n1.get_state("n2", "blob")
+            .await
+            .unwrap()
+            .is_some_and(|it| it == vec![7; 60_000])
     })
     .await;
 

@@ -9,7 +9,10 @@ use crate::{S, builder, cluster};
 /// Returns the entries of all members whose keys begin with `prefix`, each as `owner key=value`.
 async fn list(agent: &Agent, prefix: &str) -> Vec<String> {
     let entries = agent.state(prefix).await.unwrap().entries;
-    entries.iter().map(|entry| format!("{} {}={}", entry.who, entry.key, entry.value.escape_ascii())).collect()
+    entries
+        .iter()
+        .map(|entry| format!("{} {}={}", entry.who, entry.key, entry.value.escape_ascii()))
+        .collect()
 }
 
 /// Returns the changes that a watch reports within the next 30 s.
@@ -26,7 +29,9 @@ async fn all_members_and_latecomers_read_what_owners_set() {
     let network = MemoryNetwork::new();
     let [n1, n2] = cluster(&network, |builder| builder).await;
 
-    n1.update_state([("svc/web", Some("80")), ("svc/db", Some("5432")), ("zone", Some(""))]).await.unwrap();
+    n1.update_state([("svc/web", Some("80")), ("svc/db", Some("5432")), ("zone", Some(""))])
+        .await
+        .unwrap();
     n2.set_state("svc/web", [0xff]).await.unwrap();
     assert!(n1.remove_state("svc/db").await.unwrap() && !n1.remove_state("svc/db").await.unwrap());
     let (n3, _) = builder(&network, 3).start().await.unwrap();
@@ -46,7 +51,9 @@ async fn all_members_and_latecomers_read_what_owners_set() {
 async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
     let network = MemoryNetwork::new();
     let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
-    n2.update_state([("a/1", Some("x")), ("a/2", Some("y")), ("b", Some("z"))]).await.unwrap();
+    n2.update_state([("a/1", Some("x")), ("a/2", Some("y")), ("b", Some("z"))])
+        .await
+        .unwrap();
     sleep(S(1)).await;
     let mut watch = n1.watch_state("a/");
     assert_eq!(changes(&mut watch).await, ["n2 a/1=x", "n2 a/2=y"]);
@@ -55,7 +62,11 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
         n2.set_state("a/1", number.to_string()).await.unwrap();
     }
     sleep(S(1)).await;
-    assert_eq!(changes(&mut watch).await, ["n2 a/1=4999"], "a slow reader gets the result");
+    assert_eq!(
+        changes(&mut watch).await,
+        ["n2 a/1=4999"],
+        "a slow reader gets the result"
+    );
 
     network.partition([n2.address()]);
     n2.remove_state("a/2").await.unwrap();
@@ -63,7 +74,10 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
     assert!(n1.get_state("n2", "b").await.is_err());
     network.heal();
     let back = changes(&mut watch).await;
-    assert!(back == ["n2 a/1=4999"] || back == ["n2 a/1=4999", "n2 a/2=y", "n2 a/2 gone"], "{back:?}");
+    assert!(
+        back == ["n2 a/1=4999"] || back == ["n2 a/1=4999", "n2 a/2=y", "n2 a/2 gone"],
+        "{back:?}"
+    );
 
     n2.stop().await.unwrap();
     let (_n2, _) = builder(&network, 2).start().await.unwrap();
@@ -77,7 +91,10 @@ async fn limits_are_errors_and_never_a_silent_gap() {
     let network = MemoryNetwork::new();
     let [n1, n2] = cluster(&network, |builder| builder.state_max(1 << 20).state_memory(100_000)).await;
     let error = n1.set_state("k", vec![0; 1 << 20]).await.unwrap_err();
-    assert!(matches!(error, Error::StateTooLarge { len: 1_048_577, max: 1_048_576 }), "{error}");
+    assert!(
+        matches!(error, Error::StateTooLarge { len: 1_048_577, max: 1_048_576 }),
+        "{error}"
+    );
 
     n1.set_state("k", vec![7; 1_000_000]).await.unwrap();
     let (n3, _) = builder(&network, 3).start().await.unwrap();
@@ -99,7 +116,9 @@ async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
     let mut polls = 0;
     let counted = std::future::poll_fn(move |context| {
         polls += 1;
-        watch.poll_next_unpin(context).map(|change| (change.unwrap().key, polls))
+        watch
+            .poll_next_unpin(context)
+            .map(|change| (change.unwrap().key, polls))
     });
     let counted = tokio::spawn(counted);
 
@@ -110,5 +129,9 @@ async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
     n2.set_state("a/1", "").await.unwrap();
 
     // The watch queries the agent twice: at its start, and after the matching change. Each query takes two polls.
-    assert_eq!(counted.await.unwrap(), ("a/1".to_owned(), 4), "two looks, each asked for and received");
+    assert_eq!(
+        counted.await.unwrap(),
+        ("a/1".to_owned(), 4),
+        "two looks, each asked for and received"
+    );
 }

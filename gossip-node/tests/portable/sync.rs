@@ -10,19 +10,33 @@ use crate::{MS, S, address, builder, cluster, cluster_of_size};
 async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     let network = MemoryNetwork::seeded(1);
     let size = test_support::size(40, 100);
-    let agents = cluster_of_size(size, &network, |builder| builder.tag("role", "web").state("k", [7; 1_000])).await;
-    agents[size / 2].set_tags([("role".into(), "web".into()), ("long".into(), "t".repeat(400))].into()).await.unwrap();
+    let agents = cluster_of_size(size, &network, |builder| {
+        builder.tag("role", "web").state("k", [7; 1_000])
+    })
+    .await;
+    agents[size / 2]
+        .set_tags([("role".into(), "web".into()), ("long".into(), "t".repeat(400))].into())
+        .await
+        .unwrap();
     sleep(S(10)).await;
 
     network.set_latency(MS(10));
     for (number, loss) in [(101, 0.0), (102, 0.02), (103, 0.2)] {
         network.set_loss(loss);
-        let (new, _) = Agent::builder().transport(network.bind(address(number)).unwrap()).start().await.unwrap();
+        let (new, _) = Agent::builder()
+            .transport(network.bind(address(number)).unwrap())
+            .start()
+            .await
+            .unwrap();
         new.join_through([address(1)]).await.unwrap();
         new.wait_until_synced(S(60)).await.unwrap();
 
         let members = new.members_now();
-        assert_eq!(members.iter().filter(|it| it.tags.contains_key("role")).count(), size, "loss {loss}");
+        assert_eq!(
+            members.iter().filter(|it| it.tags.contains_key("role")).count(),
+            size,
+            "loss {loss}"
+        );
         assert_eq!(members.iter().filter(|it| it.tags.contains_key("long")).count(), 1);
         assert_eq!(new.state("").await.unwrap().entries.len(), size);
         new.leave().await.unwrap();
@@ -39,7 +53,9 @@ async fn a_seed_that_is_still_catching_up_is_not_enough() {
     let (seed, _) = builder(&network, 11).start().await.unwrap();
     sleep(MS(150)).await;
 
-    let new = Agent::builder().transport(network.bind(address(12)).unwrap()).join(seed.address());
+    let new = Agent::builder()
+        .transport(network.bind(address(12)).unwrap())
+        .join(seed.address());
     let (new, _) = new.start().await.unwrap();
     new.wait_until_synced(S(30)).await.unwrap();
     assert_eq!(new.state("").await.unwrap().entries.len(), 10);
@@ -71,7 +87,10 @@ async fn a_wait_that_fails_names_the_cause() {
     let network = MemoryNetwork::seeded(1);
     let (early, _) = builder(&network, 2).state_memory(100).start().await.unwrap();
     let error = early.wait_until_synced(S(10)).await.unwrap_err().to_string();
-    assert!(error.starts_with("not synced yet: not joined: no answer from 10.0.0.1:7400"), "{error}");
+    assert!(
+        error.starts_with("not synced yet: not joined: no answer from 10.0.0.1:7400"),
+        "{error}"
+    );
 
     let (first, _) = builder(&network, 1).state("k", "v").start().await.unwrap();
     first.wait_until_synced(S(5)).await.unwrap();

@@ -35,7 +35,9 @@ fn files<const N: usize>(texts: [&str; N]) -> (TempDir, [PathBuf; N]) {
 
 /// Starts a cluster with one agent for each key file.
 fn start(paths: &[PathBuf]) -> Cluster {
-    Cluster::start_with(paths.len(), |number, config| config.keyring = Some(paths[number - 1].clone()))
+    Cluster::start_with(paths.len(), |number, config| {
+        config.keyring = Some(paths[number - 1].clone())
+    })
 }
 
 impl Client {
@@ -44,13 +46,21 @@ impl Client {
     fn change(&mut self, action: &str, key: &str) -> String {
         let error = self.ask(&format!("{action}-key"), Some(map([("Key", key.into())])));
         let contents = self.read();
-        if error.is_empty() { error } else { format!("{error} {}", contents["Messages"]) }
+        if error.is_empty() {
+            error
+        } else {
+            format!("{error} {}", contents["Messages"])
+        }
     }
 
     /// Replaces the key `old` by `new` in the whole cluster. Each step runs twice, to check that it can be repeated.
     fn rotate(&mut self, old: &str, new: &str) {
         for (action, key) in [("install", new), ("use", new), ("remove", old)] {
-            assert_eq!([self.change(action, key), self.change(action, key)], ["", ""], "{action}");
+            assert_eq!(
+                [self.change(action, key), self.change(action, key)],
+                ["", ""],
+                "{action}"
+            );
         }
     }
 
@@ -59,7 +69,8 @@ impl Client {
         assert_eq!(self.ask("list-keys", None), "");
         let contents = self.read();
         let keys = contents["Keys"].as_map().unwrap().iter();
-        keys.map(|(key, count)| format!("{} {count}/{}", key.as_str().unwrap(), contents["NumNodes"])).collect()
+        keys.map(|(key, count)| format!("{} {count}/{}", key.as_str().unwrap(), contents["NumNodes"]))
+            .collect()
     }
 }
 
@@ -78,7 +89,10 @@ fn a_rotation_survives_a_restart_in_both_formats() {
         }
 
         assert!(paths[2].is_symlink());
-        assert_eq!(fs::read_to_string(&paths[2]).unwrap().starts_with('['), text.starts_with('['));
+        assert_eq!(
+            fs::read_to_string(&paths[2]).unwrap().starts_with('['),
+            text.starts_with('[')
+        );
     }
 }
 
@@ -113,7 +127,10 @@ fn a_member_that_cannot_follow_is_named_and_nothing_changes() {
 
     let mut refused = |action, key, reason| {
         let error = client.change(action, key);
-        assert!(error.contains("n2); no key was changed") && error.contains(reason) && !error.contains(key), "{error}");
+        assert!(
+            error.contains("n2); no key was changed") && error.contains(reason) && !error.contains(key),
+            "{error}"
+        );
         assert_eq!(fs::read_to_string(&paths[0]).unwrap(), both);
     };
 
@@ -146,10 +163,15 @@ fn of_two_conflicting_changes_at_most_one_succeeds() {
 fn secrets_need_authentication_and_encryption() {
     let (_folder, paths) = files([LINE, &format!("{LINE}2 {}\nplain accepted\n", "5a".repeat(32))]);
     let cluster = start(&paths);
-    let open = cluster.runtime.block_on(serve(&cluster.agents[0].0, HERE, None)).unwrap();
+    let open = cluster
+        .runtime
+        .block_on(serve(&cluster.agents[0].0, HERE, None))
+        .unwrap();
 
-    for (mut client, reason) in [(Client::greet(open.address()), "authentication"), (cluster.client(2), "unencrypted")]
-    {
+    for (mut client, reason) in [
+        (Client::greet(open.address()), "authentication"),
+        (cluster.client(2), "unencrypted"),
+    ] {
         assert_eq!(client.keys(), ["key 1 2/2", "key 2 1/2"]);
         assert!(client.change("install", KEY16).contains(reason));
     }
@@ -168,8 +190,17 @@ fn a_changed_encrypt_key_is_saved_in_the_data_folder() {
         })
     };
 
-    assert!(start(KEY16, false).client(1).change("install", KEY24).contains("nowhere to save"));
+    assert!(
+        start(KEY16, false)
+            .client(1)
+            .change("install", KEY24)
+            .contains("nowhere to save")
+    );
     start(KEY16, true).client(1).rotate(KEY16, KEY24);
     assert_eq!(start(KEY16, true).client(1).keys(), [format!("{KEY24} 1/1")]);
-    assert_eq!(start(KEY32, true).client(1).keys(), [format!("{KEY32} 1/1")], "another setting takes effect");
+    assert_eq!(
+        start(KEY32, true).client(1).keys(),
+        [format!("{KEY32} 1/1")],
+        "another setting takes effect"
+    );
 }

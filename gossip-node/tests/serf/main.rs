@@ -41,7 +41,11 @@ impl Cluster {
         for number in 1..=size {
             let mut config = Config::new(loopback::unused());
             config.name = Some(format!("n{number}"));
-            config.join = agents.iter().take(1).map(|(agent, _)| agent.address().to_string()).collect();
+            config.join = agents
+                .iter()
+                .take(1)
+                .map(|(agent, _)| agent.address().to_string())
+                .collect();
             config.set("protocol", "local").unwrap();
             configure(number, &mut config);
 
@@ -159,22 +163,38 @@ fn map<const N: usize>(pairs: [(&str, Value); N]) -> Value {
 
 /// Returns the names in the body of a response to `members`.
 fn names(members: &Value) -> Vec<&str> {
-    members["Members"].as_array().unwrap().iter().map(|member| member["Name"].as_str().unwrap()).collect()
+    members["Members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|member| member["Name"].as_str().unwrap())
+        .collect()
 }
 
 #[test]
 fn members_have_their_addresses_as_binary_and_can_be_filtered() {
     let cluster = Cluster::start(2);
     let mut client = cluster.client(1);
-    assert_eq!(client.ask("tags", Some(map([("Tags", map([("rack", "7".into())])), ("DeleteTags", Value::Nil)]))), "");
+    assert_eq!(
+        client.ask(
+            "tags",
+            Some(map([("Tags", map([("rack", "7".into())])), ("DeleteTags", Value::Nil)]))
+        ),
+        ""
+    );
 
     assert_eq!(client.ask("members", None), "");
     let members = client.read();
     assert_eq!(names(&members), ["n1", "n2"]);
     let first = &members["Members"][0];
-    let IpAddr::V4(ip) = cluster.agents[0].0.address().ip() else { panic!("the agents use IPv4") };
+    let IpAddr::V4(ip) = cluster.agents[0].0.address().ip() else {
+        panic!("the agents use IPv4")
+    };
     assert_eq!(first["Addr"], Value::Binary(ip.octets().into()));
-    assert_eq!((&first["Status"], &first["Tags"]["rack"]), (&"alive".into(), &"7".into()));
+    assert_eq!(
+        (&first["Status"], &first["Tags"]["rack"]),
+        (&"alive".into(), &"7".into())
+    );
 
     for (filter, expected) in [
         (map([("Name", "n[2-9]".into())]), &["n2"][..]),
@@ -188,8 +208,16 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
         assert_eq!(names(&client.read()), expected);
     }
 
-    assert!(client.ask("members-filtered", Some(map([("Name", "(".into())]))).contains("unclosed group"));
-    assert_eq!(names(&client.read()), [""; 0], "clients read the contents also behind an error");
+    assert!(
+        client
+            .ask("members-filtered", Some(map([("Name", "(".into())])))
+            .contains("unclosed group")
+    );
+    assert_eq!(
+        names(&client.read()),
+        [""; 0],
+        "clients read the contents also behind an error"
+    );
     let large = map([("Name", r"(\w{100}){100}".into())]);
     assert!(client.ask("members-filtered", Some(large)).contains("size limit"));
 }
@@ -199,28 +227,46 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
     let cluster = Cluster::start(2);
     let mut reader = cluster.client(2);
     let mut writer = cluster.client(1);
-    assert_eq!(reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))), "");
+    assert_eq!(
+        reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))),
+        ""
+    );
     let stream = reader.seq;
 
     for name in ["other", "deploy"] {
-        assert_eq!(writer.ask("event", Some(map([("Name", name.into()), ("Payload", "v2".into())]))), "");
+        assert_eq!(
+            writer.ask("event", Some(map([("Name", name.into()), ("Payload", "v2".into())]))),
+            ""
+        );
     }
 
     let event = reader.next(stream);
     assert_eq!((&event["Event"], &event["Name"]), (&"user".into(), &"deploy".into()));
     assert_eq!(event["Payload"], Value::Binary(b"v2".to_vec()));
 
-    let query =
-        map([("Name", "load".into()), ("RequestAck", true.into()), ("FilterNodes", Value::Array(vec!["n2".into()]))]);
+    let query = map([
+        ("Name", "load".into()),
+        ("RequestAck", true.into()),
+        ("FilterNodes", Value::Array(vec!["n2".into()])),
+    ]);
     assert_eq!(writer.ask("query", Some(query)), "");
     let asked = writer.seq;
 
     let records = [writer.next(asked), writer.next(asked)];
-    assert_eq!(records.each_ref().map(|record| &record["Type"]), [&"ack".into(), &"response".into()]);
-    assert_eq!((&records[1]["From"], &records[1]["Payload"]), (&"n2".into(), &Value::Binary(b"n2".to_vec())));
+    assert_eq!(
+        records.each_ref().map(|record| &record["Type"]),
+        [&"ack".into(), &"response".into()]
+    );
+    assert_eq!(
+        (&records[1]["From"], &records[1]["Payload"]),
+        (&"n2".into(), &Value::Binary(b"n2".to_vec()))
+    );
     let answered = Instant::now();
     assert_eq!(writer.next(asked)["Type"], "done".into());
-    assert!(answered.elapsed() > Duration::from_millis(80), "serf loses an answer that comes together with the end");
+    assert!(
+        answered.elapsed() > Duration::from_millis(80),
+        "serf loses an answer that comes together with the end"
+    );
 
     let query = reader.next(stream);
     assert_eq!((&query["Event"], &query["Name"]), (&"query".into(), &"load".into()));
@@ -230,7 +276,11 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
     assert_eq!(reader.ask("stop", Some(map([("Stop", stream.into())]))), "");
     assert_eq!(writer.ask("event", Some(map([("Name", "deploy".into())]))), "");
     std::thread::sleep(Duration::from_millis(100));
-    assert_eq!(reader.ask("stop", Some(map([("Stop", stream.into())]))), "", "no event comes first");
+    assert_eq!(
+        reader.ask("stop", Some(map([("Stop", stream.into())]))),
+        "",
+        "no event comes first"
+    );
 }
 
 #[test]
@@ -242,7 +292,10 @@ fn a_client_that_breaks_the_rules_hears_why_and_harms_nobody() {
 
     let mut long = cluster.client(1);
     let payload = Value::Binary(vec![0; 1 << 20]);
-    assert_eq!(long.ask("event", Some(map([("Payload", payload)]))), "the request has more than 16384 bytes");
+    assert_eq!(
+        long.ask("event", Some(map([("Payload", payload)]))),
+        "the request has more than 16384 bytes"
+    );
 
     let mut wrong = cluster.client(1);
     assert!(wrong.ask("dance", None).contains("there is no command \"dance\""));
@@ -252,7 +305,11 @@ fn a_client_that_breaks_the_rules_hears_why_and_harms_nobody() {
     for _ in 0..16 {
         assert_eq!(client.ask("stream", Some(map([("Type", "*".into())]))), "");
     }
-    assert!(client.ask("stream", Some(map([("Type", "*".into())]))).contains("16 streams are open"));
+    assert!(
+        client
+            .ask("stream", Some(map([("Type", "*".into())])))
+            .contains("16 streams are open")
+    );
 }
 
 #[test]
@@ -272,7 +329,10 @@ impl Client {
         match rmpv::decode::read_value(&mut self.stream) {
             Ok(head) => Some(head["Error"].as_str().unwrap().to_owned()),
             Err(error) => {
-                assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
+                assert!(
+                    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
+                    "{error}"
+                );
                 None
             }
         }
@@ -312,7 +372,10 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
             events += 1;
         }
     }
-    assert!(missing > 0 && events > 0 && events + missing == count, "{events} events, and {missing} missing");
+    assert!(
+        missing > 0 && events > 0 && events + missing == count,
+        "{events} events, and {missing} missing"
+    );
 }
 
 #[test]
@@ -339,10 +402,16 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
     assert_eq!(client.ask("members", None), "");
 
     let long = map([("AuthKey", "a".repeat(1024).into())]);
-    assert_eq!(greeted().ask("auth", Some(long)), "the request has more than 1024 bytes");
+    assert_eq!(
+        greeted().ask("auth", Some(long)),
+        "the request has more than 1024 bytes"
+    );
 
     let mut client = greeted();
-    assert_eq!(client.ask("auth", Some(map([("AuthKey", "secreT".into())]))), "Invalid authentication token");
+    assert_eq!(
+        client.ask("auth", Some(map([("AuthKey", "secreT".into())]))),
+        "Invalid authentication token"
+    );
     client.expect_end();
 }
 
@@ -358,7 +427,10 @@ fn who_asks_an_agent_to_leave_hears_that_it_did() {
 
     assert_eq!(client.read()["Error"], "".into());
     let members = cluster.runtime.block_on(cluster.agents[0].0.members()).unwrap();
-    assert_eq!(members.iter().find(|member| member.name == "n2").unwrap().state, State::Left);
+    assert_eq!(
+        members.iter().find(|member| member.name == "n2").unwrap().state,
+        State::Left
+    );
 }
 
 /// Runs a program, and returns its standard output followed by its standard error.

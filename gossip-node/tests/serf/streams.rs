@@ -23,13 +23,20 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
     let mut writer = cluster.client(1);
 
     for (payload, coalesce) in [("1", true), ("2", false), ("3", true), ("4", true)] {
-        let event = map([("Name", "deploy".into()), ("Payload", payload.into()), ("Coalesce", coalesce.into())]);
+        let event = map([
+            ("Name", "deploy".into()),
+            ("Payload", payload.into()),
+            ("Coalesce", coalesce.into()),
+        ]);
         assert_eq!(writer.ask("event", Some(event)), "");
     }
 
     let [here, there] = readers.map(|mut reader| [reader.next(reader.seq), reader.next(reader.seq)]);
     assert_eq!(here, there);
-    assert_eq!(here.each_ref().map(|event| event["Payload"].as_slice().unwrap()), [b"2", b"4"]);
+    assert_eq!(
+        here.each_ref().map(|event| event["Payload"].as_slice().unwrap()),
+        [b"2", b"4"]
+    );
     assert!(here[0]["LTime"].as_u64() < here[1]["LTime"].as_u64());
 }
 
@@ -46,14 +53,19 @@ fn a_request_that_waits_does_not_stall_the_stream() {
     // Wait until the agent contacts the silent seed, which shows that the join is in progress.
     silent.recv(&mut [0; 1500]).unwrap();
 
-    cluster.runtime.block_on(cluster.agents[0].0.event("meanwhile", "")).unwrap();
+    cluster
+        .runtime
+        .block_on(cluster.agents[0].0.event("meanwhile", ""))
+        .unwrap();
     assert_eq!(client.next(stream)["Name"], "meanwhile".into());
 }
 
 #[test]
 fn addressed_members_acknowledge_a_query_without_responding() {
     let cluster = Cluster::start_with(3, |number, config| {
-        config.set("tags", ["role=web", "role=webcache", ""][number - 1]).unwrap();
+        config
+            .set("tags", ["role=web", "role=webcache", ""][number - 1])
+            .unwrap();
     });
     let mut client = cluster.client(1);
 
@@ -90,7 +102,10 @@ fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
     // begins, so a slow attempt is repeated.
     let attempt = |_| {
         let began = std::time::Instant::now();
-        assert_eq!(writer.ask("event", event("before", false)) + &writer.ask("event", event("held", true)), "");
+        assert_eq!(
+            writer.ask("event", event("before", false)) + &writer.ask("event", event("held", true)),
+            ""
+        );
         let mut reader = subscribe(&cluster, 1);
         (began.elapsed().as_millis() < 500).then(|| reader.next(reader.seq)["Name"].clone())
     };
@@ -115,10 +130,20 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
     assert_eq!(client.ask("members", None), "");
     assert_eq!(crate::names(&client.read()), ["n1", "n2", "n3", "new"]);
 
-    let prune = || cluster.client(1).ask("force-leave", Some(map([("Node", "n4".into()), ("Prune", true.into())])));
+    let prune = || {
+        cluster.client(1).ask(
+            "force-leave",
+            Some(map([("Node", "n4".into()), ("Prune", true.into())])),
+        )
+    };
     assert_eq!(prune(), "");
     std::thread::sleep(std::time::Duration::from_secs(1));
-    assert!(cluster.agents.iter().all(|(agent, _)| agent.members_now().iter().all(|member| member.name != "n4")));
+    assert!(
+        cluster
+            .agents
+            .iter()
+            .all(|(agent, _)| agent.members_now().iter().all(|member| member.name != "n4"))
+    );
     assert!(prune().contains("there is no member n4"));
 }
 
@@ -128,13 +153,18 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     let mut access = gossip_node::serf::Access::default();
     let log = gossip_node::serf::Log::default();
     (access.log, access.ignore_unknown) = (Some(log.clone()), true);
-    let server = cluster.runtime.block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access)).unwrap();
+    let server = cluster
+        .runtime
+        .block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access))
+        .unwrap();
     let mut client = Client::greet(server.address());
 
     assert_eq!(client.ask("force-leave", Some(map([("Node", "unknown".into())]))), "");
     log.push("10:42  WARN before\n");
     assert_eq!(client.ask("monitor", Some(map([("LogLevel", "warn".into())]))), "");
-    ["10:43  INFO no ERROR", "10:44 ERROR after"].into_iter().for_each(|line| log.push(line));
+    ["10:43  INFO no ERROR", "10:44 ERROR after"]
+        .into_iter()
+        .for_each(|line| log.push(line));
 
     let lines = [(); 2].map(|()| client.next(client.seq)["Log"].clone());
     assert_eq!(lines, ["10:42  WARN before".into(), "10:44 ERROR after".into()]);

@@ -82,13 +82,17 @@ fn parts(what: &ActKind) -> u32 {
 
 /// Returns true if any act of the plan corrupts or truncates datagrams.
 pub(super) fn damages(plan: &Plan) -> bool {
-    plan.acts.iter().any(|act| matches!(act.what, ActKind::Corrupt { .. } | ActKind::Truncate { .. }))
+    plan.acts
+        .iter()
+        .any(|act| matches!(act.what, ActKind::Corrupt { .. } | ActKind::Truncate { .. }))
 }
 
 /// Returns `len` bytes of test metadata for a node. If the configuration enables the name index and `len` is not 0, the
 /// node's name is put in front of them.
 pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
-    let rest: Vec<u8> = (0..len).map(|at| (at as u8).wrapping_mul(31).wrapping_add(node as u8)).collect();
+    let rest: Vec<u8> = (0..len)
+        .map(|at| (at as u8).wrapping_mul(31).wrapping_add(node as u8))
+        .collect();
     match with_name(&format!("node-{node}"), &rest) {
         Some(named) if config.name_index && len > 0 => named,
         _ => rest,
@@ -220,7 +224,11 @@ impl Run<'_> {
             | ActKind::Mtu { .. } => self.apply_weather(),
             ActKind::Reconfigure { nodes, protocol } => {
                 let config = protocol.config().expect("a plan that was checked");
-                for &node in nodes.iter().filter(|&&node| self.cluster.is_up(node)).collect::<Vec<_>>() {
+                for &node in nodes
+                    .iter()
+                    .filter(|&&node| self.cluster.is_up(node))
+                    .collect::<Vec<_>>()
+                {
                     let outcome = self.command(node, &Command::Reconfigure { config: Box::new(config.clone()) });
                     assert!(outcome.is_ok(), "a checked configuration is accepted: {outcome:?}");
                 }
@@ -324,14 +332,23 @@ impl Run<'_> {
             let [from, about] = [2 * stranger, 2 * stranger + 1].map(|number| SocketAddr::of(STRANGERS + number));
             let claim = Claim { incarnation: 0, state: MemberState::Alive };
             let attributes = RumorAttributes::default();
-            let rumor = Rumor { origin: about, sequence: 1, age_ms: 0, hops: 1, attributes, payload: b"forged" };
+            let rumor = Rumor {
+                origin: about,
+                sequence: 1,
+                age_ms: 0,
+                hops: 1,
+                attributes,
+                payload: b"forged",
+            };
 
             let mut buffer = [0; 256];
             let sender = Sender { incarnation: 0, digest: 0 };
             let mut encoder = Encoder::new(&mut buffer, self.config.cluster, sender, &Message::<SocketAddr>::Answer)
                 .expect("it is short");
-            for item in [Item::Update(Update { addr: about, claim, accuser: None, metadata: None }), Item::Rumor(rumor)]
-            {
+            for item in [
+                Item::Update(Update { addr: about, claim, accuser: None, metadata: None }),
+                Item::Rumor(rumor),
+            ] {
                 assert!(encoder.push(&item));
             }
             let len = encoder.finish();
@@ -346,9 +363,19 @@ impl Run<'_> {
     /// highest incarnation, so the victim cannot refute it with a higher one.
     fn forge_death(&mut self, to: NodeId) {
         let others = self.cluster.ids_up().filter(|&id| id != to && id < STRANGERS).take(2);
-        let [speaker, victim] = others.collect::<Vec<_>>()[..] else { return };
-        let claim = Claim { incarnation: INCARNATION_MAX, state: MemberState::Dead };
-        let update = Update { addr: SocketAddr::of(victim), claim, accuser: None, metadata: None };
+        let [speaker, victim] = others.collect::<Vec<_>>()[..] else {
+            return;
+        };
+        let claim = Claim {
+            incarnation: INCARNATION_MAX,
+            state: MemberState::Dead,
+        };
+        let update = Update {
+            addr: SocketAddr::of(victim),
+            claim,
+            accuser: None,
+            metadata: None,
+        };
 
         let mut buffer = [0; 64];
         let sender = Sender { incarnation: 0, digest: 0 };
@@ -370,7 +397,9 @@ impl Run<'_> {
                 Restart::FromSnapshot
             }
             AfterCrash::OldSnapshot => {
-                let Some((_, bytes)) = self.old_snapshots.remove(&number) else { return };
+                let Some((_, bytes)) = self.old_snapshots.remove(&number) else {
+                    return;
+                };
                 self.suite().starts_from(node, Start::FromOldSnapshot);
                 Restart::From { bytes, taken_ago: self.now() - act.at.get() }
             }
@@ -426,14 +455,18 @@ impl Run<'_> {
             self.suite().world_mut(now).retire_name(node, &former, life);
         }
 
-        self.cluster.set_birth_metadata(node, &with_name(&name, &[]).expect("a short name"));
+        self.cluster
+            .set_birth_metadata(node, &with_name(&name, &[]).expect("a short name"));
         self.names.insert(node, name);
         *self.tally.acts.entry("reuse an address").or_default() += 1;
     }
 
     /// Returns the host number of the twin that the act with index `number` starts.
     fn twin_of(&self, number: usize) -> NodeId {
-        let twins = self.plan.acts[..number].iter().filter(|act| matches!(act.what, ActKind::Twin { .. })).count();
+        let twins = self.plan.acts[..number]
+            .iter()
+            .filter(|act| matches!(act.what, ActKind::Twin { .. }))
+            .count();
         let last = self.plan.hosts().last().copied().unwrap_or(0);
         last + 1 + (twins as NodeId).min(TWINS_MAX - 1)
     }
@@ -461,7 +494,11 @@ impl Run<'_> {
 
     /// Returns the acts that are in progress.
     fn active(&self) -> impl Iterator<Item = (usize, &Act)> {
-        self.plan.acts.iter().enumerate().filter(|&(number, _)| self.going_on[number])
+        self.plan
+            .acts
+            .iter()
+            .enumerate()
+            .filter(|&(number, _)| self.going_on[number])
     }
 
     /// Recomputes the cut links from all active acts, so that the end of one act does not undo another.
@@ -538,10 +575,19 @@ impl Run<'_> {
         // Each act uses two fault indices, one for the loss and one for the delay.
         let fault = 2 * number as u32;
         let probability = Probability::new(f64::from(per_mille.min(1000)) / 1000.0).expect("at most one");
-        self.cluster.impair(node, fault, Impairment::Loss(Loss { probability, direction: Direction::Out }));
+        self.cluster.impair(
+            node,
+            fault,
+            Impairment::Loss(Loss { probability, direction: Direction::Out }),
+        );
 
         let half = span(delay.get() / 2);
-        let delay = Delay { mean: half, jitter: half, distribution: Distribution::Uniform, direction: Direction::Out };
+        let delay = Delay {
+            mean: half,
+            jitter: half,
+            distribution: Distribution::Uniform,
+            direction: Direction::Out,
+        };
         self.cluster.impair(node, fault + 1, Impairment::Delay(delay));
     }
 }
@@ -552,7 +598,9 @@ fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Ite
     let begin = act.at.get();
     let end = plan.end_of(act);
     let parts = 2 * nodes.len() as u32;
-    let begun = (0..parts).filter(|&part| begin + (end - begin) * part / parts <= now).count();
+    let begun = (0..parts)
+        .filter(|&part| begin + (end - begin) * part / parts <= now)
+        .count();
     let cut = begun.min(nodes.len());
     let healed = begun.saturating_sub(nodes.len());
     nodes[healed..cut].iter().copied()

@@ -37,7 +37,9 @@ pub fn plan(seed: u64) -> Plan {
         latency: [span(least), span(most)],
         loss_per_mille: if draw.chance(15) { draw.between(1, 40) as u32 } else { 0 },
         key: if sealed { draw.between(1, 200) as u32 } else { 0 },
-        drift_ppm: (0..draw.below(4)).map(|_| draw.between(0, 4_000) as i32 - 2_000).collect(),
+        drift_ppm: (0..draw.below(4))
+            .map(|_| draw.between(0, 4_000) as i32 - 2_000)
+            .collect(),
         metadata: (0..draw.below(4)).map(|_| draw.below(60) as u8).collect(),
         rejoin: draw.chance(40),
         any_clock: draw.chance(40),
@@ -45,8 +47,13 @@ pub fn plan(seed: u64) -> Plan {
         acts: Vec::new(),
     };
 
-    let mut acts =
-        Acts { draw: Draw::new(seed, "acts"), config: &config, arrived: nodes, plan: &plan, acts: Vec::new() };
+    let mut acts = Acts {
+        draw: Draw::new(seed, "acts"),
+        config: &config,
+        arrived: nodes,
+        plan: &plan,
+        acts: Vec::new(),
+    };
     acts.faults();
     acts.applications(&mut Draw::new(seed, "applications"));
     acts.overload(Draw::new(seed, "overload"));
@@ -298,7 +305,11 @@ impl Acts<'_> {
             let node = self.any_node();
             let back = self.draw.pick(&[AfterCrash::Fresh, AfterCrash::Snapshot]);
             let crash = self.draw.chance(70);
-            let what = if crash { ActKind::Crash { node, back } } else { ActKind::Leave { node, back: true } };
+            let what = if crash {
+                ActKind::Crash { node, back }
+            } else {
+                ActKind::Leave { node, back: true }
+            };
             self.push(at, lasts, what);
         }
     }
@@ -314,12 +325,20 @@ impl Acts<'_> {
                     AfterCrash::Snapshot,
                     AfterCrash::OldSnapshot,
                 ]);
-                let node = if back == AfterCrash::Never { self.any_but_first_two() } else { self.any_node() };
+                let node = if back == AfterCrash::Never {
+                    self.any_but_first_two()
+                } else {
+                    self.any_node()
+                };
                 ActKind::Crash { node, back }
             }
             14..20 => {
                 let back = self.draw.chance(60);
-                let node = if back { self.any_node() } else { self.any_but_first_two() };
+                let node = if back {
+                    self.any_node()
+                } else {
+                    self.any_but_first_two()
+                };
                 ActKind::Leave { node, back }
             }
             20..25 => ActKind::Pause { node: self.any_node() },
@@ -330,7 +349,11 @@ impl Acts<'_> {
             }
             33..37 => {
                 let service = Span::from_millis(self.draw.between(1, 60) as u32);
-                ActKind::Slow { node: self.any_node(), service, waiting: self.draw.between(2, 60) as u32 }
+                ActKind::Slow {
+                    node: self.any_node(),
+                    service,
+                    waiting: self.draw.between(2, 60) as u32,
+                }
             }
             37..50 => self.cut(),
             50..56 => self.group_of_many(|nodes| ActKind::Swizzle { nodes }),
@@ -338,7 +361,11 @@ impl Acts<'_> {
             84..90 => {
                 let delay = self.config.probe_timeout / 100 * self.draw.between(1, 200) as u32;
                 let per_mille = self.draw.between(0, 600) as u32;
-                ActKind::Impair { node: self.any_node(), per_mille, delay: span(delay) }
+                ActKind::Impair {
+                    node: self.any_node(),
+                    per_mille,
+                    delay: span(delay),
+                }
             }
             _ => {
                 let protocol = self.other_protocol();
@@ -357,7 +384,11 @@ impl Acts<'_> {
             return new;
         }
 
-        Protocol { strategy: new.strategy, fanout: new.fanout, ..old.clone() }
+        Protocol {
+            strategy: new.strategy,
+            fanout: new.fanout,
+            ..old.clone()
+        }
     }
 
     /// Draws a group of any size, up to all nodes, and builds an act for it with `what`.
@@ -375,8 +406,16 @@ impl Acts<'_> {
             _ => {
                 let from = self.group(half);
                 let one_way = self.draw.chance(60);
-                let to: Vec<NodeId> = self.group(half).into_iter().filter(|node| !from.contains(node)).collect();
-                if to.is_empty() { ActKind::Partition { side: from } } else { ActKind::Block { from, to, one_way } }
+                let to: Vec<NodeId> = self
+                    .group(half)
+                    .into_iter()
+                    .filter(|node| !from.contains(node))
+                    .collect();
+                if to.is_empty() {
+                    ActKind::Partition { side: from }
+                } else {
+                    ActKind::Block { from, to, one_way }
+                }
             }
         }
     }
@@ -390,7 +429,11 @@ impl Acts<'_> {
         let chosen = self.draw.some(3, &all);
 
         for helper in &chosen[1..] {
-            let from = all.iter().copied().filter(|node| node != &chosen[0] && node != helper).collect();
+            let from = all
+                .iter()
+                .copied()
+                .filter(|node| node != &chosen[0] && node != helper)
+                .collect();
             self.push(at, lasts, ActKind::Block { from, to: vec![chosen[0]], one_way: false });
             at = (at + lasts).min(self.plan.span.get());
         }
@@ -401,7 +444,9 @@ impl Acts<'_> {
         let latency = self.config.probe_timeout;
         match self.draw.below(8) {
             0 | 1 => ActKind::Loss { per_mille: self.draw.between(50, 700) as u32 },
-            2 => ActKind::Delay { most: span(latency / 100 * self.draw.between(10, 300) as u32) },
+            2 => ActKind::Delay {
+                most: span(latency / 100 * self.draw.between(10, 300) as u32),
+            },
             3 => ActKind::Duplicate { per_mille: self.draw.between(50, 900) as u32 },
             4 => ActKind::Reorder {
                 by: span((latency / 100 * self.draw.between(1, 20) as u32).max(Duration::from_millis(1))),
@@ -434,11 +479,25 @@ impl Acts<'_> {
 
         let at = self.time();
         for node in self.group(4) {
-            let lasts = if self.draw.chance(30) { Duration::ZERO } else { self.duration() };
+            let lasts = if self.draw.chance(30) {
+                Duration::ZERO
+            } else {
+                self.duration()
+            };
             let count = OVERLOAD_MIN + self.draw.between(store.into(), 2 * u64::from(store)) as u32;
             let len = self.draw.pick(&[10, 100, 100, 300]);
             let priority = self.draw.pick(&[1, 1, 1, 1, 0, 2]);
-            self.push(at, lasts, ActKind::Events { node, count, len, priority, lifetime: Span::default() });
+            self.push(
+                at,
+                lasts,
+                ActKind::Events {
+                    node,
+                    count,
+                    len,
+                    priority,
+                    lifetime: Span::default(),
+                },
+            );
         }
     }
 
@@ -469,7 +528,11 @@ impl Acts<'_> {
                 receipts: self.draw.chance(50),
             },
             7 | 8 => ActKind::Metadata { node, len: self.draw.below(120) as u8 },
-            _ => ActKind::Messages { node, to: self.any_node(), count: self.draw.between(1, 20) as u32 },
+            _ => ActKind::Messages {
+                node,
+                to: self.any_node(),
+                count: self.draw.between(1, 20) as u32,
+            },
         }
     }
 }
@@ -492,10 +555,17 @@ mod tests {
     #[test]
     fn the_seeds_cover_all_kinds_of_acts_strategies_and_sizes() {
         let plans: Vec<Plan> = (0..300).map(plan).collect();
-        let names: BTreeSet<&str> = plans.iter().flat_map(|plan| &plan.acts).map(|act| act.what.name()).collect();
+        let names: BTreeSet<&str> = plans
+            .iter()
+            .flat_map(|plan| &plan.acts)
+            .map(|act| act.what.name())
+            .collect();
         assert_eq!(names.len(), 33, "{names:?}");
 
-        let strategies: BTreeSet<_> = plans.iter().map(|plan| plan.protocol.strategy.map(|name| name as u8)).collect();
+        let strategies: BTreeSet<_> = plans
+            .iter()
+            .map(|plan| plan.protocol.strategy.map(|name| name as u8))
+            .collect();
         assert_eq!(strategies.len(), 4);
 
         assert!(plans.iter().any(|plan| plan.nodes == 3) && plans.iter().any(|plan| plan.nodes > 30));

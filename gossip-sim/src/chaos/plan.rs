@@ -393,7 +393,11 @@ mod tests {
     use super::*;
 
     fn act(at: u32, what: ActKind) -> Act {
-        Act { at: Span::from_millis(at), lasts: Span::from_millis(500), what }
+        Act {
+            at: Span::from_millis(at),
+            lasts: Span::from_millis(500),
+            what,
+        }
     }
 
     fn plan(acts: Vec<Act>) -> Plan {
@@ -424,21 +428,34 @@ mod tests {
 
         let text = plan.to_text();
         assert_eq!(Plan::parse(&text), Ok(plan), "{text}");
-        assert!(text.contains("what = \"crash\"\nnode = 1\nback = \"snapshot\""), "{text}");
+        assert!(
+            text.contains("what = \"crash\"\nnode = 1\nback = \"snapshot\""),
+            "{text}"
+        );
     }
 
     #[test]
     fn an_act_on_a_node_that_does_not_exist_is_refused() {
         let error = plan(vec![act(1, ActKind::Pause { node: 4 })]).check().unwrap_err();
         assert_eq!(error, "act 0 (pause): this node does not exist");
-        assert_eq!(plan(vec![act(1, ActKind::Pause { node: 4 }), act(0, ActKind::Arrive { node: 4 })]).check(), Ok(()));
+        assert_eq!(
+            plan(vec![
+                act(1, ActKind::Pause { node: 4 }),
+                act(0, ActKind::Arrive { node: 4 })
+            ])
+            .check(),
+            Ok(())
+        );
         assert!(plan(vec![act(60_001, ActKind::Loss { per_mille: 1 })]).check().is_err());
     }
 
     #[test]
     fn an_act_without_its_node_vanishes() {
         let block = ActKind::Block { from: vec![0, 1], to: vec![2], one_way: false };
-        assert_eq!(block.without(0), Some(ActKind::Block { from: vec![1], to: vec![2], one_way: false }));
+        assert_eq!(
+            block.without(0),
+            Some(ActKind::Block { from: vec![1], to: vec![2], one_way: false })
+        );
         assert_eq!(block.without(2), None);
         assert_eq!(ActKind::Pause { node: 1 }.without(1), None);
         assert_eq!(ActKind::Pause { node: 1 }.without(2), Some(ActKind::Pause { node: 1 }));

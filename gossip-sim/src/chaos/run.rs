@@ -80,7 +80,11 @@ impl<'a> Run<'a> {
         let config = plan.protocol.config().expect("a plan that was checked");
         // Inspecting hundreds of nodes takes as long as simulating them for a protocol period, so large clusters are
         // inspected less often.
-        let tick = if plan.nodes < 300 { config.probe_interval / 2 } else { config.probe_interval * 2 };
+        let tick = if plan.nodes < 300 {
+            config.probe_interval / 2
+        } else {
+            config.probe_interval * 2
+        };
         let round_trip = plan.latency[1].get() * 2;
         let suite = Suite::all(round_trip, f64::from(plan.loss_per_mille) / 1000.0, acts::damages(plan));
 
@@ -110,7 +114,10 @@ impl<'a> Run<'a> {
     pub(super) fn base_network(&self) -> Network {
         let [least, most] = self.plan.latency.map(netem::spec::Span::get);
         let latency = Latency::Uniform { min: least, max: most };
-        Network { loss: f64::from(self.plan.loss_per_mille) / 1000.0, ..Network::with_latency(latency) }
+        Network {
+            loss: f64::from(self.plan.loss_per_mille) / 1000.0,
+            ..Network::with_latency(latency)
+        }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -174,7 +181,9 @@ impl<'a> Run<'a> {
     /// Describes one point on which the nodes do not agree yet, or returns `None` if they all agree.
     fn difference(&self) -> Option<String> {
         let cluster = &self.cluster;
-        difference(cluster.observer().suite.world(), &|id| cluster.get(id).filter(|_| cluster.is_up(id)))
+        difference(cluster.observer().suite.world(), &|id| {
+            cluster.get(id).filter(|_| cluster.is_up(id))
+        })
     }
 
     /// Runs until all nodes agree, and returns how long that took. Returns `None` if a checker finds a violation first.
@@ -235,7 +244,9 @@ impl<'a> Run<'a> {
     fn a_broken_link(&mut self) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         let mut draw = Draw::new(self.plan.seed, "broken link");
-        let Some(config) = members.first().map(|&node| self.cluster.node(node).config().clone()) else { return };
+        let Some(config) = members.first().map(|&node| self.cluster.node(node).config().clone()) else {
+            return;
+        };
         let is_uniform = members.iter().all(|&node| *self.cluster.node(node).config() == config);
         // A small store makes the burst cheap. Without indirect probes, the two ends would declare each other dead.
         let is_chosen = draw.chance(if config.events_max < 1_000 { 100 } else { 10 }) && config.indirect_probes > 0;
@@ -243,7 +254,9 @@ impl<'a> Run<'a> {
             return;
         }
 
-        let [origin, receiver] = draw.some(2, &members)[..] else { return };
+        let [origin, receiver] = draw.some(2, &members)[..] else {
+            return;
+        };
         self.note(|| format!("the link between nodes {origin} and {receiver} breaks in the calm"));
         *self.tally.acts.entry("burst across a broken link").or_default() += 1;
         match draw.below(3) {
@@ -279,7 +292,11 @@ impl<'a> Run<'a> {
     /// Tells each node that has never met another member to join again. If the plan sets `rejoin`, all nodes join
     /// again.
     fn find_lost(&mut self) {
-        let up: Vec<NodeId> = self.cluster.ids_up().filter(|&node| !self.cluster.has_left(node)).collect();
+        let up: Vec<NodeId> = self
+            .cluster
+            .ids_up()
+            .filter(|&node| !self.cluster.has_left(node))
+            .collect();
         for node in up {
             let world = self.cluster.observer().suite.world();
             let lost = world.node(node).is_some_and(|host| !host.met);
@@ -304,11 +321,23 @@ impl<'a> Run<'a> {
         }
 
         let node = draw.pick(&members);
-        let bound = self.suite().world().bounds(node).map(|bounds| bounds.spreading()).unwrap_or_default();
+        let bound = self
+            .suite()
+            .world()
+            .bounds(node)
+            .map(|bounds| bounds.spreading())
+            .unwrap_or_default();
         let deadline = (bound * 2).min(self.config.event_lifetime);
         let options = QueryOptions::default();
         let options = QueryOptions { receipts: draw.chance(50), ..options };
-        let _ = self.command(node, &Command::StartQuery { payload: Bytes::from_static(b"calm?"), deadline, options });
+        let _ = self.command(
+            node,
+            &Command::StartQuery {
+                payload: Bytes::from_static(b"calm?"),
+                deadline,
+                options,
+            },
+        );
 
         self.run_for(bound * 2 + self.tick * 3);
     }
@@ -350,12 +379,19 @@ impl<'a> Run<'a> {
         let world = self.cluster.observer().suite.world();
         let configs = || world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let period = configs().map(|config| config.probe_interval).max().unwrap_or_default();
-        let spreading = world.members().filter_map(|id| Some(world.bounds(id)?.spreading())).max().unwrap_or_default();
+        let spreading = world
+            .members()
+            .filter_map(|id| Some(world.bounds(id)?.spreading()))
+            .max()
+            .unwrap_or_default();
 
         // If lifetimes differ, an event expires at some members before others. Until it has expired at all of them, the
         // members keep opening anti-entropy exchanges.
         let lifetimes = || configs().map(|config| config.event_lifetime);
-        let expiry = lifetimes().max().filter(|&longest| lifetimes().any(|other| other < longest)).unwrap_or_default();
+        let expiry = lifetimes()
+            .max()
+            .filter(|&longest| lifetimes().any(|other| other < longest))
+            .unwrap_or_default();
         self.run_for(spreading + expiry);
 
         let now = self.now();
@@ -398,8 +434,14 @@ impl<'a> Run<'a> {
 
     /// Draws up to three other members for `node` to join through. `label` selects the stream of random numbers.
     pub(super) fn some_seeds(&self, node: NodeId, label: &str) -> Vec<NodeId> {
-        let others: Vec<NodeId> =
-            self.cluster.observer().suite.world().members().filter(|&other| other != node).collect();
+        let others: Vec<NodeId> = self
+            .cluster
+            .observer()
+            .suite
+            .world()
+            .members()
+            .filter(|&other| other != node)
+            .collect();
         Draw::new(self.plan.seed, &format!("seeds/{label}/{node}")).some(3, &others)
     }
 
@@ -421,7 +463,8 @@ impl<'a> Run<'a> {
         if reconfigures {
             // The checkers must know the new configuration first, because the node already uses it for the datagrams
             // that it sends while it handles the command.
-            self.suite().on_command(now, node, command, &Ok(gossip_core::Outcome::Done));
+            self.suite()
+                .on_command(now, node, command, &Ok(gossip_core::Outcome::Done));
         }
 
         let outcome = self.cluster.command(node, command.clone());
@@ -474,7 +517,10 @@ impl Observer<SocketAddr> for Watch {
 
     fn on_lost(&mut self, now: Duration, from: SocketAddr, to: NodeId, _bytes: &[u8], cause: Cause) {
         if let Some(trace) = &mut self.trace {
-            trace.note(now, &format!("a datagram from {:?} to node {to} was lost: {cause:?}", from.id()));
+            trace.note(
+                now,
+                &format!("a datagram from {:?} to node {to} was lost: {cause:?}", from.id()),
+            );
         }
     }
 

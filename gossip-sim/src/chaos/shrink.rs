@@ -76,7 +76,11 @@ fn passes(
 /// Returns one candidate for each node except node 0, with that node removed.
 fn fewer_nodes(plan: &Plan) -> Vec<Plan> {
     let hosts: Vec<NodeId> = plan.hosts().into_iter().rev().collect();
-    hosts.into_iter().filter(|&node| node > 0).map(|node| without_node(plan, node)).collect()
+    hosts
+        .into_iter()
+        .filter(|&node| node > 0)
+        .map(|node| without_node(plan, node))
+        .collect()
 }
 
 /// Returns the plan without the node `gone`. Each higher node id is lowered by one.
@@ -86,7 +90,11 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
         let what = act.what.without(gone)?.renumbered(renumber);
         Some(Act { what, ..act.clone() })
     });
-    Plan { nodes: plan.nodes - u32::from(gone < plan.nodes), acts: acts.collect(), ..plan.clone() }
+    Plan {
+        nodes: plan.nodes - u32::from(gone < plan.nodes),
+        acts: acts.collect(),
+        ..plan.clone()
+    }
 }
 
 /// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
@@ -145,7 +153,10 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
         Plan { metadata: Vec::new(), ..plan.clone() },
         Plan { rejoin: false, ..plan.clone() },
         Plan { any_clock: false, ..plan.clone() },
-        Plan { latency: [span(Duration::from_millis(1)); 2], ..plan.clone() },
+        Plan {
+            latency: [span(Duration::from_millis(1)); 2],
+            ..plan.clone()
+        },
     ];
     if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {
         all.push(Plan { key: 0, ..plan.clone() });
@@ -172,13 +183,24 @@ mod tests {
     #[test]
     fn only_the_acts_that_matter_stay() {
         // The test treats plans with both a pause and a loss as failing.
-        let plan = (0..).map(plan_of).find(|plan| fails(plan) && plan.acts.len() > 8 && plan.nodes > 5).unwrap();
+        let plan = (0..)
+            .map(plan_of)
+            .find(|plan| fails(plan) && plan.acts.len() > 8 && plan.nodes > 5)
+            .unwrap();
 
         let small = shrink(&plan, 10_000, fails);
 
         assert!(fails(&small) && small.acts.len() == 2, "{}", small.to_text());
-        assert_eq!((small.rejoin, small.loss_per_mille, small.key, small.drift_ppm.len()), (false, 0, 0, 0));
-        assert_eq!(small.protocol, event_log::protocol::Protocol::default(), "{}", small.to_text());
+        assert_eq!(
+            (small.rejoin, small.loss_per_mille, small.key, small.drift_ppm.len()),
+            (false, 0, 0, 0)
+        );
+        assert_eq!(
+            small.protocol,
+            event_log::protocol::Protocol::default(),
+            "{}",
+            small.to_text()
+        );
         assert!(small.nodes <= 2 && small.check().is_ok(), "{}", small.to_text());
         assert!(small.acts.iter().all(|act| act.lasts.get() < Duration::from_millis(20)));
     }

@@ -95,7 +95,11 @@ impl Tally {
 
         out.push_str("acts (number of runs with them):\n");
         for (name, count) in &self.acts {
-            let _ = writeln!(out, "  {name:<32}{count:>10} ({})", self.runs_with.get(name).copied().unwrap_or(0));
+            let _ = writeln!(
+                out,
+                "  {name:<32}{count:>10} ({})",
+                self.runs_with.get(name).copied().unwrap_or(0)
+            );
         }
 
         out.push_str("datagrams:\n");

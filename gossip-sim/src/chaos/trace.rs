@@ -24,7 +24,10 @@ pub struct Trace {
 
 impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Trace").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
+        f.debug_struct("Trace")
+            .field("from", &self.from)
+            .field("to", &self.to)
+            .finish_non_exhaustive()
     }
 }
 
@@ -100,7 +103,10 @@ pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
         Command::SetKeyring { keyring } => format!("keys {keyring:?}"),
         Command::SetMetadata { metadata } => format!("{} bytes of metadata", metadata.len()),
         Command::StartEvent { payload, options } => {
-            format!("the command to start event {:?}, {options:?}", String::from_utf8_lossy(payload))
+            format!(
+                "the command to start event {:?}, {options:?}",
+                String::from_utf8_lossy(payload)
+            )
         }
         other => format!("{other:?}"),
     }
@@ -110,14 +116,20 @@ pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
 fn of_event(event: &Event<SocketAddr>) -> String {
     match event {
         Event::MemberChanged { addr, state, incarnation, reported_by, .. } => {
-            let by = reported_by
-                .as_ref()
-                .map_or_else(|| "detected by itself".to_owned(), |by| format!("reported by {}", name(by)));
+            let by = reported_by.as_ref().map_or_else(
+                || "detected by itself".to_owned(),
+                |by| format!("reported by {}", name(by)),
+            );
             format!("node {} is {state:?} in incarnation {incarnation}, {by}", name(addr))
         }
         Event::UserEvent { id, from, via, payload, .. } => {
             let text = String::from_utf8_lossy(&payload[..payload.len().min(12)]);
-            format!("event {}/{} {text:?} from {} by {via:?}", name(&id.origin), id.sequence, name(from))
+            format!(
+                "event {}/{} {text:?} from {} by {via:?}",
+                name(&id.origin),
+                id.sequence,
+                name(from)
+            )
         }
         other => format!("{other:?}"),
     }

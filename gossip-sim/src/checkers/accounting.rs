@@ -56,11 +56,17 @@ impl Accounting {
     /// datagrams.
     fn birth(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
         let birth = self.births.get(&receiver).copied().unwrap_or_default();
-        let period = world.bounds(receiver).map(|bounds| bounds.config.probe_interval).unwrap_or_default();
+        let period = world
+            .bounds(receiver)
+            .map(|bounds| bounds.config.probe_interval)
+            .unwrap_or_default();
         let error = (world.now() - birth) / 48 + 2 * period;
         // The age of a forwarded event omits the time that it spent at a suspended or paused member.
         let held = world.ids().map(|id| world.suspended(id)).sum::<Duration>() + world.paused();
-        [birth.saturating_sub(error + held), birth + error + world.suspended(receiver) + world.suspended(origin)]
+        [
+            birth.saturating_sub(error + held),
+            birth + error + world.suspended(receiver) + world.suspended(origin),
+        ]
     }
 
     /// Returns true if the receiver has delivered or reported all events that it must, and false if it still has time
@@ -71,14 +77,21 @@ impl Accounting {
         };
 
         let [_, born] = self.birth(world, pair);
-        let owed: Vec<Duration> =
-            self.lacking(pair).filter(|&(at, life)| at >= born && life == host.life).map(|(at, _)| at).collect();
+        let owed: Vec<Duration> = self
+            .lacking(pair)
+            .filter(|&(at, life)| at >= born && life == host.life)
+            .map(|(at, _)| at)
+            .collect();
         let reported = self.accounts.get(&pair).map_or(0, |account| account.reported);
         // Reports carry only a count, so they are set against the oldest events. The next event is the first that is
         // still owed.
-        let Some(&accepted) = owed.get(reported as usize).filter(|_| !has_twin(world, pair)) else { return Ok(true) };
+        let Some(&accepted) = owed.get(reported as usize).filter(|_| !has_twin(world, pair)) else {
+            return Ok(true);
+        };
 
-        let Some(bounds) = world.bounds(origin) else { return Ok(false) };
+        let Some(bounds) = world.bounds(origin) else {
+            return Ok(false);
+        };
         let expired = accepted + bounds.config.event_lifetime + world.suspended(origin);
         if world.now() <= since.max(expired) + bounds.refuting() {
             return Ok(false);
@@ -94,7 +107,9 @@ impl Accounting {
 /// Returns true if either node shares its address with another process.
 fn has_twin(world: &World, (a, b): (NodeId, NodeId)) -> bool {
     let addresses = world.ids().filter_map(|id| Some((id, world.node(id)?.address)));
-    addresses.filter(|(id, address)| id != address).any(|(id, address)| [a, b].iter().any(|&x| x == id || x == address))
+    addresses
+        .filter(|(id, address)| id != address)
+        .any(|(id, address)| [a, b].iter().any(|&x| x == id || x == address))
 }
 
 impl<A: Addresses> Checker<A> for Accounting {
@@ -111,8 +126,16 @@ impl<A: Addresses> Checker<A> for Accounting {
     ) -> Verdict {
         if let (Command::StartEvent { .. }, Ok(Outcome::Started(id)), Some(host)) = (command, outcome, world.node(node))
         {
-            self.accepted.entry(node).or_default().insert(id.sequence, (world.now(), host.life));
-            self.open.extend(self.births.keys().filter(|&&other| other != node).map(|&other| (other, node)));
+            self.accepted
+                .entry(node)
+                .or_default()
+                .insert(id.sequence, (world.now(), host.life));
+            self.open.extend(
+                self.births
+                    .keys()
+                    .filter(|&&other| other != node)
+                    .map(|&other| (other, node)),
+            );
         }
         Ok(())
     }
@@ -126,7 +149,11 @@ impl<A: Addresses> Checker<A> for Accounting {
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
         match *event {
             Event::UserEvent { id, .. } if let Some(origin) = id.origin.id() => {
-                self.accounts.entry((node, origin)).or_default().delivered.insert(id.sequence);
+                self.accounts
+                    .entry((node, origin))
+                    .or_default()
+                    .delivered
+                    .insert(id.sequence);
             }
             Event::EventsMissed { origin, count, .. } if let Some(origin) = origin.id() => {
                 let pair = (node, origin);
@@ -156,6 +183,8 @@ impl<A: Addresses> Checker<A> for Accounting {
     }
 
     fn is_waiting(&self, world: &World) -> bool {
-        self.open.iter().any(|&(receiver, origin)| connected_since(world, receiver, origin).is_some())
+        self.open
+            .iter()
+            .any(|&(receiver, origin)| connected_since(world, receiver, origin).is_some())
     }
 }

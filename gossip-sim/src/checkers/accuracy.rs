@@ -33,7 +33,9 @@ impl<A: Addresses> Checker<A> for Accuracy {
 
 /// Fails if both nodes are healthy, and `observer` has considered `member` not live for too long.
 fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
-    let (Some(a), Some(b)) = (world.healthy_since(observer), world.healthy_since(member)) else { return Ok(()) };
+    let (Some(a), Some(b)) = (world.healthy_since(observer), world.healthy_since(member)) else {
+        return Ok(());
+    };
     let (Some(observed), Some(back)) = (world.observed(observer, member), world.observed(member, observer)) else {
         return Ok(());
     };
@@ -41,7 +43,9 @@ fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
         return Ok(());
     }
 
-    let (Some(ours), Some(theirs)) = (world.bounds(observer), world.bounds(member)) else { return Ok(()) };
+    let (Some(ours), Some(theirs)) = (world.bounds(observer), world.bounds(member)) else {
+        return Ok(());
+    };
     let since = a.max(b).max(observed.live_since);
     let beyond = |since, bound| world.now() > since + bound;
     let refuting = ours.refuting().max(theirs.refuting());
@@ -55,7 +59,9 @@ fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
         return Ok(());
     };
 
-    let state = observed.state.map_or_else(|| "unknown".to_owned(), |state| format!("{state:?}"));
+    let state = observed
+        .state
+        .map_or_else(|| "unknown".to_owned(), |state| format!("{state:?}"));
     Err(format!(
         "node {observer} considers the healthy node {member} {state} since {:.3} s, {why}",
         observed.live_since.as_secs_f64()

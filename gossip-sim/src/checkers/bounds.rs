@@ -137,7 +137,11 @@ mod tests {
         assert_eq!(ill.period(), Duration::from_millis(3_060));
 
         let thousand = Bounds { members: 100_000, ..bounds };
-        assert_eq!(thousand.suspicion(), Duration::from_millis(6 * 5_100), "log10 of 100,000 is 5");
+        assert_eq!(
+            thousand.suspicion(),
+            Duration::from_millis(6 * 5_100),
+            "log10 of 100,000 is 5"
+        );
     }
 
     #[test]
@@ -148,11 +152,22 @@ mod tests {
 
         let strategy = gossip_core::Strategy::PushPull;
         let fanout = gossip_core::Fanout::Fixed(3);
-        let calling = Config { idle_calls: true, strategy, fanout, ..Config::lan() };
+        let calling = Config {
+            idle_calls: true,
+            strategy,
+            fanout,
+            ..Config::lan()
+        };
         let bounds = Bounds { config: &calling, ..bounds };
-        assert!((bounds.idle_datagrams() - 32.5).abs() < 0.01, "five rounds of three calls and answers");
+        assert!(
+            (bounds.idle_datagrams() - 32.5).abs() < 0.01,
+            "five rounds of three calls and answers"
+        );
 
         let two = Bounds { members: 2, ..bounds };
-        assert!((two.idle_datagrams() - 12.5).abs() < 0.01, "nobody calls more than there are");
+        assert!(
+            (two.idle_datagrams() - 12.5).abs() < 0.01,
+            "nobody calls more than there are"
+        );
     }
 }

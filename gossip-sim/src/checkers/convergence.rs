@@ -34,7 +34,9 @@ impl<A: Addresses> Checker<A> for Convergence {
         } else {
             let bound = bound(world);
             let late = world.now() > calm + bound;
-            late.then(|| difference(world, nodes)).flatten().map(|what| format!("after {bound:?}: {what}"))
+            late.then(|| difference(world, nodes))
+                .flatten()
+                .map(|what| format!("after {bound:?}: {what}"))
         };
         difference.map_or(Ok(()), Err)
     }
@@ -43,7 +45,10 @@ impl<A: Addresses> Checker<A> for Convergence {
 /// Returns the time allowed for agreement: the members' longest M, plus twice their longest event lifetime.
 fn bound(world: &World) -> Duration {
     let meeting = world.members().filter_map(|id| Some(world.bounds(id)?.meeting())).max();
-    let lifetime = world.members().filter_map(|id| Some(world.bounds(id)?.config.event_lifetime)).max();
+    let lifetime = world
+        .members()
+        .filter_map(|id| Some(world.bounds(id)?.config.event_lifetime))
+        .max();
     meeting.unwrap_or_default() + lifetime.unwrap_or_default() * 2
 }
 
@@ -56,7 +61,10 @@ pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<S
     for &(id, node) in &members {
         for other in node.members().filter(|other| other.state.is_live()) {
             if !other.addr.id().is_some_and(|other| world.is_member(other)) {
-                return Some(format!("node {id} considers {:?} {:?}, which is gone", other.addr, other.state));
+                return Some(format!(
+                    "node {id} considers {:?} {:?}, which is gone",
+                    other.addr, other.state
+                ));
             }
         }
 
@@ -80,7 +88,9 @@ pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<S
         }
 
         if node.digest() != reference.digest() {
-            return Some(format!("nodes {first} and {id} have the same members and different events"));
+            return Some(format!(
+                "nodes {first} and {id} have the same members and different events"
+            ));
         }
     }
 
@@ -93,7 +103,9 @@ fn disagreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) 
     for id in world.members() {
         let Some(node) = nodes(id) else { continue };
         for about in world.members() {
-            let Some(address) = nodes(about).map(Node::local) else { continue };
+            let Some(address) = nodes(about).map(Node::local) else {
+                continue;
+            };
             let held = node.member(&address).map(|held| held.state);
             let well = held == Some(MemberState::Alive) || (lossy && held == Some(MemberState::Suspect));
             if !well {

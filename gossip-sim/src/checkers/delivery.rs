@@ -37,7 +37,10 @@ impl<A: Addresses> Delivery<A> {
         match self.started.get(id) {
             None => return Err(format!("node {node} received {}, which nobody started", describe(id))),
             Some(started) if **started != *payload => {
-                return Err(format!("node {node} received {} with other bytes than its origin sent", describe(id)));
+                return Err(format!(
+                    "node {node} received {} with other bytes than its origin sent",
+                    describe(id)
+                ));
             }
             Some(_) => {}
         }
@@ -64,7 +67,9 @@ impl<A: Addresses> Checker<A> for Delivery<A> {
         let (Command::StartEvent { payload, .. } | Command::StartQuery { payload, .. }) = command else {
             return Ok(());
         };
-        let Ok(Outcome::Started(id)) = outcome else { return Ok(()) };
+        let Ok(Outcome::Started(id)) = outcome else {
+            return Ok(());
+        };
 
         self.known.entry(node).or_default().insert(*id);
         match self.started.insert(*id, payload.clone()) {

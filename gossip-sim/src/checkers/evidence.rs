@@ -20,10 +20,16 @@ impl<A: Addresses> Checker<A> for Evidence {
     }
 
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
-        let Event::MemberChanged { addr, state: MemberState::Dead, reported_by, .. } = event else { return Ok(()) };
+        let Event::MemberChanged { addr, state: MemberState::Dead, reported_by, .. } = event else {
+            return Ok(());
+        };
         let Some(member) = addr.id() else { return Ok(()) };
-        let (Some(a), Some(b)) = (world.healthy_since(node), world.healthy_since(member)) else { return Ok(()) };
-        let Some(bounds) = world.bounds(node) else { return Ok(()) };
+        let (Some(a), Some(b)) = (world.healthy_since(node), world.healthy_since(member)) else {
+            return Ok(());
+        };
+        let Some(bounds) = world.bounds(node) else {
+            return Ok(());
+        };
 
         let since = a.max(b);
         let least = bounds.suspicion() + bounds.period() * 3;
@@ -31,7 +37,9 @@ impl<A: Addresses> Checker<A> for Evidence {
             return Ok(());
         }
 
-        let told = reported_by.as_ref().map_or(String::new(), |by| format!(", which {by:?} had reported"));
+        let told = reported_by
+            .as_ref()
+            .map_or(String::new(), |by| format!(", which {by:?} had reported"));
         Err(format!(
             "node {node} declared node {member} dead{told}, although both are healthy since {:.3} s and no suspicion lasts longer \
              than {least:?}",

@@ -57,7 +57,11 @@ impl<A: Addresses> Probes<A> {
 /// Decodes the message of a datagram with the cluster tag of `node`. Returns `None` if that fails, as it does for an
 /// encrypted datagram.
 fn message<'a, A: Addresses>(world: &World, node: NodeId, bytes: &'a [u8]) -> Option<Message<'a, A>> {
-    Some(wire::decode(bytes, world.node(node)?.config.as_ref()?.cluster).ok()?.message)
+    Some(
+        wire::decode(bytes, world.node(node)?.config.as_ref()?.cluster)
+            .ok()?
+            .message,
+    )
 }
 
 impl<A: Addresses> Checker<A> for Helpers<A> {
@@ -71,7 +75,13 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         if world.undisturbed_since(from).is_some() {
             self.nodes.remove(&from);
         } else if let Some(Message::PingReq { seq, target }) = message(world, from, bytes) {
-            let first = || Probes { seq, target, asked: Vec::new(), reached: BTreeMap::new(), violation: None };
+            let first = || Probes {
+                seq,
+                target,
+                asked: Vec::new(),
+                reached: BTreeMap::new(),
+                violation: None,
+            };
             let probes = self.nodes.entry(from).or_insert_with(first);
             if probes.seq != seq {
                 (probes.seq, probes.target, probes.asked) = (seq, target, Vec::new());
@@ -82,7 +92,9 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
     }
 
     fn on_delivered(&mut self, world: &World, from: A, to: NodeId, bytes: &[u8], _: &Handled<A>) -> Verdict {
-        let Some(probes) = self.nodes.get_mut(&to) else { return Ok(()) };
+        let Some(probes) = self.nodes.get_mut(&to) else {
+            return Ok(());
+        };
         let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = message::<A>(world, to, bytes) else {
             return Ok(());
         };
@@ -96,11 +108,16 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
     }
 
     fn on_event(&mut self, _world: &World, node: NodeId, event: &Event<A>) -> Verdict {
-        let Some(probes) = self.nodes.get_mut(&node) else { return Ok(()) };
+        let Some(probes) = self.nodes.get_mut(&node) else {
+            return Ok(());
+        };
         match *event {
             Event::ProbeFailed { addr, helpers, .. } => {
                 let asked = &probes.asked;
-                if let Some(known) = probes.reached.get(&addr).filter(|_| helpers > 0 && probes.target == addr)
+                if let Some(known) = probes
+                    .reached
+                    .get(&addr)
+                    .filter(|_| helpers > 0 && probes.target == addr)
                     && !known.iter().any(|helper| asked.contains(helper))
                 {
                     let what = format!("node {node} asked {asked:?} to probe {addr:?}, which {known:?} had reached");
@@ -124,6 +141,9 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         self.nodes.retain(|&id, _| {
             nodes(id).is_some_and(|node| node.counters().stalls == 0 && node.config().datagrams_per_second_max == 0)
         });
-        self.nodes.values_mut().find_map(|probes| probes.violation.take()).map_or(Ok(()), Err)
+        self.nodes
+            .values_mut()
+            .find_map(|probes| probes.violation.take())
+            .map_or(Ok(()), Err)
     }
 }

@@ -50,7 +50,9 @@ impl<A: Addresses> Checker<A> for Idle {
     }
 
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
-        let Some(since) = world.idle_since().filter(|since| Some(*since) == self.since) else { return Ok(()) };
+        let Some(since) = world.idle_since().filter(|since| Some(*since) == self.since) else {
+            return Ok(());
+        };
         let passed = world.now().saturating_sub(since);
 
         let mut most = 0.0;
@@ -68,7 +70,10 @@ impl<A: Addresses> Checker<A> for Idle {
         most = most * 1.5 * (1.0 + 10.0 * self.loss) + 4.0 * world.members().count() as f64;
 
         if self.sent as f64 > most {
-            return Err(format!("{} datagrams in {passed:?} without news, at most {most:.0} expected", self.sent));
+            return Err(format!(
+                "{} datagrams in {passed:?} without news, at most {most:.0} expected",
+                self.sent
+            ));
         }
         Ok(())
     }

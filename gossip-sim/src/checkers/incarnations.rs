@@ -87,12 +87,14 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 None => Ok(()),
             },
             Event::MemberRestarted { addr } => {
-                let processes =
-                    world.ids().filter_map(|id| world.node(id)).filter(|host| Some(host.address) == addr.id());
+                let processes = world
+                    .ids()
+                    .filter_map(|id| world.node(id))
+                    .filter(|host| Some(host.address) == addr.id());
                 match processes.map(|host| host.life).sum() {
-                    1_u32 if !addr.id().is_some_and(|member| self.misled.contains(&member)) => {
-                        Err(format!("node {node} reported a restart of {addr:?}, which runs since its first start"))
-                    }
+                    1_u32 if !addr.id().is_some_and(|member| self.misled.contains(&member)) => Err(format!(
+                        "node {node} reported a restart of {addr:?}, which runs since its first start"
+                    )),
                     _ => Ok(()),
                 }
             }
@@ -125,7 +127,9 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 let own = *self.known(observer, observer);
                 // A forged claim may have raised the incarnation to the maximum, which cannot be exceeded.
                 if own <= former && own < INCARNATION_MAX {
-                    return Err(format!("node {observer} restored a snapshot of incarnation {former} and has {own}"));
+                    return Err(format!(
+                        "node {observer} restored a snapshot of incarnation {former} and has {own}"
+                    ));
                 }
             }
         }

@@ -29,7 +29,9 @@ impl<A: Addresses> Checker<A> for Invariants {
             let others = node.members().filter(|member| member.addr != node.local());
             let holds = others.filter(|member| member.state.is_live()).count();
             if holds != told {
-                return Err(format!("node {observer} has {holds} other live members and reported {told}"));
+                return Err(format!(
+                    "node {observer} has {holds} other live members and reported {told}"
+                ));
             }
 
             for member in node.members().filter(|member| member.addr != node.local()) {
@@ -37,7 +39,9 @@ impl<A: Addresses> Checker<A> for Invariants {
                 let told = world.observed(observer, about).and_then(|observed| observed.state);
                 if told != Some(member.state) {
                     let state = member.state;
-                    return Err(format!("node {observer} has node {about} as {state:?} and reported {told:?}"));
+                    return Err(format!(
+                        "node {observer} has node {about} as {state:?} and reported {told:?}"
+                    ));
                 }
             }
         }

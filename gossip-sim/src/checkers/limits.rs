@@ -68,15 +68,23 @@ impl<A: Addresses> Checker<A> for Limits {
         let account = self.accounts.entry(from).or_default();
         account.sent += 1;
 
-        let Some(config) = world.node(from).and_then(|host| host.config.as_ref()) else { return Ok(()) };
+        let Some(config) = world.node(from).and_then(|host| host.config.as_ref()) else {
+            return Ok(());
+        };
         if bytes.len() > config.datagram_max {
-            return Err(format!("node {from} sent {} bytes, at most {} are allowed", bytes.len(), config.datagram_max));
+            return Err(format!(
+                "node {from} sent {} bytes, at most {} are allowed",
+                bytes.len(),
+                config.datagram_max
+            ));
         }
 
         let rate = config.datagrams_per_second_max;
         let owed = account.owe(world.now(), rate);
         if rate > 0 && owed > f64::from(rate) / 4.0 + 2.0 {
-            return Err(format!("node {from} sent {owed:.1} datagrams at once under a limit of {rate} per second"));
+            return Err(format!(
+                "node {from} sent {owed:.1} datagrams at once under a limit of {rate} per second"
+            ));
         }
         Ok(())
     }
@@ -104,7 +112,9 @@ impl<A: Addresses> Checker<A> for Limits {
 
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         for (&id, account) in &mut self.accounts {
-            let Some(config) = world.node(id).and_then(|host| host.config.as_ref()) else { continue };
+            let Some(config) = world.node(id).and_then(|host| host.config.as_ref()) else {
+                continue;
+            };
             let passed = world.now().saturating_sub(account.since);
             if passed < config.probe_interval {
                 continue;

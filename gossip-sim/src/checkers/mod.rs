@@ -145,13 +145,20 @@ pub struct Suite<A> {
 impl<A> Default for Suite<A> {
     /// Creates a suite without checkers.
     fn default() -> Self {
-        Self { world: World::default(), checkers: Vec::new(), violation: None, starts: BTreeMap::new() }
+        Self {
+            world: World::default(),
+            checkers: Vec::new(),
+            violation: None,
+            starts: BTreeMap::new(),
+        }
     }
 }
 
 impl<A> fmt::Debug for Suite<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Suite").field("violation", &self.violation).finish_non_exhaustive()
+        f.debug_struct("Suite")
+            .field("violation", &self.violation)
+            .finish_non_exhaustive()
     }
 }
 
@@ -258,7 +265,11 @@ impl<A: Addresses + 'static> Suite<A> {
         }
         for checker in &mut self.checkers {
             if let Err(what) = question(checker.as_mut(), &self.world) {
-                self.violation = Some(Violation { checker: checker.name(), at: self.world.now(), what });
+                self.violation = Some(Violation {
+                    checker: checker.name(),
+                    at: self.world.now(),
+                    what,
+                });
                 return;
             }
         }

@@ -25,15 +25,22 @@ impl<A: Addresses> Checker<A> for Names {
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
         for (host, name, last_life) in world.former_names() {
             // Nothing is promised for an address that two processes used at once.
-            if world.ids().any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host)) {
+            if world
+                .ids()
+                .any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host))
+            {
                 continue;
             }
 
             for observer in world.ids() {
-                let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else { continue };
+                let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else {
+                    continue;
+                };
                 if member.name() == Some(name) && member.life() > *last_life && member.incarnation < INCARNATION_MAX {
                     let life = member.life();
-                    return Err(format!("node {observer} calls life {life} of node {host} {name}, a former name"));
+                    return Err(format!(
+                        "node {observer} calls life {life} of node {host} {name}, a former name"
+                    ));
                 }
             }
         }

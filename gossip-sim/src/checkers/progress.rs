@@ -50,12 +50,17 @@ impl<A: Addresses> Checker<A> for Progress {
     }
 
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
-        let Some((origin, receiver)) = world.broken_link() else { return Ok(()) };
-        let bound = world.bounds(receiver).map(|bounds| bounds.spreading()).unwrap_or_default();
+        let Some((origin, receiver)) = world.broken_link() else {
+            return Ok(());
+        };
+        let bound = world
+            .bounds(receiver)
+            .map(|bounds| bounds.spreading())
+            .unwrap_or_default();
         match self.waiting.first_key_value() {
-            Some((number, &started)) if world.now() > started + bound => {
-                Err(format!("event {number} of node {origin} has not reached node {receiver} after {bound:?}"))
-            }
+            Some((number, &started)) if world.now() > started + bound => Err(format!(
+                "event {number} of node {origin} has not reached node {receiver} after {bound:?}"
+            )),
             _ => Ok(()),
         }
     }

@@ -48,23 +48,36 @@ impl<A> Queries<A> {
     /// Creates the checker. `lossy` is true if the network loses datagrams even without faults.
     #[must_use]
     pub fn new(lossy: bool) -> Self {
-        Self { open: BTreeMap::new(), said: BTreeMap::new(), lossy }
+        Self {
+            open: BTreeMap::new(),
+            said: BTreeMap::new(),
+            lossy,
+        }
     }
 }
 
 impl<A: Addresses> Queries<A> {
     fn on_answer(&mut self, node: NodeId, id: &EventId<A>, from: A, payload: &[u8]) -> Verdict {
         let Some(open) = self.open.get_mut(id).filter(|open| open.node == node) else {
-            return Err(format!("node {node} received an answer to {}, which is not open there", describe(id)));
+            return Err(format!(
+                "node {node} received an answer to {}, which is not open there",
+                describe(id)
+            ));
         };
         if open.answers.contains(&from) {
-            return Err(format!("node {node} received two answers of {from:?} to {}", describe(id)));
+            return Err(format!(
+                "node {node} received two answers of {from:?} to {}",
+                describe(id)
+            ));
         }
 
         open.answers.push(from);
         match self.said.get(&(*id, from)) {
             Some(said) if said.iter().any(|said| **said == *payload) => Ok(()),
-            _ => Err(format!("node {node} received an answer to {} that {from:?} did not send", describe(id))),
+            _ => Err(format!(
+                "node {node} received an answer to {} that {from:?} did not send",
+                describe(id)
+            )),
         }
     }
 
@@ -75,7 +88,10 @@ impl<A: Addresses> Queries<A> {
 
         let came = open.answers.len();
         let others = world.ids().count().saturating_sub(1);
-        let counts = format!("{} closed with {received} received and {answered} answered", describe(id));
+        let counts = format!(
+            "{} closed with {received} received and {answered} answered",
+            describe(id)
+        );
         if answered as usize != came {
             return Err(format!("{counts}, but {came} answers arrived"));
         }
@@ -106,7 +122,9 @@ impl<A: Addresses> Checker<A> for Queries<A> {
     ) -> Verdict {
         match (command, outcome) {
             (Command::StartQuery { deadline, options, .. }, Ok(Outcome::Started(id))) => {
-                let long = world.bounds(node).is_some_and(|bounds| *deadline >= bounds.spreading() * 2);
+                let long = world
+                    .bounds(node)
+                    .is_some_and(|bounds| *deadline >= bounds.spreading() * 2);
                 let open = Open {
                     node,
                     asked: world.now(),
@@ -120,7 +138,10 @@ impl<A: Addresses> Checker<A> for Queries<A> {
             (Command::Respond { id, payload }, Ok(_)) => {
                 let address = world.node(node).map_or(node, |host| host.address);
                 // A twin (a second process at a node's address) answers under the address of that node.
-                self.said.entry((*id, A::of(address))).or_default().push(payload.clone());
+                self.said
+                    .entry((*id, A::of(address)))
+                    .or_default()
+                    .push(payload.clone());
             }
             _ => {}
         }

@@ -35,7 +35,9 @@ impl<A: Addresses> Checker<A> for Refusals {
     }
 
     fn on_delivered(&mut self, world: &World, _from: A, to: NodeId, _bytes: &[u8], result: &Handled<A>) -> Verdict {
-        let Err(InputError::Datagram(error)) = result else { return Ok(()) };
+        let Err(InputError::Datagram(error)) = result else {
+            return Ok(());
+        };
 
         let calm = world.calm_since().is_some_and(|since| world.now() > since + UNDER_WAY);
         let allowed = match error {
@@ -82,7 +84,10 @@ impl<A: Addresses> Checker<A> for WithinWindow {
     }
 
     fn on_delivered(&mut self, world: &World, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) -> Verdict {
-        if let Some(seal) = world.bounds(to).and_then(|bounds| Seal::read(bytes, bounds.config.cluster).ok()) {
+        if let Some(seal) = world
+            .bounds(to)
+            .and_then(|bounds| Seal::read(bytes, bounds.config.cluster).ok())
+        {
             let highest = self.highest.entry((to, seal.session)).or_default();
             match result {
                 Ok(_) => *highest = seal.counter.max(*highest),

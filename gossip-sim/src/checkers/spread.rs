@@ -64,7 +64,10 @@ impl<A> Default for Spread<A> {
 impl<A: Addresses> Spread<A> {
     /// Records that a node no longer counts as a holder of any event.
     fn keeps_nothing(&mut self, node: NodeId) {
-        self.events.values_mut().filter_map(|record| record.has.get_mut(&node)).for_each(|(_, keeps)| *keeps = false);
+        self.events
+            .values_mut()
+            .filter_map(|record| record.has.get_mut(&node))
+            .for_each(|(_, keeps)| *keeps = false);
     }
 
     /// Records that a node may have forgotten the events that were started up to the time `before`.
@@ -117,7 +120,8 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         if let Ok(Outcome::Started(id)) = outcome {
             let query = matches!(command, Command::StartQuery { .. });
             let has = BTreeMap::from([(node, (world.now(), true))]);
-            self.events.insert(*id, Record { started: world.now(), lifetime, query, len, has });
+            self.events
+                .insert(*id, Record { started: world.now(), lifetime, query, len, has });
         }
         Ok(())
     }
@@ -177,8 +181,11 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         for (id, record) in &self.events {
             for lacking in world.members().filter(|id| !record.has.contains_key(id)) {
                 let full = |id: NodeId| self.evicted.get(&id).is_some_and(|&(events, _)| events > 0);
-                let forgotten =
-                    full(lacking) || self.horizons.get(&lacking).is_some_and(|&horizon| record.started <= horizon);
+                let forgotten = full(lacking)
+                    || self
+                        .horizons
+                        .get(&lacking)
+                        .is_some_and(|&horizon| record.started <= horizon);
                 let fits = world
                     .node(lacking)
                     .and_then(|host| host.config.as_ref())
@@ -204,8 +211,14 @@ fn check<A: Addresses>(
     lacking: NodeId,
     full: impl Fn(NodeId) -> bool,
 ) -> Verdict {
-    for (&holder, _) in record.has.iter().filter(|&(&holder, &(_, keeps))| keeps && !full(holder)) {
-        let Some((since, bound)) = connected_since(world, holder, lacking) else { continue };
+    for (&holder, _) in record
+        .has
+        .iter()
+        .filter(|&(&holder, &(_, keeps))| keeps && !full(holder))
+    {
+        let Some((since, bound)) = connected_since(world, holder, lacking) else {
+            continue;
+        };
         let since = since.max(record.has[&holder].0);
         if world.now() > since + bound {
             return Err(format!(
@@ -226,7 +239,11 @@ pub(super) fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Du
     let there = world.observed(a, b)?;
     let back = world.observed(b, a)?;
     let live = there.is_live() && back.is_live();
-    let since = world.healthy_since(a)?.max(world.healthy_since(b)?).max(there.live_since).max(back.live_since);
+    let since = world
+        .healthy_since(a)?
+        .max(world.healthy_since(b)?)
+        .max(there.live_since)
+        .max(back.live_since);
     let bound = world.bounds(a)?.spreading().max(world.bounds(b)?.spreading());
     live.then_some((since, bound))
 }

@@ -47,7 +47,9 @@ impl Bench {
         }
 
         for id in 0..size {
-            (0..size).filter(|&about| about != id).for_each(|about| bench.tell(id, about, MemberState::Alive, 0));
+            (0..size)
+                .filter(|&about| about != id)
+                .for_each(|about| bench.tell(id, about, MemberState::Alive, 0));
         }
 
         bench.tick(S(1));
@@ -64,7 +66,17 @@ impl Bench {
         let reported_by = None;
         let accuser = None;
         let confirmations = 0;
-        self.event(node, &Event::MemberChanged { addr, state, incarnation, reported_by, accuser, confirmations });
+        self.event(
+            node,
+            &Event::MemberChanged {
+                addr,
+                state,
+                incarnation,
+                reported_by,
+                accuser,
+                confirmations,
+            },
+        );
     }
 
     /// Advances the time to `now`, and runs the checker's periodic checks.
@@ -77,13 +89,23 @@ impl Bench {
     /// Reports that `node` has started an event with the payload `event`.
     fn start_event(&mut self, node: NodeId, sequence: u64) -> EventId<u16> {
         let id = EventId { origin: node as u16, sequence };
-        self.suite.on_command(self.now, node, &Command::event(b"event"), &Ok(Outcome::Started(id)));
+        self.suite
+            .on_command(self.now, node, &Command::event(b"event"), &Ok(Outcome::Started(id)));
         id
     }
 
     /// Reports that `node` has received an event.
     fn deliver(&mut self, node: NodeId, id: EventId<u16>, payload: &'static [u8]) {
-        self.event(node, &Event::UserEvent { id, payload: payload.into(), hops: 1, from: 0, via: Via::Push });
+        self.event(
+            node,
+            &Event::UserEvent {
+                id,
+                payload: payload.into(),
+                hops: 1,
+                from: 0,
+                via: Via::Push,
+            },
+        );
     }
 
     fn crash(&mut self, node: NodeId) {
@@ -120,9 +142,10 @@ const MS: Duration = Duration::from_millis(1);
 fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
     let config = Config::lan();
     // `theirs` is the state in which node 1 sees node 0. The limit depends on it.
-    for (theirs, bound) in
-        [(MemberState::Alive, bounds(3, &config).refuting()), (MemberState::Dead, bounds(3, &config).meeting())]
-    {
+    for (theirs, bound) in [
+        (MemberState::Alive, bounds(3, &config).refuting()),
+        (MemberState::Dead, bounds(3, &config).meeting()),
+    ] {
         let mut bench = Bench::new(Accuracy, 3);
         bench.now = S(100);
         bench.tell(0, 1, MemberState::Dead, 0);
@@ -164,7 +187,11 @@ fn healthy_members_must_not_declare_each_other_dead() {
         bench.now = S(100) + healthy_for;
         bench.tell(0, 1, MemberState::Dead, 0);
 
-        if violates { bench.violates("node 0 declared node 1 dead") } else { bench.passes() }
+        if violates {
+            bench.violates("node 0 declared node 1 dead")
+        } else {
+            bench.passes()
+        }
     }
 }
 
@@ -172,7 +199,12 @@ fn healthy_members_must_not_declare_each_other_dead() {
 fn a_crash_must_be_detected_within_the_bound() {
     let config = Config::lan();
     let bound = bounds(3, &config).detection();
-    for state in [None, Some(MemberState::Suspect), Some(MemberState::Dead), Some(MemberState::Left)] {
+    for state in [
+        None,
+        Some(MemberState::Suspect),
+        Some(MemberState::Dead),
+        Some(MemberState::Left),
+    ] {
         let mut bench = Bench::new(Completeness, 3);
         bench.now = S(100);
         bench.crash(2);
@@ -268,7 +300,11 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
             bench.deliver(2, id, b"event");
         }
         bench.tick(S(10) + bound + MS);
-        if arrives { bench.passes() } else { bench.violates("node 2 lacks event 7 of node 0") }
+        if arrives {
+            bench.passes()
+        } else {
+            bench.violates("node 2 lacks event 7 of node 0")
+        }
     }
 
     // The origin crashes before any other node has the event, so the event may be lost.
@@ -287,7 +323,11 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
         let mut bench = Bench::new(Queries::new(false), 3);
         let deadline = S(50);
         let options = gossip_core::QueryOptions::default();
-        let command = Command::StartQuery { payload: Bytes::from_static(b"?"), deadline, options };
+        let command = Command::StartQuery {
+            payload: Bytes::from_static(b"?"),
+            deadline,
+            options,
+        };
         bench.suite.on_command(S(1), 0, &command, &Ok(Outcome::Started(id)));
         bench.suite.on_command(
             S(1),
@@ -369,10 +409,17 @@ fn an_idle_cluster_must_be_quiet() {
     for (datagrams, quiet) in [(140, true), (200, false)] {
         let mut bench = Bench::new(Idle::default(), 2);
         bench.suite.world_mut(S(10)).set_idle(true);
-        (0..datagrams)
-            .for_each(|n| bench.suite.on_sent(S(10) + n * 100 * MS, 0, 1, &[0; 10], Fate::Sent { delay: MS }));
+        (0..datagrams).for_each(|n| {
+            bench
+                .suite
+                .on_sent(S(10) + n * 100 * MS, 0, 1, &[0; 10], Fate::Sent { delay: MS })
+        });
         bench.tick(S(30));
-        if quiet { bench.passes() } else { bench.violates("200 datagrams") }
+        if quiet {
+            bench.passes()
+        } else {
+            bench.violates("200 datagrams")
+        }
     }
 }
 
@@ -393,7 +440,9 @@ fn refused_datagrams_are_found_unless_the_network_damaged_them() {
     let mut bench = Bench::new(Refusals { damaged: true }, 2);
     bench.suite.world_mut(S(2)).set_calm(true);
     // More than 30 s after the faults have ended, no refusal is allowed any more.
-    bench.suite.on_delivered(S(33), 0, 1, &[], &refused(DecodeError::Replayed));
+    bench
+        .suite
+        .on_delivered(S(33), 0, 1, &[], &refused(DecodeError::Replayed));
     bench.violates("received before");
 }
 
@@ -417,12 +466,20 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
     let datagram = |message: Message<'_, u16>| {
         let mut buffer = [0; 64];
         let sender = Sender { incarnation: 0, digest: 0 };
-        let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap().finish();
+        let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message)
+            .unwrap()
+            .finish();
         buffer[..len].to_vec()
     };
 
     let ask = |bench: &mut Bench, seq, helper| {
-        bench.suite.on_sent(S(1), 0, helper, &datagram(Message::PingReq { seq, target: 3 }), Fate::Sent { delay: MS });
+        bench.suite.on_sent(
+            S(1),
+            0,
+            helper,
+            &datagram(Message::PingReq { seq, target: 3 }),
+            Fate::Sent { delay: MS },
+        );
     };
 
     // Node 0 reaches node 3 through the helper 1. It then probes node 3 through `helper`, and that probe fails.
@@ -430,7 +487,9 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
         let mut bench = Bench::new(Helpers::default(), 4);
         bench.suite.world_mut(S(1)).disturb(0);
         ask(&mut bench, 7, 1);
-        bench.suite.on_delivered(S(1), 1, 0, &datagram(Message::Ack { seq: 7 }), &Ok(Outcome::Done));
+        bench
+            .suite
+            .on_delivered(S(1), 1, 0, &datagram(Message::Ack { seq: 7 }), &Ok(Outcome::Done));
         ask(&mut bench, 8, helper);
         bench.event(0, &Event::ProbeFailed { addr: 3, helpers: 1, nacks: 1 });
         bench.tick(S(2));

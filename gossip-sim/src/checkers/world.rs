@@ -115,7 +115,9 @@ impl World {
     /// Returns the time since which a member is healthy, or `None` if it is not.
     #[must_use]
     pub fn healthy_since(&self, id: NodeId) -> Option<Duration> {
-        let host = self.node(id).filter(|host| host.up && host.member && host.disturbances == 0)?;
+        let host = self
+            .node(id)
+            .filter(|host| host.up && host.member && host.disturbances == 0)?;
         (self.everywhere == 0).then_some(host.healthy_since)
     }
 
@@ -123,7 +125,9 @@ impl World {
     /// fault.
     #[must_use]
     pub fn undisturbed_since(&self, id: NodeId) -> Option<Duration> {
-        self.node(id).filter(|host| host.disturbances == 0).map(|host| host.healthy_since)
+        self.node(id)
+            .filter(|host| host.disturbances == 0)
+            .map(|host| host.healthy_since)
     }
 
     /// Returns the state of the node `about` as the node `of` last reported it.
@@ -136,7 +140,11 @@ impl World {
     #[must_use]
     pub fn bounds(&self, id: NodeId) -> Option<Bounds<'_>> {
         let host = self.node(id)?;
-        Some(Bounds { config: host.config.as_ref()?, members: self.nodes.len(), health: host.health })
+        Some(Bounds {
+            config: host.config.as_ref()?,
+            members: self.nodes.len(),
+            health: host.health,
+        })
     }
 
     /// Returns the time since which there have been no faults, arrivals or departures.

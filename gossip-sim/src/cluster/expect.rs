@@ -59,7 +59,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// # Panics
     /// If the node refuses.
     pub fn start_event_with(&mut self, id: NodeId, payload: &[u8], options: EventOptions) -> EventId<A> {
-        match self.command(id, Command::StartEvent { payload: Bytes::copy_from_slice(payload), options }) {
+        match self.command(
+            id,
+            Command::StartEvent { payload: Bytes::copy_from_slice(payload), options },
+        ) {
             Ok(Outcome::Started(event)) => event,
             other => panic!("host {id} starts no event: {other:?}"),
         }
@@ -87,7 +90,8 @@ impl<A: Addresses> Cluster<A, Journal<A>> {
 
     /// Returns the hosts that are up, including hosts whose node has left.
     pub fn up(&self) -> impl Iterator<Item = (NodeId, Host<'_, A>)> {
-        self.ids_up().map(|id| (id, Host { node: self.node(id), journal: self.journal(id) }))
+        self.ids_up()
+            .map(|id| (id, Host { node: self.node(id), journal: self.journal(id) }))
     }
 
     /// Returns the number of hosts that are up and know the event, including its origin.
@@ -104,7 +108,11 @@ impl<A: Addresses> Cluster<A, Journal<A>> {
     pub fn assert_delivered_once(&self, event: EventId<A>) {
         for id in self.ids_up() {
             let times = self.observer.times_delivered(event, id);
-            assert_eq!(times, usize::from(Some(id) != event.origin.id()), "host {id} got {event:?} {times} times");
+            assert_eq!(
+                times,
+                usize::from(Some(id) != event.origin.id()),
+                "host {id} got {event:?} {times} times"
+            );
         }
     }
 

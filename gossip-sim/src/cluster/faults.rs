@@ -97,9 +97,16 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Starts a fault by calling `begin` on the host's fault models, which are created on first use, and schedules the
     /// next end of a fault.
     fn begin_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
-        let seed = self.host(id).birth.seed.map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
+        let seed = self
+            .host(id)
+            .birth
+            .seed
+            .map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
         let now = self.now();
-        let netem = self.faults(id).netem.get_or_insert_with(|| Netem::new(seed, Endpoint(id.into())));
+        let netem = self
+            .faults(id)
+            .netem
+            .get_or_insert_with(|| Netem::new(seed, Endpoint(id.into())));
         begin(netem, now);
         let end = netem.next_end();
 
@@ -109,7 +116,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Ends all faults that [`impair`](Self::impair) applied to a host.
     pub fn heal(&mut self, id: NodeId) {
-        if let Some(netem) = self.host_mut(id).faults.as_mut().and_then(|faults| faults.netem.as_mut()) {
+        if let Some(netem) = self
+            .host_mut(id)
+            .faults
+            .as_mut()
+            .and_then(|faults| faults.netem.as_mut())
+        {
             netem.heal();
             self.report(id, Lifecycle::Healed);
         }
@@ -167,7 +179,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     pub(super) fn on_wake(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
-        let Some(faults) = host.faults.as_mut().filter(|faults| host.is_up && faults.stopped_until <= now) else {
+        let Some(faults) = host
+            .faults
+            .as_mut()
+            .filter(|faults| host.is_up && faults.stopped_until <= now)
+        else {
             return;
         };
 
@@ -199,7 +215,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             if faults.stopped_until > now {
                 return read;
             }
-            let Some(datagram) = faults.inbox.pop_front() else { return read };
+            let Some(datagram) = faults.inbox.pop_front() else {
+                return read;
+            };
             self.deliver(id, &datagram);
             read = true;
         }

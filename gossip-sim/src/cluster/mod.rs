@@ -194,7 +194,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     fn hosts(&self) -> impl Iterator<Item = (NodeId, &HostState<A>)> {
-        (0..).zip(&self.hosts).filter_map(|(id, host)| Some((id, host.as_ref()?)))
+        (0..)
+            .zip(&self.hosts)
+            .filter_map(|(id, host)| Some((id, host.as_ref()?)))
     }
 
     /// Returns all hosts that have a node, including hosts that are down.
@@ -209,19 +211,27 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Returns the hosts that are up and whose node has not left.
     pub fn live(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.hosts().filter(|(_, host)| host.is_up && !host.has_left).map(|(id, _)| id)
+        self.hosts()
+            .filter(|(_, host)| host.is_up && !host.has_left)
+            .map(|(id, _)| id)
     }
 
     /// Returns whether a host is up.
     #[must_use]
     pub fn is_up(&self, id: NodeId) -> bool {
-        self.hosts.get(id as usize).and_then(Option::as_ref).is_some_and(|host| host.is_up)
+        self.hosts
+            .get(id as usize)
+            .and_then(Option::as_ref)
+            .is_some_and(|host| host.is_up)
     }
 
     /// Returns whether the node of a host has left and not joined again.
     #[must_use]
     pub fn has_left(&self, id: NodeId) -> bool {
-        self.hosts.get(id as usize).and_then(Option::as_ref).is_some_and(|host| host.has_left)
+        self.hosts
+            .get(id as usize)
+            .and_then(Option::as_ref)
+            .is_some_and(|host| host.has_left)
     }
 
     /// Returns the observer.
@@ -270,7 +280,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// If a probability is not between 0 and 1.
     pub fn set_network(&mut self, network: Network) {
         let shares = [network.loss, network.duplicate, network.corrupt, network.truncate];
-        assert!(shares.into_iter().all(|p| (0.0..=1.0).contains(&p)), "not probabilities: {network:?}");
+        assert!(
+            shares.into_iter().all(|p| (0.0..=1.0).contains(&p)),
+            "not probabilities: {network:?}"
+        );
         self.network = network;
     }
 
@@ -319,5 +332,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 /// Converts a duration to nanoseconds. Saturates at `u64::MAX`, which is about 584 years.
 #[inline]
 pub(crate) fn nanos(span: Duration) -> u64 {
-    span.as_secs().saturating_mul(1_000_000_000).saturating_add(span.subsec_nanos().into())
+    span.as_secs()
+        .saturating_mul(1_000_000_000)
+        .saturating_add(span.subsec_nanos().into())
 }

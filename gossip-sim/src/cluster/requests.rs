@@ -27,17 +27,29 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     fn schedule_request(&mut self, from: NodeId) {
-        if let Some((gap, to)) = self.requests.as_mut().and_then(|running| running.requests[from as usize].next()) {
+        if let Some((gap, to)) = self
+            .requests
+            .as_mut()
+            .and_then(|running| running.requests[from as usize].next())
+        {
             self.push(self.after(gap), SimEvent::Request { from, to });
         }
     }
 
     /// Sends a request that is due, unless its sender is down or has left, and schedules the sender's next request.
     pub(super) fn on_request(&mut self, from: NodeId, to: NodeId) {
-        let Some(running) = self.requests.as_ref().filter(|_| self.hosts[from as usize].is_some()) else { return };
+        let Some(running) = self.requests.as_ref().filter(|_| self.hosts[from as usize].is_some()) else {
+            return;
+        };
         if self.is_up(from) && !self.has_left(from) {
             // The error is ignored, because a node refuses a request to a member that is gone.
-            let _ = self.command(from, Command::Send { to: A::of(to), payload: running.traffic.request().into() });
+            let _ = self.command(
+                from,
+                Command::Send {
+                    to: A::of(to),
+                    payload: running.traffic.request().into(),
+                },
+            );
         }
         self.schedule_request(from);
     }

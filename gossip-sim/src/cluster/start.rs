@@ -82,7 +82,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         assert!(self.hosts[index].is_none(), "host {id} was started before: restart it");
 
         if let Some(first) = options.twin_of {
-            assert!(self.host(first).address == first, "a twin of a host that has its own address");
+            assert!(
+                self.host(first).address == first,
+                "a twin of a host that has its own address"
+            );
             self.twins.insert(first, (id, false));
         }
 
@@ -109,7 +112,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             birth: Box::new(birth),
         });
 
-        self.give_birth(id, options).unwrap_or_else(|error| panic!("host {id} cannot be started: {error}"));
+        self.give_birth(id, options)
+            .unwrap_or_else(|error| panic!("host {id} cannot be started: {error}"));
         self.report(id, Lifecycle::Started);
         self.drain(id);
     }
@@ -251,7 +255,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     pub fn join(&mut self, id: NodeId, seeds: &[NodeId]) {
         let seeds: Vec<A> = seeds.iter().map(|&seed| A::of(seed)).collect();
         self.report(id, Lifecycle::Joining);
-        self.command(id, Command::Join { seeds }).expect("a host that is up, and few seeds");
+        self.command(id, Command::Join { seeds })
+            .expect("a host that is up, and few seeds");
     }
 
     /// Tells a node to leave. Its host stays up.
@@ -260,7 +265,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// If it is not up, or has left already.
     pub fn leave(&mut self, id: NodeId) {
         self.report(id, Lifecycle::Leaving);
-        self.command(id, Command::Leave).expect("a host that is up, and a member");
+        self.command(id, Command::Leave)
+            .expect("a host that is up, and a member");
     }
 
     /// Kills the process of a host, without a graceful leave. Datagrams that it has not read are lost. Does nothing if
@@ -275,7 +281,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         (host.is_up, host.scheduled, host.birth.crashed_at) = (false, u64::MAX, now);
         if let Some(faults) = &mut host.faults {
             // The faults of the process end, but the fault models stay, because they belong to the network.
-            **faults = HostFaults { netem: faults.netem.take(), ..HostFaults::default() };
+            **faults = HostFaults {
+                netem: faults.netem.take(),
+                ..HostFaults::default()
+            };
         }
         self.end_faults(id);
 
@@ -327,7 +336,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         let now = self.clock(id);
-        let result = self.host_mut(id).node.as_mut().ok_or(CommandError::Left)?.request(now, request);
+        let result = self
+            .host_mut(id)
+            .node
+            .as_mut()
+            .ok_or(CommandError::Left)?
+            .request(now, request);
         self.drain(id);
         result
     }

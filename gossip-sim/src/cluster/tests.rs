@@ -25,7 +25,9 @@ fn story(size: u32) -> Story {
 
 /// Sends an application message from one node to another.
 fn send(cluster: &mut Story, from: NodeId, to: u16, payload: &[u8]) {
-    cluster.command(from, Command::Send { to, payload: Bytes::copy_from_slice(payload) }).expect("a live member");
+    cluster
+        .command(from, Command::Send { to, payload: Bytes::copy_from_slice(payload) })
+        .expect("a live member");
 }
 
 /// Returns the application messages that a host has received, each with its sender.
@@ -45,7 +47,9 @@ impl Default for Hash {
 
 impl Hash {
     fn add(&mut self, text: &str) {
-        self.0 = text.bytes().fold(self.0, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
+        self.0 = text.bytes().fold(self.0, |hash, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+        });
     }
 }
 
@@ -80,7 +84,12 @@ impl Observer<u16> for Hash {
 fn eventful(seed: u64) -> (Hash, super::Stats) {
     let mut cluster = Cluster::<u16, Hash>::converged(seed, &Config::lan(), 12, Hash::default());
     let latency = Latency::Lognormal { floor: MS(1), median: MS(5), sigma: 0.7 };
-    cluster.set_network(Network { loss: 0.05, duplicate: 0.02, reorder: MS(3), ..Network::with_latency(latency) });
+    cluster.set_network(Network {
+        loss: 0.05,
+        duplicate: 0.02,
+        reorder: MS(3),
+        ..Network::with_latency(latency)
+    });
     cluster.set_traffic(Some(Traffic { every: MS(50), len: 64 }));
     cluster.set_answer(3, Some(b"yes"));
 
@@ -94,11 +103,16 @@ fn eventful(seed: u64) -> (Hash, super::Stats) {
     cluster.at(now + S(3), |cluster| cluster.slow_down(9, MS(5), 20));
     cluster.at(now + S(4), |cluster| {
         cluster.crash(11);
-        let loss = Loss { probability: Probability::new(0.3).unwrap(), direction: Direction::In };
+        let loss = Loss {
+            probability: Probability::new(0.3).unwrap(),
+            direction: Direction::In,
+        };
         cluster.impair(2, 1, Impairment::Loss(loss));
     });
     cluster.at(now + S(5), |cluster| cluster.set_clock(4, 200, MS(100)));
-    cluster.at(now + S(9), |cluster| cluster.restart(11, &Restart::FromSnapshot).unwrap());
+    cluster.at(now + S(9), |cluster| {
+        cluster.restart(11, &Restart::FromSnapshot).unwrap()
+    });
 
     cluster.run_for(S(6));
     cluster.start_event(0, b"something");
@@ -122,7 +136,11 @@ fn a_run_depends_on_its_seed() {
 fn nodes_join_through_one_and_an_event_reaches_each_once() {
     let mut cluster = Story::converged(2, &Config::lan(), 32, Journal::default());
     let event = cluster.start_event(5, b"news");
-    assert!(cluster.run_until(S(5), |cluster| cluster.informed(event) == 32).is_some());
+    assert!(
+        cluster
+            .run_until(S(5), |cluster| cluster.informed(event) == 32)
+            .is_some()
+    );
 
     cluster.run_for(S(5));
     cluster.assert_delivered_once(event);
@@ -140,8 +158,9 @@ fn all_nodes_notice_a_crash_and_a_restart() {
         cluster.run_for(S(2));
         cluster.crash(3);
 
-        let took =
-            cluster.run_until(S(60), |cluster| (0..8).filter(|&by| cluster.deaths().contains(&(by, 3))).count() == 7);
+        let took = cluster.run_until(S(60), |cluster| {
+            (0..8).filter(|&by| cluster.deaths().contains(&(by, 3))).count() == 7
+        });
         assert!(took.is_some_and(|took| took > S(1)), "{took:?}");
 
         cluster.restart(3, &how).unwrap();
@@ -149,7 +168,11 @@ fn all_nodes_notice_a_crash_and_a_restart() {
             assert_eq!(cluster.node(3).live_members(), 1);
             cluster.join(3, &[0]);
         }
-        assert!(cluster.run_until(S(30), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+        assert!(
+            cluster.run_until(S(30), Cluster::is_complete).is_some(),
+            "{:?}",
+            cluster.sizes()
+        );
     }
 }
 
@@ -162,13 +185,20 @@ fn a_host_restarts_from_its_last_snapshot() {
     cluster.crash(2);
     cluster.run_for(S(1));
 
-    assert!(cluster.restart(2, &Restart::From { bytes: bytes[1..].into(), taken_ago: S(2) }).is_err());
+    assert!(
+        cluster
+            .restart(2, &Restart::From { bytes: bytes[1..].into(), taken_ago: S(2) })
+            .is_err()
+    );
     assert!(!cluster.is_up(2));
 
     cluster.restart(2, &Restart::FromSnapshot).unwrap();
     assert!(cluster.is_up(2));
     assert!(cluster.run_until(S(10), Cluster::is_complete).is_some());
-    assert!(cluster.node(2).member(&2).unwrap().incarnation > 0, "above that of the snapshot");
+    assert!(
+        cluster.node(2).member(&2).unwrap().incarnation > 0,
+        "above that of the snapshot"
+    );
 }
 
 #[test]
@@ -184,7 +214,11 @@ fn a_node_that_left_may_join_again() {
     assert_eq!(state, Some(MemberState::Left));
 
     cluster.join(4, &[0]);
-    assert!(cluster.run_until(S(5), |cluster| cluster.live().count() == 5 && cluster.is_complete()).is_some());
+    assert!(
+        cluster
+            .run_until(S(5), |cluster| cluster.live().count() == 5 && cluster.is_complete())
+            .is_some()
+    );
 }
 
 #[test]
@@ -224,10 +258,19 @@ fn a_paused_process_reads_afterwards_as_many_datagrams_as_its_inbox_holds() {
     cluster.run_for(MS(1));
     assert_eq!(got(&cluster, 1).len(), crate::INBOX_MAX);
     // The inbox holds 277 datagrams, so the other 23 are lost.
-    assert_eq!(got(&cluster, 1)[276].1, 276_u16.to_be_bytes(), "in the order in which they came");
+    assert_eq!(
+        got(&cluster, 1)[276].1,
+        276_u16.to_be_bytes(),
+        "in the order in which they came"
+    );
     assert!(cluster.stats().dropped_by(Cause::InboxFull) >= 23);
 
-    let lifecycle: Vec<_> = cluster.journal(1).lifecycle.iter().map(|(at, what)| (at.as_millis(), *what)).collect();
+    let lifecycle: Vec<_> = cluster
+        .journal(1)
+        .lifecycle
+        .iter()
+        .map(|(at, what)| (at.as_millis(), *what))
+        .collect();
     assert_eq!(lifecycle[1..], [(0, Lifecycle::Paused), (100, Lifecycle::Resumed)]);
 }
 
@@ -303,11 +346,21 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
     cluster.run_for(MS(1));
 
     assert_eq!(got(&cluster, 1), [(0, vec![1])], "the first was dropped at its sender");
-    assert_eq!(got(&cluster, 2), [(0, vec![1])], "the first was dropped at its receiver");
+    assert_eq!(
+        got(&cluster, 2),
+        [(0, vec![1])],
+        "the first was dropped at its receiver"
+    );
 
     cluster.impair(1, 3, Impairment::Sleep(Sleep { duration: Span::from_millis(50) }));
     cluster.run_for(MS(60));
-    let ended = |id| cluster.journal(id).lifecycle.iter().any(|(_, what)| matches!(what, Lifecycle::FaultEnded { .. }));
+    let ended = |id| {
+        cluster
+            .journal(id)
+            .lifecycle
+            .iter()
+            .any(|(_, what)| matches!(what, Lifecycle::FaultEnded { .. }))
+    };
     assert!(ended(1));
     assert_eq!(cluster.fault_counts(0).unwrap().next_dropped, 1);
 
@@ -326,14 +379,24 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
     assert_eq!(got(&cluster, 1).len(), before + 1);
 
     cluster.heal(1);
-    assert!(cluster.journal(1).lifecycle.iter().any(|(_, what)| *what == Lifecycle::Healed));
+    assert!(
+        cluster
+            .journal(1)
+            .lifecycle
+            .iter()
+            .any(|(_, what)| *what == Lifecycle::Healed)
+    );
 }
 
 #[test]
 fn twins_get_the_datagrams_for_their_address_in_turn() {
     let mut cluster = story(3);
     // A twin is a second host with the same address: here host 9 shares the address of host 1.
-    cluster.start_at(9, &Config::lan(), &StartOptions { twin_of: Some(1), ..StartOptions::default() });
+    cluster.start_at(
+        9,
+        &Config::lan(),
+        &StartOptions { twin_of: Some(1), ..StartOptions::default() },
+    );
     cluster.join(9, &[0]);
     cluster.run_for(MS(500));
 
@@ -374,12 +437,20 @@ fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
     assert!(cluster.stats().dropped_by(Cause::Nobody) > 0);
 
     cluster.set_answer(2, Some(b"here"));
-    let command =
-        Command::StartQuery { payload: Bytes::from_static(b"who"), deadline: S(2), options: Default::default() };
+    let command = Command::StartQuery {
+        payload: Bytes::from_static(b"who"),
+        deadline: S(2),
+        options: Default::default(),
+    };
     cluster.command(0, command).unwrap();
     cluster.run_for(S(2));
 
-    let answers: Vec<_> = cluster.journal(0).answers.iter().map(|(.., of, answer)| (*of, answer.clone())).collect();
+    let answers: Vec<_> = cluster
+        .journal(0)
+        .answers
+        .iter()
+        .map(|(.., of, answer)| (*of, answer.clone()))
+        .collect();
     assert_eq!(answers, [(2, b"here".to_vec())]);
     assert_eq!(cluster.journal(1).asked.len(), 1);
 }
@@ -392,9 +463,11 @@ fn traffic_has_equal_intervals_and_can_be_ended() {
     let messages = |cluster: &Story| -> usize { cluster.ids().map(|id| got(cluster, id).len()).sum() };
     let sent = messages(&cluster);
     assert!(sent.abs_diff(200) <= 1, "{sent}");
-    assert!(
-        cluster.ids().all(|id| got(&cluster, id).iter().all(|(from, bytes)| *from != id as u16 && bytes.len() == 64))
-    );
+    assert!(cluster.ids().all(|id| {
+        got(&cluster, id)
+            .iter()
+            .all(|(from, bytes)| *from != id as u16 && bytes.len() == 64)
+    }));
 
     cluster.set_traffic(None);
     cluster.set_traffic(Some(Traffic { every: S(1), len: 1 }));
@@ -415,7 +488,11 @@ fn events_of_two_lives_have_different_numbers() {
 
     let second = cluster.start_event(1, b"second life");
     assert!(second.sequence > first.sequence);
-    assert!(cluster.run_until(S(5), |cluster| cluster.informed(second) == 4).is_some());
+    assert!(
+        cluster
+            .run_until(S(5), |cluster| cluster.informed(second) == 4)
+            .is_some()
+    );
 }
 
 #[test]
@@ -430,7 +507,10 @@ fn a_host_can_restart_with_another_configuration_and_keeps_it() {
         cluster.join(1, &[0]);
         let before = cluster.node(0).counters().datagrams_other_cluster;
         cluster.run_for(S(3));
-        assert!(cluster.node(0).counters().datagrams_other_cluster > before, "its datagrams are of another cluster");
+        assert!(
+            cluster.node(0).counters().datagrams_other_cluster > before,
+            "its datagrams are of another cluster"
+        );
         assert_eq!(cluster.node(1).member(&1).unwrap().metadata, b"other");
     }
 
@@ -444,7 +524,10 @@ fn the_hosts_that_are_up_have_nodes_and_records() {
     send(&mut cluster, 0, 2, b"one");
     cluster.run_for(MS(2));
 
-    let up: Vec<_> = cluster.up().map(|(id, host)| (id, host.node.local(), host.journal.messages.len())).collect();
+    let up: Vec<_> = cluster
+        .up()
+        .map(|(id, host)| (id, host.node.local(), host.journal.messages.len()))
+        .collect();
     assert_eq!(up, [(0, 0, 0), (2, 2, 1)]);
 
     cluster.clear_journal(2);

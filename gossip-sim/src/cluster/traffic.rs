@@ -73,9 +73,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Sends a host's next message, and schedules the following one. Does nothing if `load` identifies traffic that has
     /// since been replaced.
     pub(super) fn on_traffic(&mut self, id: NodeId, load: u32) {
-        let Some(running) = self.traffic.as_ref().filter(|_| load == self.loads) else { return };
+        let Some(running) = self.traffic.as_ref().filter(|_| load == self.loads) else {
+            return;
+        };
         let next = self.now + running.every;
-        if let Some(target) = running.target(id, self.now).filter(|_| self.is_up(id) && !self.has_left(id)) {
+        if let Some(target) = running
+            .target(id, self.now)
+            .filter(|_| self.is_up(id) && !self.has_left(id))
+        {
             let payload = running.payload.clone();
             let _ = self.command(id, Command::Send { to: A::of(target), payload });
         }

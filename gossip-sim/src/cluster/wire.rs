@@ -103,7 +103,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let now = self.now;
         let host = self.host_mut(from);
         // Datagrams that a host sends at the same instant are numbered, so that each gets its own random decisions.
-        let number = if host.last_sent.0 == now { host.last_sent.1 + 1 } else { 0 };
+        let number = if host.last_sent.0 == now {
+            host.last_sent.1 + 1
+        } else {
+            0
+        };
         host.last_sent = (now, number);
 
         let held = match self.judge_by_faults(from, to, Direction::Out, len) {
@@ -115,7 +119,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         let held = held + self.time_per_byte.saturating_mul(len as u32);
-        match self.network.judge(&self.seeds, Occasion { from, to, at: now, number }, len) {
+        match self
+            .network
+            .judge(&self.seeds, Occasion { from, to, at: now, number }, len)
+        {
             Fate::Sent { delay } => Fate::Sent { delay: delay + held },
             Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + held) },
             dropped @ Fate::Dropped(_) => dropped,
@@ -131,12 +138,16 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         len: usize,
     ) -> Result<Duration, Cause> {
         let now = self.now;
-        let Some(faults) = &mut self.host_mut(id).faults else { return Ok(Duration::ZERO) };
+        let Some(faults) = &mut self.host_mut(id).faults else {
+            return Ok(Duration::ZERO);
+        };
         if faults.disconnected_until > now {
             return Err(Cause::Disconnected);
         }
 
-        let Some(netem) = &mut faults.netem else { return Ok(Duration::ZERO) };
+        let Some(netem) = &mut faults.netem else {
+            return Ok(Duration::ZERO);
+        };
         match netem.judge(Duration::from_nanos(now), direction, Endpoint(peer.into()), len) {
             netem::Fate::Deliver { delay } => Ok(delay),
             netem::Fate::Drop(cause) => {
@@ -205,6 +216,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Counts a datagram that was dropped at the receiver, and reports it to the observer.
     fn lose(&mut self, to: NodeId, datagram: &Datagram, cause: Cause) {
         self.stats.dropped[cause as usize] += 1;
-        self.observer.on_lost(self.now(), A::of(datagram.from), to, &datagram.bytes, cause);
+        self.observer
+            .on_lost(self.now(), A::of(datagram.from), to, &datagram.bytes, cause);
     }
 }

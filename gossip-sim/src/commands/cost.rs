@@ -49,10 +49,16 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
     for path in &arguments.plans {
         let plan = plans::load(path)?;
         if plan.extensions.repeat < 3 {
-            return Err(format!("{}: an interval needs three clusters or more: write repeat = 5", path.display()));
+            return Err(format!(
+                "{}: an interval needs three clusters or more: write repeat = 5",
+                path.display()
+            ));
         }
         if plan.extensions.idle.get().is_zero() {
-            return Err(format!("{}: idle traffic cannot be measured in no time: remove `idle`", path.display()));
+            return Err(format!(
+                "{}: idle traffic cannot be measured in no time: remove `idle`",
+                path.display()
+            ));
         }
         checked.push((plans::threads_for(&plan, &plan.runs(), arguments.threads)?, plan));
     }
@@ -60,18 +66,29 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
     let mut rows = vec![output::header(HEADER)];
     for (number, (threads, plan)) in checked.iter().enumerate() {
         output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.plan.name));
-        let reduce =
-            |it: Measured| Cluster { all_know_ms: it.all_know_ms(), idle: it.idle.unwrap_or_default(), busy: it.busy };
+        let reduce = |it: Measured| Cluster {
+            all_know_ms: it.all_know_ms(),
+            idle: it.idle.unwrap_or_default(),
+            busy: it.busy,
+        };
         let runs =
             measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.plan.name))?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
-            let clusters: Vec<&Cluster> = runs.iter().filter(|(run, _)| run.key == first.key).map(|it| &it.1).collect();
+            let clusters: Vec<&Cluster> = runs
+                .iter()
+                .filter(|(run, _)| run.key == first.key)
+                .map(|it| &it.1)
+                .collect();
             rows.push(row(plan, &first.key, &clusters));
         }
     }
 
-    output::print(&if arguments.csv { output::csv(&rows) } else { output::columns(&rows) })?;
+    output::print(&if arguments.csv {
+        output::csv(&rows)
+    } else {
+        output::columns(&rows)
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -79,9 +96,16 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
 fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> {
     let mean = |of: fn(&Cluster) -> f64| Estimate::mean(&clusters.iter().map(|it| of(it)).collect::<Vec<f64>>());
     let time = mean(|it| median(it.all_know_ms.clone()));
-    let (low, high) =
-        if time.value.is_finite() { time.limits(t_95(clusters.len() - 1)) } else { (time.value, time.value) };
-    let slowest = clusters.iter().flat_map(|it| &it.all_know_ms).copied().fold(0.0, f64::max);
+    let (low, high) = if time.value.is_finite() {
+        time.limits(t_95(clusters.len() - 1))
+    } else {
+        (time.value, time.value)
+    };
+    let slowest = clusters
+        .iter()
+        .flat_map(|it| &it.all_know_ms)
+        .copied()
+        .fold(0.0, f64::max);
 
     let traffic: [fn(&Cluster) -> f64; 5] = [
         |it| it.busy.datagrams,
@@ -91,16 +115,29 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
         |it| it.busy.busiest_datagrams,
     ];
 
-    let values = [time.value, low.max(0.0), high, slowest].into_iter().chain(traffic.map(|of| mean(of).value));
+    let values = [time.value, low.max(0.0), high, slowest]
+        .into_iter()
+        .chain(traffic.map(|of| mean(of).value));
     let names = [plan.plan.name.clone(), loss(plan, &key.setting).to_string()].into_iter();
-    names.chain(values.map(|value| format!("{value:.2}"))).chain([key.size.to_string(), key.setting.clone()]).collect()
+    names
+        .chain(values.map(|value| format!("{value:.2}")))
+        .chain([key.size.to_string(), key.setting.clone()])
+        .collect()
 }
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
 fn loss(plan: &ExtendedPlan, setting: &str) -> f64 {
-    let in_network = plan.plan.network_of(plan.plan.setting(setting).expect("a setting of the plan")).loss.value();
-    let point = plan.sweep_point(setting).filter(|_| plan.extensions.sweep.as_deref() == Some("loss"));
-    let Some(percent) = point.and_then(|point| point.number) else { return in_network };
+    let in_network = plan
+        .plan
+        .network_of(plan.plan.setting(setting).expect("a setting of the plan"))
+        .loss
+        .value();
+    let point = plan
+        .sweep_point(setting)
+        .filter(|_| plan.extensions.sweep.as_deref() == Some("loss"));
+    let Some(percent) = point.and_then(|point| point.number) else {
+        return in_network;
+    };
 
     // The rounding removes the error of binary fractions, which would otherwise be printed.
     let combined = 1.0 - (1.0 - in_network) * (1.0 - percent / 100.0);

@@ -24,10 +24,12 @@ impl Estimate {
 
     /// Returns a weighted sum of independent estimates. Each term is a weight and an estimate.
     pub(crate) fn sum(terms: impl IntoIterator<Item = (f64, Self)>) -> Self {
-        terms.into_iter().fold(Self { value: 0.0, variance: 0.0 }, |sum, (weight, term)| Self {
-            value: sum.value + weight * term.value,
-            variance: sum.variance + weight * weight * term.variance,
-        })
+        terms
+            .into_iter()
+            .fold(Self { value: 0.0, variance: 0.0 }, |sum, (weight, term)| Self {
+                value: sum.value + weight * term.value,
+                variance: sum.variance + weight * weight * term.variance,
+            })
     }
 
     /// Returns the difference from an independent estimate.
@@ -46,7 +48,9 @@ impl Estimate {
 /// Returns the median of the times, some of which may be infinite. The median of an empty list is infinite.
 pub(crate) fn median(mut times: Vec<f64>) -> f64 {
     times.sort_unstable_by(f64::total_cmp);
-    times.get(times.len() / 2).map_or(f64::INFINITY, |upper| (times[(times.len() - 1) / 2] + upper) / 2.0)
+    times
+        .get(times.len() / 2)
+        .map_or(f64::INFINITY, |upper| (times[(times.len() - 1) / 2] + upper) / 2.0)
 }
 
 /// Returns the quantile of Student's t-distribution for a two-sided interval of 95 %. `freedom` is the number of

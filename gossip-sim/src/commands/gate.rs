@@ -33,7 +33,11 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
     match check(arguments) {
         Ok(worse) if worse.is_empty() => ExitCode::SUCCESS,
         Ok(worse) => {
-            let _ = writeln!(std::io::stderr(), "these values are worse than the table says:\n{}", worse.join("\n"));
+            let _ = writeln!(
+                std::io::stderr(),
+                "these values are worse than the table says:\n{}",
+                worse.join("\n")
+            );
             ExitCode::from(1)
         }
         Err(error) => {
@@ -67,7 +71,9 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
         check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| named(&error))?;
         if !stored.lacks().is_empty() {
             let columns = stored.lacks().join(", ");
-            output::note(&named(&format!("not judged, because the table lacks them: {columns}. --store writes all")));
+            output::note(&named(&format!(
+                "not judged, because the table lacks them: {columns}. --store writes all"
+            )));
         }
         Some(stored)
     };
@@ -80,7 +86,9 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     if let Some(stored) = stored {
         let verdict = measured.judge(&stored).map_err(|error| named(&error))?;
         for text in &verdict.chance {
-            output::warn(&format!("{text}, which may be chance: more events or `repeat` would decide"));
+            output::warn(&format!(
+                "{text}, which may be chance: more events or `repeat` would decide"
+            ));
         }
         return Ok(verdict.worse);
     }

@@ -43,7 +43,12 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
-    let keys = arguments.keyring.as_deref().map(read_keys).transpose()?.unwrap_or_default();
+    let keys = arguments
+        .keyring
+        .as_deref()
+        .map(read_keys)
+        .transpose()?
+        .unwrap_or_default();
     let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
 
     let mut out = BufWriter::new(io::stdout().lock());
@@ -63,7 +68,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     {
         return Err(format!("cannot write the output: {error}"));
     }
-    Ok(if all_equal { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if all_equal {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Replays one recording, writes its summary to `out`, and returns how the replay ended. Returns `None` for a recording
@@ -83,16 +92,30 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
     // The reader adds the label `A4A1164` to recordings of format version 3. It is not in the file, so it is not
     // printed.
-    let stored = birth.labels.iter().filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
+    let stored = birth
+        .labels
+        .iter()
+        .filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
     let labels: Vec<String> = stored.map(|(name, value)| format!("{name} {value}")).collect();
-    let _ = writeln!(out, "{}: {}, seed {:#018x}", path.display(), labels.join(", "), birth.seed);
+    let _ = writeln!(
+        out,
+        "{}: {}, seed {:#018x}",
+        path.display(),
+        labels.join(", "),
+        birth.seed
+    );
     if let Some(time) = members_at {
         members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
     }
 
     let is_older = recording.is_older();
     let played = if arguments.trace {
-        play_whole(&birth, recording, keys, &mut Trace { out: &mut *out, born: birth.at, between, keys })
+        play_whole(
+            &birth,
+            recording,
+            keys,
+            &mut Trace { out: &mut *out, born: birth.at, between, keys },
+        )
     } else {
         play_whole(&birth, recording, keys, &mut ())
     };
@@ -123,5 +146,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
 
 /// Reads all keys of a keyring file.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<Key>, String> {
-    gossip_node::keyring_file::read(path).map(|keyring| keyring.keys().to_vec()).map_err(|error| error.to_string())
+    gossip_node::keyring_file::read(path)
+        .map(|keyring| keyring.keys().to_vec())
+        .map_err(|error| error.to_string())
 }

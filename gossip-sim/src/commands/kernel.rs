@@ -131,7 +131,12 @@ impl Run {
             return Err("--threads and --detail are for --method nodes: the exact chain needs neither".to_owned());
         }
 
-        let spec = Spec { strategy: self.strategy()?, nodes: self.nodes, loss: self.loss, seed: self.seed };
+        let spec = Spec {
+            strategy: self.strategy()?,
+            nodes: self.nodes,
+            loss: self.loss,
+            seed: self.seed,
+        };
         let mut out = std::io::stdout().lock();
         for run in 0..self.runs {
             let outcome = match self.method {
@@ -160,14 +165,21 @@ impl Run {
             Some(DetailName::EveryCall) => Detail::EveryCall,
             Some(DetailName::Loads) => Detail::Loads,
         };
-        Options { threads: threads.map_or(1, NonZeroUsize::get), detail }
+        Options {
+            threads: threads.map_or(1, NonZeroUsize::get),
+            detail,
+        }
     }
 
     /// Returns the chosen strategy with its parameters. Fails if a parameter was given that this strategy does not
     /// have.
     fn strategy(&self) -> Result<Strategy, String> {
         let only = |given: bool, flag: &str, right: bool, whose: &str| {
-            if given && !right { Err(format!("{flag} is a parameter of {whose} alone")) } else { Ok(()) }
+            if given && !right {
+                Err(format!("{flag} is a parameter of {whose} alone"))
+            } else {
+                Ok(())
+            }
         };
 
         let fanned = matches!(self.strategy, Name::Push | Name::Pull | Name::PushPull);
@@ -259,7 +271,10 @@ fn progress(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
     move |round, informed| {
         if nodes >= 100_000_000 {
             let percent = informed as f64 / nodes as f64 * 100.0;
-            let _ = writeln!(std::io::stderr(), "run {run}, round {round}: {informed} informed ({percent:.4} %)");
+            let _ = writeln!(
+                std::io::stderr(),
+                "run {run}, round {round}: {informed} informed ({percent:.4} %)"
+            );
         }
     }
 }
@@ -276,7 +291,10 @@ fn count(text: &str) -> Result<u64, String> {
     let exponent: u32 = exponent.parse().map_err(|_| wrong())?;
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let mantissa: u64 = format!("{whole}{fraction}").parse().map_err(|_| wrong())?;
-    let zeros = u32::try_from(fraction.len()).ok().and_then(|places| exponent.checked_sub(places)).ok_or_else(wrong)?;
+    let zeros = u32::try_from(fraction.len())
+        .ok()
+        .and_then(|places| exponent.checked_sub(places))
+        .ok_or_else(wrong)?;
     10_u64
         .checked_pow(zeros)
         .and_then(|power| mantissa.checked_mul(power))
@@ -288,9 +306,9 @@ fn cap(text: &str) -> Result<Cap, String> {
     match text {
         "none" => Ok(Cap::None),
         "natural" => Ok(Cap::Natural),
-        _ => {
-            count(text).map(Cap::At).map_err(|_| format!("\"{text}\" is neither a number nor \"natural\" nor \"none\""))
-        }
+        _ => count(text)
+            .map(Cap::At)
+            .map_err(|_| format!("\"{text}\" is neither a number nor \"natural\" nor \"none\"")),
     }
 }
 
@@ -300,8 +318,13 @@ mod tests {
 
     #[test]
     fn counts_are_read_as_people_write_them() {
-        let read =
-            [("1000", 1000), ("1_000", 1000), ("1e3", 1000), ("2.5e3", 2500), ("1E18", 1_000_000_000_000_000_000)];
+        let read = [
+            ("1000", 1000),
+            ("1_000", 1000),
+            ("1e3", 1000),
+            ("2.5e3", 2500),
+            ("1E18", 1_000_000_000_000_000_000),
+        ];
         for (text, value) in read {
             assert_eq!(count(text), Ok(value));
         }

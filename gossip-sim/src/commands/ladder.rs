@@ -84,7 +84,11 @@ pub(crate) fn run(arguments: &Ladder) -> ExitCode {
 
 /// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
 fn check(arguments: &Ladder) -> Result<bool, String> {
-    let batch = Batch { noun: "batches of clusters", threads: super::run::threads(arguments.threads), show: Show::Yes };
+    let batch = Batch {
+        noun: "batches of clusters",
+        threads: super::run::threads(arguments.threads),
+        show: Show::Yes,
+    };
     let Comparison { title, header, rows } = match &arguments.step {
         Step::Chain { quick, strategy } => chain::compare(*quick, strategy.as_deref(), arguments.seed, batch)?,
         Step::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,

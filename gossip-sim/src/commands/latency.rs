@@ -32,7 +32,12 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
-    let keys = arguments.keyring.as_deref().map(super::inputs::read_keys).transpose()?.unwrap_or_default();
+    let keys = arguments
+        .keyring
+        .as_deref()
+        .map(super::inputs::read_keys)
+        .transpose()?
+        .unwrap_or_default();
     let mut collected = Collected::default();
     let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
     if let Some(out) = &arguments.out {
@@ -43,7 +48,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         collected.add(&path, &keys)?;
     }
 
-    let after = arguments.after_events.map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));
+    let after = arguments
+        .after_events
+        .map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));
     let measured = collected.measure(after);
     let summary = summary(&measured, collected.recordings);
     if measured.one_way.is_empty() {
@@ -77,8 +84,13 @@ fn summary(measured: &Measured, recordings: usize) -> String {
         measured.sent, measured.unmatched, measured.unknown
     );
 
-    for (name, sorted) in [("one-way time", &measured.one_way), ("lateness of timers", &measured.timers)] {
-        let Some(last) = sorted.len().checked_sub(1) else { continue };
+    for (name, sorted) in [
+        ("one-way time", &measured.one_way),
+        ("lateness of timers", &measured.timers),
+    ] {
+        let Some(last) = sorted.len().checked_sub(1) else {
+            continue;
+        };
         let mean = sorted.iter().map(|ns| *ns as f64).sum::<f64>() / sorted.len() as f64;
         let _ = write!(text, "{name}, µs, n = {}: mean {:.0}", sorted.len(), mean / 1e3);
         for (q, label) in SHOWN {
@@ -101,7 +113,11 @@ fn table(measured: &Measured, summary: &str, count: usize) -> String {
     let _ = write!(text, "[network]\nlatency = {{ table = [");
     for (place, ns) in quantiles(&measured.one_way, count).into_iter().enumerate() {
         let comma = if place == 0 { "" } else { ", " };
-        let _ = write!(text, "{comma}\"{}\"", humantime::format_duration(Duration::from_nanos(ns)));
+        let _ = write!(
+            text,
+            "{comma}\"{}\"",
+            humantime::format_duration(Duration::from_nanos(ns))
+        );
     }
     text.push_str("] }\n");
     text

@@ -13,12 +13,17 @@ pub(crate) fn csv(rows: &[Vec<String>]) -> String {
 /// and are aligned left, and the others are aligned right.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.first().map_or(0, Vec::len);
-    let widths: Vec<usize> =
-        (0..count).map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0)).collect();
+    let widths: Vec<usize> = (0..count)
+        .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
+        .collect();
 
     let line = |row: &Vec<String>| {
         let cell = |(column, (text, &width)): (usize, (&String, &usize))| {
-            if column == 0 || column + 1 == count { format!("{text:<width$}") } else { format!("{text:>width$}") }
+            if column == 0 || column + 1 == count {
+                format!("{text:<width$}")
+            } else {
+                format!("{text:>width$}")
+            }
         };
         let cells: Vec<String> = row.iter().zip(&widths).enumerate().map(cell).collect();
         format!("{}\n", cells.join("  ").trim_end())
@@ -53,7 +58,10 @@ pub(crate) fn note(text: &str) {
 /// Checks that a file can be written, so that a command can fail before its long computation. An existing file is not
 /// changed.
 pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = path
+        .parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     let checked = match path.metadata() {
         Ok(file) if file.is_dir() => Err(io::Error::other("this is a folder: name a file in it")),
         Ok(file) if file.is_file() => std::fs::File::options().append(true).open(path).map(drop),
@@ -69,7 +77,10 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
 pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> Result<(), String> {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
     if identity(path).is_some_and(|own| inputs.iter().any(|input| identity(input) == Some(own))) {
-        return Err(format!("{} is an input of this command: name another file with {flag}", path.display()));
+        return Err(format!(
+            "{} is an input of this command: name another file with {flag}",
+            path.display()
+        ));
     }
     Ok(())
 }

@@ -20,10 +20,18 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     let plan = ExtendedPlan::load(path).map_err(|error| error.to_string())?;
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
-    plan.check_backend(path, Backend::Sim).map_err(|error| error.to_string())?;
+    plan.check_backend(path, Backend::Sim)
+        .map_err(|error| error.to_string())?;
 
-    event_log::plan::network::describe_files(path).iter().for_each(|line| output::note(line));
-    let networks = plan.plan.settings.iter().filter_map(|setting| setting.network.as_ref()).chain(&plan.plan.network);
+    event_log::plan::network::describe_files(path)
+        .iter()
+        .for_each(|line| output::note(line));
+    let networks = plan
+        .plan
+        .settings
+        .iter()
+        .filter_map(|setting| setting.network.as_ref())
+        .chain(&plan.plan.network);
     if let Some(warning) = networks.filter_map(Network::warning).next() {
         output::warn(&format!("{}: {warning}", path.display()));
     }
@@ -40,13 +48,20 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let mut plan = manifest.plan();
     if !plan.plan.application.is_empty() {
         let application = plan.plan.application.join(" ");
-        return refused(format!("its nodes ran the application `{application}`, which cannot run in virtual time"));
+        return refused(format!(
+            "its nodes ran the application `{application}`, which cannot run in virtual time"
+        ));
     }
     if let Some(removed) = event_log::compat::manifest::removed(&plan.plan) {
-        return refused(format!("it was made with {removed}, which this version cannot simulate"));
+        return refused(format!(
+            "it was made with {removed}, which this version cannot simulate"
+        ));
     }
     if let Some(program) = &manifest.node_program {
-        return refused(format!("its nodes were {}, and the simulator runs only Hearsay's", program.name));
+        return refused(format!(
+            "its nodes were {}, and the simulator runs only Hearsay's",
+            program.name
+        ));
     }
 
     remove_programs(&mut plan);
@@ -82,12 +97,19 @@ fn is_of_serf(log: &Path) -> bool {
 
     use event_log::record::{Line, RecordBody};
 
-    let Ok(file) = event_log::file::open(log) else { return false };
+    let Ok(file) = event_log::file::open(log) else {
+        return false;
+    };
     let version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {
         RecordBody::NodeStarted { version, .. } => Some(version),
         _ => None,
     };
-    std::io::BufReader::new(file).lines().skip(1).map_while(Result::ok).find_map(version).is_some_and(|it| it == "serf")
+    std::io::BufReader::new(file)
+        .lines()
+        .skip(1)
+        .map_while(Result::ok)
+        .find_map(version)
+        .is_some_and(|it| it == "serf")
 }
 
 /// Sets the latency of the settings that have no network of their own.

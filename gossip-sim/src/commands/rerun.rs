@@ -28,7 +28,11 @@ pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
     let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
     let out = arguments.out.as_deref().unwrap_or(scratch.path());
     let build = super::run::built(&arguments.result);
-    let log = if arguments.result.is_dir() { arguments.result.join(RECORDS) } else { arguments.result.clone() };
+    let log = if arguments.result.is_dir() {
+        arguments.result.join(RECORDS)
+    } else {
+        arguments.result.clone()
+    };
     let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
     let threads = super::plans::threads_for(&manifest.plan(), &manifest.runs(), arguments.threads)?;
 

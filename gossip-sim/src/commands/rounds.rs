@@ -55,7 +55,11 @@ pub(crate) struct Rounds {
 }
 
 pub(crate) fn run(arguments: &Rounds) -> Result<ExitCode, String> {
-    let batch = Batch { noun: "sizes", threads: super::run::threads(arguments.threads), show: Show::Yes };
+    let batch = Batch {
+        noun: "sizes",
+        threads: super::run::threads(arguments.threads),
+        show: Show::Yes,
+    };
     if arguments.node_by_node {
         output::print(&played::table(arguments, batch)?)?;
         return Ok(ExitCode::SUCCESS);
@@ -69,12 +73,22 @@ pub(crate) fn run(arguments: &Rounds) -> Result<ExitCode, String> {
     }
 
     let at = |curve: &[(u32, Estimate)], power| curve.iter().find(|point| point.0 == power).expect("a table size").1;
-    let load = |row: &Row| row.played(LOAD_NODES, arguments.runs, arguments.seed).map(|played| played.busiest);
+    let load = |row: &Row| {
+        row.played(LOAD_NODES, arguments.runs, arguments.seed)
+            .map(|played| played.busiest)
+    };
     let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, load)?;
     let rounds = curves.iter().map(|curve| TABLE.map(|power| at(curve, power)));
-    let table: Vec<Line> = rounds.zip(loads).map(|(rounds, busiest)| Line { rounds, busiest }).collect();
+    let table: Vec<Line> = rounds
+        .zip(loads)
+        .map(|(rounds, busiest)| Line { rounds, busiest })
+        .collect();
 
-    output::print(&if arguments.csv { output::csv(&csv_rows(&table)) } else { text(&table, arguments) })?;
+    output::print(&if arguments.csv {
+        output::csv(&csv_rows(&table))
+    } else {
+        text(&table, arguments)
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -88,13 +102,18 @@ struct Line {
 
 /// Returns, for each row of `ROWS`, the mean rounds at each of the `powers` of ten.
 fn measure(arguments: &Rounds, powers: &[u32], batch: Batch<'_>) -> Result<Vec<Vec<(u32, Estimate)>>, String> {
-    let points: Vec<(Row, u32)> = ROWS.iter().flat_map(|&row| powers.iter().map(move |&power| (row, power))).collect();
+    let points: Vec<(Row, u32)> = ROWS
+        .iter()
+        .flat_map(|&row| powers.iter().map(move |&power| (row, power)))
+        .collect();
     // Each pass over the jobs covers every pair of row and power once, so that the passes take equally long and the
     // estimate of the remaining time is right.
-    let jobs: Vec<(Row, u64)> =
-        (0..SIZES).flat_map(|step| points.iter().map(move |&(row, power)| (row, size(power, step)))).collect();
+    let jobs: Vec<(Row, u64)> = (0..SIZES)
+        .flat_map(|step| points.iter().map(move |&(row, power)| (row, size(power, step))))
+        .collect();
     let mean = |(row, nodes): &(Row, u64)| {
-        row.computed(*nodes, arguments.runs, arguments.seed)?.ok_or_else(|| format!("{} has no chain", row.name))
+        row.computed(*nodes, arguments.runs, arguments.seed)?
+            .ok_or_else(|| format!("{} has no chain", row.name))
     };
     let means = batch.map(&jobs, |_| 1.0, mean)?;
 
@@ -120,7 +139,12 @@ fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
         for &(power, rounds) in curve {
             let (low, high) = rounds.limits(Z_95);
             let names = [row.name.to_owned(), row.loss.to_string(), 10_u64.pow(power).to_string()];
-            rows.push(names.into_iter().chain([rounds.value, low, high].map(|value| format!("{value:.3}"))).collect());
+            rows.push(
+                names
+                    .into_iter()
+                    .chain([rounds.value, low, high].map(|value| format!("{value:.3}")))
+                    .collect(),
+            );
         }
     }
     rows
@@ -130,28 +154,49 @@ fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
 /// cells.
 fn cells(&Line { rounds, busiest }: &Line, digits: usize, [law, load]: [usize; 2]) -> impl Iterator<Item = String> {
     let growth = Growth::of(rounds);
-    let values = rounds.map(|estimate| estimate.value).into_iter().chain(growth.additions);
+    let values = rounds
+        .map(|estimate| estimate.value)
+        .into_iter()
+        .chain(growth.additions);
     let limits = [growth.ratio_low, growth.excess_high].map(|limit| format!("{limit:.*}", digits.max(2)));
-    let last = [format!("{:law$}", growth.law().to_string()), format!("{busiest:load$.0}")];
-    values.map(move |value| format!("{value:.digits$}")).chain(limits).chain(last)
+    let last = [
+        format!("{:law$}", growth.law().to_string()),
+        format!("{busiest:load$.0}"),
+    ];
+    values
+        .map(move |value| format!("{value:.digits$}"))
+        .chain(limits)
+        .chain(last)
 }
 
 fn csv_rows(table: &[Line]) -> Vec<Vec<String>> {
     let header =
         "strategy,loss,rounds_1e2,rounds_1e4,rounds_1e8,rounds_1e16,a1,a2,a3,ratio_low,excess_high,law,busiest_1e4";
     let line = |(row, line): (&Row, _)| {
-        [row.name.to_owned(), row.loss.to_string()].into_iter().chain(cells(line, 3, [0, 0])).collect()
+        [row.name.to_owned(), row.loss.to_string()]
+            .into_iter()
+            .chain(cells(line, 3, [0, 0]))
+            .collect()
     };
-    [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect()
+    [output::header(header)]
+        .into_iter()
+        .chain(ROWS.iter().zip(table).map(line))
+        .collect()
 }
 
 /// Formats the table for the terminal, with its legend.
 fn text(table: &[Line], arguments: &Rounds) -> String {
     let header = "calls per node and round,loss,10²,10⁴,10⁸,10¹⁶,A₁,A₂,A₃,A₃/A₂ ≥,A₃−A₂ ≤,grows like       ,busiest";
     let line = |(row, line): (&Row, _)| {
-        [row.name.to_owned(), format!("{} %", row.loss * 100.0)].into_iter().chain(cells(line, 1, [17, 7])).collect()
+        [row.name.to_owned(), format!("{} %", row.loss * 100.0)]
+            .into_iter()
+            .chain(cells(line, 1, [17, 7]))
+            .collect()
     };
-    let rows: Vec<Vec<String>> = [output::header(header)].into_iter().chain(ROWS.iter().zip(table).map(line)).collect();
+    let rows: Vec<Vec<String>> = [output::header(header)]
+        .into_iter()
+        .chain(ROWS.iter().zip(table).map(line))
+        .collect();
 
     format!(
         "Rounds until all N nodes know, and the rounds A₁, A₂, A₃ that each squaring of N adds.\n\n{}\n\

@@ -41,8 +41,13 @@ pub(crate) struct Run {
 }
 
 pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
-    let resumed = arguments.resume.as_deref().map(|folder| extended_manifest_of(&folder.join(RECORDS)));
-    let resumed = resumed.transpose().map_err(|error| format!("--resume needs a result folder: {error}"))?;
+    let resumed = arguments
+        .resume
+        .as_deref()
+        .map(|folder| extended_manifest_of(&folder.join(RECORDS)));
+    let resumed = resumed
+        .transpose()
+        .map_err(|error| format!("--resume needs a result folder: {error}"))?;
 
     let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
         (Some(path), ..) => (plans::load(path)?, path),
@@ -65,8 +70,11 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
         }
         // A symbolic link such as `latest` is resolved now, because it may be pointed elsewhere while this command
         // runs.
-        let folder =
-            if folder.is_symlink() { folder.canonicalize().unwrap_or_else(|_| folder.clone()) } else { folder.clone() };
+        let folder = if folder.is_symlink() {
+            folder.canonicalize().unwrap_or_else(|_| folder.clone())
+        } else {
+            folder.clone()
+        };
         sweep.resume(&folder).map_err(|error| error.to_string())?
     } else {
         let text = event_log::file::read_text(source).map_err(|error| error.to_string())?;

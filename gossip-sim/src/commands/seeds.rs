@@ -30,8 +30,12 @@ pub(crate) struct Args {
 
 /// Parses a non-empty range of the form `A..B`.
 fn range(text: &str) -> Result<Range<u64>, String> {
-    let parsed = text.split_once("..").and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    parsed.filter(|range: &Range<u64>| !range.is_empty()).ok_or_else(|| "seeds are given as 0..200".to_owned())
+    let parsed = text
+        .split_once("..")
+        .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
+    parsed
+        .filter(|range: &Range<u64>| !range.is_empty())
+        .ok_or_else(|| "seeds are given as 0..200".to_owned())
 }
 
 /// Statistics that can be summed over many runs.
@@ -56,7 +60,11 @@ impl Counts for Tally {
     }
 
     fn summary(&self) -> String {
-        format!("{} virtual seconds, {} datagrams", self.virtual_time.as_secs(), self.datagrams)
+        format!(
+            "{} virtual seconds, {} datagrams",
+            self.virtual_time.as_secs(),
+            self.datagrams
+        )
     }
 
     fn report(&self) -> String {
@@ -107,8 +115,9 @@ pub(super) fn search<C: Counts>(
     let begin = Instant::now();
     let total = args.seeds.end - args.seeds.start;
     std::thread::scope(|scope| {
-        let workers: Vec<_> =
-            (0..args.threads.max(1)).map(|_| scope.spawn(|| work(&shared, args, replay, &run))).collect();
+        let workers: Vec<_> = (0..args.threads.max(1))
+            .map(|_| scope.spawn(|| work(&shared, args, replay, &run)))
+            .collect();
         let mut last = Instant::now();
         while workers.iter().any(|worker| !worker.is_finished()) {
             std::thread::sleep(Duration::from_millis(50));
@@ -135,7 +144,11 @@ pub(super) fn search<C: Counts>(
         say(&tally.report());
     }
 
-    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if failed.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 /// Runs seeds on one thread until none is left, or until a failure stops the search.
@@ -156,7 +169,9 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
         shared.done.fetch_add(1, Ordering::Relaxed);
 
         if let Some(violation) = violation {
-            say(&format!("seed {seed} FAILED: {violation}\n    gossip-sim {replay} {seed}"));
+            say(&format!(
+                "seed {seed} FAILED: {violation}\n    gossip-sim {replay} {seed}"
+            ));
             if let Ok(mut failed) = shared.failed.lock() {
                 failed.push(seed);
             }
@@ -171,7 +186,9 @@ fn name_the_seed_of_a_panic(replay: &'static str) {
     let former = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if let Some(seed) = SEED.get() {
-            say(&format!("seed {seed} FAILED: invariants: {panic}\n    gossip-sim {replay} {seed}"));
+            say(&format!(
+                "seed {seed} FAILED: invariants: {panic}\n    gossip-sim {replay} {seed}"
+            ));
         }
         former(panic);
     }));
@@ -179,8 +196,15 @@ fn name_the_seed_of_a_panic(replay: &'static str) {
 
 fn progress(done: u64, total: u64, elapsed: Duration) {
     let rate = done as f64 / elapsed.as_secs_f64();
-    let left = if rate > 0.0 { (total - done) as f64 / rate } else { f64::NAN };
-    let _ = writeln!(std::io::stderr(), "{done} of {total} seeds, {rate:.1} a second, {left:.0} s left");
+    let left = if rate > 0.0 {
+        (total - done) as f64 / rate
+    } else {
+        f64::NAN
+    };
+    let _ = writeln!(
+        std::io::stderr(),
+        "{done} of {total} seeds, {rate:.1} a second, {left:.0} s left"
+    );
 }
 
 /// Prints a line to standard output and ignores errors. `println!` would panic if the reader of a pipe has exited.

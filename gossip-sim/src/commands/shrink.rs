@@ -31,7 +31,9 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     let plan = read(&args.plan)?;
-    let candidate = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?.into_temp_path();
+    let candidate = tempfile::NamedTempFile::new()
+        .map_err(|error| error.to_string())?
+        .into_temp_path();
     let failure = fails(&plan, &candidate)?.ok_or("the plan does not fail")?;
     say(&format!("fails: {failure}"));
 

@@ -45,18 +45,28 @@ pub(crate) struct Times {
 
 pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     let is_result = arguments.plan.is_dir();
-    let mut plan = if is_result { plans::of_result(&arguments.plan)? } else { plans::load(&arguments.plan)? };
+    let mut plan = if is_result {
+        plans::of_result(&arguments.plan)?
+    } else {
+        plans::load(&arguments.plan)?
+    };
     plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }
     let plan = plans::for_band(plan, arguments.clusters);
 
-    let out = arguments.out.clone().or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
+    let out = arguments
+        .out
+        .clone()
+        .or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
     if let Some(out) = &out {
         let source = &arguments.plan;
-        let inputs =
-            if is_result { vec![source.join(RECORDS), source.join(PLAN)] } else { ExtendedPlan::inputs(source)? };
+        let inputs = if is_result {
+            vec![source.join(RECORDS), source.join(PLAN)]
+        } else {
+            ExtendedPlan::inputs(source)?
+        };
         output::check_not_input(out, &inputs, "--out")?;
         output::check_writable(out)?;
     }
@@ -72,14 +82,24 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
         let size = run.key.size.to_string();
         let cluster = (run.repetition + 1).to_string();
         rows.extend(curve.into_iter().map(|(informed, ms)| {
-            vec![size.clone(), run.key.setting.clone(), cluster.clone(), informed.to_string(), format!("{ms:.3}")]
+            vec![
+                size.clone(),
+                run.key.setting.clone(),
+                cluster.clone(),
+                informed.to_string(),
+                format!("{ms:.3}"),
+            ]
         }));
     }
 
     match out {
         Some(path) => {
             output::save(&path, &output::csv(&rows))?;
-            output::print(&format!("{} simulated clusters: {}\n", arguments.clusters, path.display()))?;
+            output::print(&format!(
+                "{} simulated clusters: {}\n",
+                arguments.clusters,
+                path.display()
+            ))?;
         }
         None => output::print(&output::csv(&rows))?,
     }
@@ -89,7 +109,9 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
 /// Returns pairs of a number of informed nodes and the median time until that many nodes knew an event. The last pair
 /// has the time until all nodes knew, even for events that had more nodes to reach than others.
 fn curve(cluster: &Measured) -> Vec<(usize, f64)> {
-    let Some(all) = cluster.events.iter().map(Vec::len).min() else { return Vec::new() };
+    let Some(all) = cluster.events.iter().map(Vec::len).min() else {
+        return Vec::new();
+    };
     let rows = all.min(ROWS_MAX);
 
     let point = |row: usize| {
@@ -116,9 +138,16 @@ mod tests {
 
     #[test]
     fn the_last_row_waits_for_all_nodes_of_each_event() {
-        let events = vec![vec![0.0, 1.0, 2.0], vec![0.0, 3.0, 4.0, 9.0], vec![0.0, 5.0, 6.0, f64::INFINITY]];
+        let events = vec![
+            vec![0.0, 1.0, 2.0],
+            vec![0.0, 3.0, 4.0, 9.0],
+            vec![0.0, 5.0, 6.0, f64::INFINITY],
+        ];
         assert_eq!(curve_of(events), [(1, 0.0), (2, 3.0), (3, 9.0)]);
-        assert_eq!(curve_of(vec![vec![0.0, 1.0], vec![0.0, f64::INFINITY]]), [(1, 0.0), (2, f64::INFINITY)]);
+        assert_eq!(
+            curve_of(vec![vec![0.0, 1.0], vec![0.0, f64::INFINITY]]),
+            [(1, 0.0), (2, f64::INFINITY)]
+        );
     }
 
     #[test]

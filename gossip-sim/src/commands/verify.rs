@@ -19,5 +19,9 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     for finding in &findings {
         say(&finding.to_string());
     }
-    Ok(if findings.iter().all(|finding| finding.good) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if findings.iter().all(|finding| finding.good) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }

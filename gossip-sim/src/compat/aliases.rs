@@ -1,7 +1,11 @@
 //! Deprecated names of public items that have been renamed. Each alias is re-exported from the module that used to
 //! define the name, so that older code still compiles.
 
-#![allow(missing_docs, non_upper_case_globals, reason = "each deprecation note names the documented item")]
+#![allow(
+    missing_docs,
+    non_upper_case_globals,
+    reason = "each deprecation note names the documented item"
+)]
 
 use std::ops::Range;
 use std::time::Duration;

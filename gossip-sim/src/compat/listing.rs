@@ -53,7 +53,11 @@ pub fn list(
     }
 
     if let Some(at) = members_at {
-        let _ = writeln!(out, "{:>13.6}  = members, from the recorded events:", at.min(now).as_secs_f64());
+        let _ = writeln!(
+            out,
+            "{:>13.6}  = members, from the recorded events:",
+            at.min(now).as_secs_f64()
+        );
         for line in members.values() {
             let _ = writeln!(out, "{:17}{line}", "");
         }
@@ -62,7 +66,10 @@ pub fn list(
     let end = match end {
         Some(false) => "the agent exited normally".to_owned(),
         Some(true) => "the recording reached its size limit (--record-max)".to_owned(),
-        None => format!("the agent was killed, and {} bytes follow the last whole chunk", entries.rest.len()),
+        None => format!(
+            "the agent was killed, and {} bytes follow the last whole chunk",
+            entries.rest.len()
+        ),
     };
     let _ = writeln!(
         out,
@@ -95,8 +102,21 @@ fn describe(entry: &Entry, number: u64) -> Option<String> {
 fn apply(event: &str, members: &mut BTreeMap<String, String>) {
     let words: Vec<&str> = event.split([' ', ',']).filter(|word| !word.is_empty()).collect();
     match words[..] {
-        ["MemberChanged", "{", "addr:", address, "state:", state, "incarnation:", incarnation, ..] => {
-            members.insert(address.to_owned(), format!("{} {address} i{incarnation}", state.to_lowercase()));
+        [
+            "MemberChanged",
+            "{",
+            "addr:",
+            address,
+            "state:",
+            state,
+            "incarnation:",
+            incarnation,
+            ..,
+        ] => {
+            members.insert(
+                address.to_owned(),
+                format!("{} {address} i{incarnation}", state.to_lowercase()),
+            );
         }
         ["MemberForgotten", "{", "addr:", address, ..] => drop(members.remove(address)),
         _ => {}

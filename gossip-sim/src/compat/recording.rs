@@ -61,15 +61,23 @@ pub(crate) struct Entries<'a> {
 impl Entries<'_> {
     /// Decodes the next entry. Returns `None` after the last complete chunk.
     pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, ReplayError> {
-        let damaged = ReplayError::Damaged { at: (self.len - self.rest.len() - self.chunk.len()) as u64 };
+        let damaged = ReplayError::Damaged {
+            at: (self.len - self.rest.len() - self.chunk.len()) as u64,
+        };
         if self.chunk.is_empty() {
-            let Some((len, rest)) = self.rest.split_first_chunk() else { return Ok(None) };
-            let Some((checksum, rest)) = rest.split_first_chunk() else { return Ok(None) };
+            let Some((len, rest)) = self.rest.split_first_chunk() else {
+                return Ok(None);
+            };
+            let Some((checksum, rest)) = rest.split_first_chunk() else {
+                return Ok(None);
+            };
             let len = u32::from_le_bytes(*len) as usize;
             if len > CHUNK_MAX {
                 return Err(damaged);
             }
-            let Some((chunk, rest)) = rest.split_at_checked(len) else { return Ok(None) };
+            let Some((chunk, rest)) = rest.split_at_checked(len) else {
+                return Ok(None);
+            };
 
             if crc32fast::hash(chunk) != u32::from_le_bytes(*checksum) {
                 return Err(damaged);
@@ -115,17 +123,45 @@ pub(crate) struct Birth {
 
 #[derive(Debug, Deserialize)]
 pub(crate) enum Input {
-    Datagram { from: Address, bytes: Vec<u8> },
+    Datagram {
+        from: Address,
+        bytes: Vec<u8>,
+    },
     Timeout,
-    Join { seeds: Vec<Address> },
+    Join {
+        seeds: Vec<Address>,
+    },
     Leave,
-    StartEvent { payload: Vec<u8>, priority: u8, lifetime: Option<Duration>, ordered: bool },
-    StartQuery { payload: Vec<u8>, deadline: Duration, priority: u8, receipts: bool },
-    Respond { origin: Address, sequence: u64, payload: Vec<u8> },
-    Send { to: Address, payload: Vec<u8> },
-    SetMetadata { metadata: Vec<u8> },
-    SetKeyring { keyring: Option<Keyring> },
-    Reconfigure { config: Box<Config> },
+    StartEvent {
+        payload: Vec<u8>,
+        priority: u8,
+        lifetime: Option<Duration>,
+        ordered: bool,
+    },
+    StartQuery {
+        payload: Vec<u8>,
+        deadline: Duration,
+        priority: u8,
+        receipts: bool,
+    },
+    Respond {
+        origin: Address,
+        sequence: u64,
+        payload: Vec<u8>,
+    },
+    Send {
+        to: Address,
+        payload: Vec<u8>,
+    },
+    SetMetadata {
+        metadata: Vec<u8>,
+    },
+    SetKeyring {
+        keyring: Option<Keyring>,
+    },
+    Reconfigure {
+        config: Box<Config>,
+    },
 }
 
 /// An address, stored in its wire encoding.
@@ -137,7 +173,9 @@ impl TryFrom<Vec<u8>> for Address {
     type Error = &'static str;
 
     fn try_from(bytes: Vec<u8>) -> Result<Self, Self::Error> {
-        SocketAddr::decode(&bytes).map(|(address, _)| Self(address)).ok_or("not a socket address")
+        SocketAddr::decode(&bytes)
+            .map(|(address, _)| Self(address))
+            .ok_or("not a socket address")
     }
 }
 

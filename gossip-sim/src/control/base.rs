@@ -29,7 +29,10 @@ pub(super) struct Base {
 impl Base {
     pub(super) fn new(seed: u64, trace: Option<Trace>) -> Self {
         Self {
-            now: Now { wall: Time(1_797_590_527_000), steady: Duration::from_secs(5) },
+            now: Now {
+                wall: Time(1_797_590_527_000),
+                steady: Duration::from_secs(5),
+            },
             draw: Draw::new(seed, "control"),
             checkers: Checkers::default(),
             tally: Tally { runs: 1, ..Tally::default() },
@@ -99,6 +102,10 @@ impl Tally {
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { tasks, messages, virtual_time, .. } = self;
-        write!(f, "{tasks} tasks, {messages} messages, {} virtual seconds", virtual_time.as_secs())
+        write!(
+            f,
+            "{tasks} tasks, {messages} messages, {} virtual seconds",
+            virtual_time.as_secs()
+        )
     }
 }

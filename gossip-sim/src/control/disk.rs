@@ -112,12 +112,23 @@ impl Disk {
         let room = if content.is_empty() { Ok(()) } else { self.check_room() };
         let content: Rc<[u8]> = if room.is_ok() { content.into() } else { [].into() };
         let lock = Rc::new(());
-        self.add(path, Node::File { content: Rc::clone(&content), safe: [].into(), lock: Rc::downgrade(&lock) })?;
+        self.add(
+            path,
+            Node::File {
+                content: Rc::clone(&content),
+                safe: [].into(),
+                lock: Rc::downgrade(&lock),
+            },
+        )?;
         room.map(|()| File { content, _lock: lock })
     }
 
     fn check_room(&self) -> io::Result<()> {
-        if self.is_full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if self.is_full {
+            Err(ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Replaces the content of a file. On a full disk, this fails if the new content is longer.

@@ -64,7 +64,10 @@ pub(super) struct Faults {
 impl Faults {
     /// Chooses the faults of a run at random.
     pub(super) fn draw(draw: &mut Draw) -> Self {
-        let kinds = KINDS.into_iter().filter(|&(kind, ..)| kind == Kind::DiskHasRoom || draw.chance(60)).collect();
+        let kinds = KINDS
+            .into_iter()
+            .filter(|&(kind, ..)| kind == Kind::DiskHasRoom || draw.chance(60))
+            .collect();
         Self { kinds, is_database_old: draw.chance(50) }
     }
 
@@ -73,7 +76,8 @@ impl Faults {
     pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
         self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
         self.kinds.push((Kind::StepDies, 40, "a step dies"));
-        self.kinds.extend(draw.chance(60).then_some((Kind::StepStalls, 60, "a step stalls")));
+        self.kinds
+            .extend(draw.chance(60).then_some((Kind::StepStalls, 60, "a step stalls")));
 
         let divisor = draw.pick(&[1, 1, 2, 4]);
         for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
@@ -129,7 +133,10 @@ impl World {
             Kind::DiskIsFull => host.machine.borrow_mut().disk.is_full = true,
             Kind::DiskHasRoom => return std::mem::take(&mut host.machine.borrow_mut().disk.is_full),
             Kind::SeemsDead => alive[index] = false,
-            Kind::Removed => server.request(base, Request::Remove { who: "ivan".to_owned(), host: host.name.clone() }),
+            Kind::Removed => server.request(
+                base,
+                Request::Remove { who: "ivan".to_owned(), host: host.name.clone() },
+            ),
             Kind::Reinstalled => host.reinstall(base, network),
             Kind::ClockJumps => {
                 let Time(wall) = base.now.wall;

@@ -70,9 +70,20 @@ struct Agent {
 impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let link = self.agent.as_ref().and_then(|agent| agent.link);
-        let open: Vec<u64> = self.machine.borrow().orders().1.iter().map(|order| order.number).collect();
+        let open: Vec<u64> = self
+            .machine
+            .borrow()
+            .orders()
+            .1
+            .iter()
+            .map(|order| order.number)
+            .collect();
         let commands = self.machine.borrow().commands.len();
-        write!(f, "enrolled {}, link {link:?}, open orders {open:?}, {commands} commands", self.is_enrolled)
+        write!(
+            f,
+            "enrolled {}, link {link:?}, open orders {open:?}, {commands} commands",
+            self.is_enrolled
+        )
     }
 }
 
@@ -131,7 +142,8 @@ impl Host {
 
         let started = std::mem::take(&mut self.machine.borrow_mut().started);
         for (folder, order) in started {
-            self.runners.extend(Runner::start(base, Process::new(&self.machine), folder, &order));
+            self.runners
+                .extend(Runner::start(base, Process::new(&self.machine), folder, &order));
         }
 
         let mut runners = std::mem::take(&mut self.runners);
@@ -169,11 +181,16 @@ impl Host {
                 if !matches!(message, FromHost::Facts(_)) {
                     base.say(|| format!("{}: {message:?}", self.name));
                 }
-                agent.link.iter().for_each(|&link| network.send_up(link, message.clone()));
+                agent
+                    .link
+                    .iter()
+                    .for_each(|&link| network.send_up(link, message.clone()));
             }
 
             // Stopping at random leaves some messages in transit until a later step.
-            let Some(link) = agent.link.filter(|_| base.draw.chance(70)) else { return };
+            let Some(link) = agent.link.filter(|_| base.draw.chance(70)) else {
+                return;
+            };
             match network.receive_down(link) {
                 Some(Down::Message(message)) => {
                     let is_new = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
@@ -188,7 +205,8 @@ impl Host {
                 Some(Down::Refused(reason)) => {
                     agent.end_session(base, network);
                     if reason == Refused::Old {
-                        base.checkers.note("recovery", is_rightly_old(&self.name, self.has_old_state));
+                        base.checkers
+                            .note("recovery", is_rightly_old(&self.name, self.has_old_state));
                     }
                     if matches!(reason, Refused::Removed | Refused::Old) {
                         agent.host.cancel_all();
@@ -220,7 +238,13 @@ impl Host {
 
         if let Ok(host) = control::host::Host::open(process.clone(), data) {
             base.say(|| format!("{}: the agent starts", self.name));
-            self.agent = Some(Agent { host, process, link: None, has_session: false, dial_at: Duration::ZERO });
+            self.agent = Some(Agent {
+                host,
+                process,
+                link: None,
+                has_session: false,
+                dial_at: Duration::ZERO,
+            });
         }
     }
 

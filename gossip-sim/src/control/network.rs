@@ -69,7 +69,18 @@ impl Network {
         let up = [hello].into();
         let agent = Some(Duration::MAX);
         let server = Some(Duration::MAX);
-        self.links.insert(self.last, Link { host, key, down, up, is_broken: false, agent, server });
+        self.links.insert(
+            self.last,
+            Link {
+                host,
+                key,
+                down,
+                up,
+                is_broken: false,
+                agent,
+                server,
+            },
+        );
         self.last
     }
 
@@ -137,25 +148,31 @@ impl Network {
 
     /// Removes the links that both ends have left.
     fn clean(&mut self) {
-        self.links.retain(|_, link| link.agent.is_some() || link.server.is_some());
+        self.links
+            .retain(|_, link| link.agent.is_some() || link.server.is_some());
     }
 
     /// Returns whether the agent notices that its link is broken.
     pub(super) fn is_over_for_agent(&self, link: u64, now: Duration) -> bool {
-        self.links.get(&link).is_none_or(|link| link.agent.is_none_or(|at| at <= now))
+        self.links
+            .get(&link)
+            .is_none_or(|link| link.agent.is_none_or(|at| at <= now))
     }
 
     /// Returns whether the server notices that a link is broken.
     pub(super) fn is_over_for_server(&self, link: u64, now: Duration) -> bool {
-        self.links
-            .get(&link)
-            .is_none_or(|link| link.server.is_none_or(|at| at <= now || (link.agent.is_none() && link.up.is_empty())))
+        self.links.get(&link).is_none_or(|link| {
+            link.server
+                .is_none_or(|at| at <= now || (link.agent.is_none() && link.up.is_empty()))
+        })
     }
 
     /// Returns the number, host and key of each link that the server has not left.
     pub(super) fn at_server(&self) -> Vec<(u64, String, String)> {
         let links = self.links.iter().filter(|(_, link)| link.server.is_some());
-        links.map(|(&number, link)| (number, link.host.clone(), link.key.clone())).collect()
+        links
+            .map(|(&number, link)| (number, link.host.clone(), link.key.clone()))
+            .collect()
     }
 }
 

@@ -31,7 +31,12 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn new() -> Self {
-        Self { site: Site::default(), disk: Disk::new(), commands: BTreeMap::new(), started: Vec::new() }
+        Self {
+            site: Site::default(),
+            disk: Disk::new(),
+            commands: BTreeMap::new(),
+            started: Vec::new(),
+        }
     }
 
     /// Returns the number of the last order, and the orders that are still on the disk. Unlike an agent that loads its
@@ -40,8 +45,14 @@ impl Machine {
         let names = self.disk.list(Path::new("orders")).unwrap_or_default();
         // Skip names that are not numbers, such as the folder `new`.
         let numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
-        let read = |number: &u64| self.disk.read(&Path::new("orders").join(number.to_string()).join("order"));
-        let orders = numbers.iter().filter_map(|number| serde_json::from_slice(&read(number).ok()?).ok()).collect();
+        let read = |number: &u64| {
+            self.disk
+                .read(&Path::new("orders").join(number.to_string()).join("order"))
+        };
+        let orders = numbers
+            .iter()
+            .filter_map(|number| serde_json::from_slice(&read(number).ok()?).ok())
+            .collect();
         (numbers.into_iter().max().unwrap_or(0), orders)
     }
 }
@@ -181,7 +192,11 @@ impl System for Process {
 
     fn log_length(&self, folder: &Path) -> io::Result<u64> {
         let file = folder.join("log");
-        if self.exists(&file) { self.read(&file).map(|log| log.len() as u64) } else { Ok(0) }
+        if self.exists(&file) {
+            self.read(&file).map(|log| log.len() as u64)
+        } else {
+            Ok(0)
+        }
     }
 
     fn start_runner(&self, folder: &Path, order: File) -> io::Result<()> {
@@ -257,7 +272,10 @@ mod tests {
                 // back.
                 let last = last_order(&machine);
                 machine.borrow_mut().disk.lose_power(&mut Draw::new(seed, "test"));
-                assert!(last_order(&machine) >= last, "the first agent died after {uses} uses of the disk");
+                assert!(
+                    last_order(&machine) >= last,
+                    "the first agent died after {uses} uses of the disk"
+                );
                 found += last;
             }
         }

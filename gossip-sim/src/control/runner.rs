@@ -54,7 +54,15 @@ impl Runner {
         let order = serde_json::from_slice(&file.content).ok()?;
         let state = State::New(base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(2)));
         let file = file.clone();
-        Some(Self { process, folder, _file: file, order, state, written: 0, has_log: true })
+        Some(Self {
+            process,
+            folder,
+            _file: file,
+            order,
+            state,
+            written: 0,
+            has_log: true,
+        })
     }
 
     /// Returns the unique name by which the checkers know the order's task.
@@ -70,9 +78,10 @@ impl Runner {
 
         match self.state {
             State::New(at) if at > now => true,
-            State::New(_) if is_cancelled => {
-                self.report(base, &without_code(number, Outcome::Canceled, "cancelled before it started", 0))
-            }
+            State::New(_) if is_cancelled => self.report(
+                base,
+                &without_code(number, Outcome::Canceled, "cancelled before it started", 0),
+            ),
 
             State::New(_) => {
                 self.start_command(base, machine);
@@ -84,10 +93,23 @@ impl Runner {
                 if end <= now {
                     machine.borrow_mut().commands.remove(&self.folder);
                     let exit_code = i32::from(base.draw.chance(10));
-                    let outcome = if exit_code == 0 { Outcome::Successful } else { Outcome::Failed };
+                    let outcome = if exit_code == 0 {
+                        Outcome::Successful
+                    } else {
+                        Outcome::Failed
+                    };
                     let reason = String::new();
                     let log_bytes = self.written as u64;
-                    return self.report(base, &TaskResult { order: number, outcome, exit_code, reason, log_bytes });
+                    return self.report(
+                        base,
+                        &TaskResult {
+                            order: number,
+                            outcome,
+                            exit_code,
+                            reason,
+                            log_bytes,
+                        },
+                    );
                 }
 
                 let end = now + base.draw.time(Duration::ZERO, GRACE);
@@ -131,7 +153,10 @@ impl Runner {
         let result = match machine.site.take_end(&mark) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
-            Some(Err(_)) => TaskResult { exit_code: LATER.into(), ..without_code(number, Outcome::Failed, "", 0) },
+            Some(Err(_)) => TaskResult {
+                exit_code: LATER.into(),
+                ..without_code(number, Outcome::Failed, "", 0)
+            },
             None if is_late || is_cancelled && is_interruptible => {
                 machine.site.kill(&mark);
                 without_code(
@@ -156,7 +181,10 @@ impl Runner {
     fn start_command(&mut self, base: &mut Base, machine: &Rc<RefCell<Machine>>) {
         let now = base.now.steady;
         let task = self.task().to_owned();
-        let command = Command { task: task.clone(), is_exclusive: self.order.exclusive };
+        let command = Command {
+            task: task.clone(),
+            is_exclusive: self.order.exclusive,
+        };
         let mut machine = machine.borrow_mut();
 
         base.say(|| format!("task {task} starts as order {}", self.order.number));
@@ -164,10 +192,14 @@ impl Runner {
         base.checkers.note("once", verdict);
         let verdict = base.checkers.ended.start(&task);
         base.checkers.note("ended", verdict);
-        base.checkers.note("exclusive", Exclusive::start(&command, machine.commands.values()));
+        base.checkers
+            .note("exclusive", Exclusive::start(&command, machine.commands.values()));
 
         machine.commands.insert(self.folder.clone(), command);
-        if let Some(step) = Work::from_json(&self.order.action).ok().and_then(|work| work.action.view().into_step()) {
+        if let Some(step) = Work::from_json(&self.order.action)
+            .ok()
+            .and_then(|work| work.action.view().into_step())
+        {
             self.state = State::Steps(now, !step.is_uninterruptible());
             return machine.site.start(&self.folder.to_string_lossy(), step);
         }
@@ -180,7 +212,9 @@ impl Runner {
     /// Appends a few bytes of the command's output to the log.
     fn write(&mut self, base: &mut Base) {
         let length = base.draw.below(20) as usize;
-        let bytes: Vec<u8> = (self.written..self.written + length).map(|at| content(self.task(), at)).collect();
+        let bytes: Vec<u8> = (self.written..self.written + length)
+            .map(|at| content(self.task(), at))
+            .collect();
         self.written += length;
         if self.has_log && self.process.write_log(&self.folder, &bytes).is_err() {
             self.has_log = false;

@@ -183,14 +183,20 @@ impl Server {
         let mut former = Vec::new();
         let mut logs = Vec::new();
         for &order in &hello.open_orders {
-            let Some(row) = self.store.former(&host, order) else { continue };
+            let Some(row) = self.store.former(&host, order) else {
+                continue;
+            };
             let end = self.store.log(&host, order).map_or(0, |log| log.bytes.len());
             logs.push(LogSaved { order, offset: end as u64 });
             former.push(row);
         }
 
         let waiting = Waiting::Session { host: host.clone(), link, logs };
-        self.ask(base, Request::Open { host, key_hash: key.to_owned(), hello, former }, waiting);
+        self.ask(
+            base,
+            Request::Open { host, key_hash: key.to_owned(), hello, former },
+            waiting,
+        );
     }
 
     /// Handles a message that a host has sent in its session.
@@ -257,7 +263,11 @@ impl Server {
         }
         self.save(base, changes, said);
 
-        let end = if base.fault(4) { base.draw.below(effects.len() as u64 + 1) as usize } else { usize::MAX };
+        let end = if base.fault(4) {
+            base.draw.below(effects.len() as u64 + 1) as usize
+        } else {
+            usize::MAX
+        };
         for effect in effects.into_iter().take(end) {
             self.carry_out(base, network, effect);
         }
@@ -299,7 +309,11 @@ impl Server {
             self.said.push(change);
         }
 
-        verdicts.extend(new_jobs.into_iter().map(|job| batches::check_start(&mut self.store, job, base.now.steady)));
+        verdicts.extend(
+            new_jobs
+                .into_iter()
+                .map(|job| batches::check_start(&mut self.store, job, base.now.steady)),
+        );
         verdicts.extend((!jobs.is_empty()).then(|| batches::check_counts(&self.store)));
         for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
             base.checkers.note(property, Err(violation));
@@ -334,7 +348,11 @@ impl Server {
                 }
                 (Some(Waiting::Session { link, .. }), Err(Refusal { problem, detail })) => {
                     base.say(|| format!("server: {detail}"));
-                    let reason = if problem == Problem::OldAgent { Refused::Old } else { Refused::Now };
+                    let reason = if problem == Problem::OldAgent {
+                        Refused::Old
+                    } else {
+                        Refused::Now
+                    };
                     network.leave_server(link, reason, base.now.steady);
                 }
                 (Some(Waiting::Enrolment(host)), Ok(Answer::Done)) => self.enrolled.push(host),
@@ -347,14 +365,18 @@ impl Server {
 
     /// Checks a message, and sends it to the host if the host has a session.
     fn send(&mut self, base: &mut Base, network: &mut Network, host: &str, mut message: ToHost) {
-        base.checkers.note("saved", message_is_saved(&self.store, host, &message));
+        base.checkers
+            .note("saved", message_is_saved(&self.store, host, &message));
         let Some(&link) = self.sessions.get(host) else { return };
         base.say(|| format!("server to {host}: {message:?}"));
 
         match &mut message {
             ToHost::Order(order) => {
                 base.checkers.note("options", has_options(host, order));
-                let name = self.store.former(host, order.number).map(|former| self.store.name(&former.task));
+                let name = self
+                    .store
+                    .former(host, order.number)
+                    .map(|former| self.store.name(&former.task));
                 order.variables.insert(TASK.to_owned(), name.unwrap_or_default());
             }
             ToHost::Forget(order) => {

@@ -64,7 +64,14 @@ impl Store {
             Change::Host(row) => {
                 let mut others = self.hosts.values().filter(|host| host.name != row.name);
                 let is_unique = others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash);
-                checkers.note("saved", if is_unique { Ok(()) } else { Err(format!("a host is there twice: {row:?}")) });
+                checkers.note(
+                    "saved",
+                    if is_unique {
+                        Ok(())
+                    } else {
+                        Err(format!("a host is there twice: {row:?}"))
+                    },
+                );
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => {
@@ -100,15 +107,25 @@ impl Store {
 
     /// Records that an order number belongs to `task`. Fails if another task of the same host has that number.
     fn number(&mut self, order: u64, task: &Key) -> Verdict {
-        let owner = self.orders.entry((task.2.clone(), order)).or_insert_with(|| task.clone());
-        if owner == task { Ok(()) } else { Err(format!("the tasks {owner:?} and {task:?} have order {order}")) }
+        let owner = self
+            .orders
+            .entry((task.2.clone(), order))
+            .or_insert_with(|| task.clone());
+        if owner == task {
+            Ok(())
+        } else {
+            Err(format!("the tasks {owner:?} and {task:?} have order {order}"))
+        }
     }
 
     /// Returns the task of an order in the form in which the server passes it to the engine, or `None` for an unknown
     /// order.
     pub(super) fn former(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
-        Some(Former { task: task.clone(), is_cancelled: self.jobs[&task.job].cancelled_at.is_some() })
+        Some(Former {
+            task: task.clone(),
+            is_cancelled: self.jobs[&task.job].cancelled_at.is_some(),
+        })
     }
 
     /// Returns a name for a task that is unique in the whole run, even across restored backups.
@@ -138,7 +155,8 @@ impl Store {
     /// removed host.
     pub(super) fn host_of_key(&self, key: &str) -> Result<&str, bool> {
         let host = self.hosts.values().find(|host| host.key_hash == key);
-        host.map(|host| host.name.as_str()).ok_or_else(|| self.removed.contains(key))
+        host.map(|host| host.name.as_str())
+            .ok_or_else(|| self.removed.contains(key))
     }
 
     /// Returns the highest order number that was ever used for this host name, or 0.
@@ -149,7 +167,11 @@ impl Store {
 
     /// Returns a job with its stages and tasks.
     pub(super) fn job(&self, id: JobId) -> SavedJob {
-        let stages = self.stages.range((id, 0)..(id + 1, 0)).map(|(_, stage)| stage.clone()).collect();
+        let stages = self
+            .stages
+            .range((id, 0)..(id + 1, 0))
+            .map(|(_, stage)| stage.clone())
+            .collect();
         let begin = (id, 0, String::new());
         let end = (id + 1, 0, String::new());
         let tasks = self.tasks.range(begin..end).map(|(_, task)| task.clone()).collect();

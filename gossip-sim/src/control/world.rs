@@ -51,7 +51,9 @@ impl World {
     pub(super) fn new(seed: u64, trace: Option<Trace>, work: Work) -> Self {
         let has_updates = work == Work::Updates;
         let mut base = Base::new(seed, trace);
-        let hosts: Vec<Host> = (1..=base.draw.between(2, 5)).map(|i| Host::new(format!("h{i}"))).collect();
+        let hosts: Vec<Host> = (1..=base.draw.between(2, 5))
+            .map(|i| Host::new(format!("h{i}")))
+            .collect();
 
         let mut faults = Faults::draw(&mut base.draw);
         if has_updates {
@@ -60,7 +62,16 @@ impl World {
 
         let updates = has_updates.then(Checker::default);
         let alive = vec![true; hosts.len()];
-        Self { base, network: Network::default(), server: Server::default(), hosts, alive, faults, updates, work }
+        Self {
+            base,
+            network: Network::default(),
+            server: Server::default(),
+            hosts,
+            alive,
+            faults,
+            updates,
+            work,
+        }
     }
 
     /// Runs until a property is violated, or the system has recovered from the faults.
@@ -87,7 +98,10 @@ impl World {
         let Self { mut base, network, .. } = self;
         base.tally.messages = network.messages;
         base.tally.virtual_time = base.now.steady;
-        Outcome { violation: base.checkers.violation, tally: base.tally }
+        Outcome {
+            violation: base.checkers.violation,
+            tally: base.tally,
+        }
     }
 
     fn is_broken(&self) -> bool {
@@ -113,7 +127,10 @@ impl World {
 
         server.work(base, network);
         let heard = updates.as_mut().map(|checker| {
-            server.said.drain(..).try_for_each(|change| checker.hear(&server.store.updates, hosts, &change))
+            server
+                .said
+                .drain(..)
+                .try_for_each(|change| checker.hear(&server.store.updates, hosts, &change))
         });
 
         for host in &mut *hosts {
@@ -125,11 +142,19 @@ impl World {
         }
 
         for name in server.enrolled.drain(..) {
-            hosts.iter_mut().filter(|host| host.name == name).for_each(Host::enrolled);
+            hosts
+                .iter_mut()
+                .filter(|host| host.name == name)
+                .for_each(Host::enrolled);
         }
         for task in server.reported.drain(..) {
-            let is_alive =
-                hosts.iter().any(|host| host.machine.borrow().commands.values().any(|command| command.task == task));
+            let is_alive = hosts.iter().any(|host| {
+                host.machine
+                    .borrow()
+                    .commands
+                    .values()
+                    .any(|command| command.task == task)
+            });
             let verdict = base.checkers.ended.report(&task, is_alive);
             base.checkers.note("ended", verdict);
         }
@@ -175,7 +200,8 @@ impl World {
 
         for stage in &mut job.stage {
             if let Action::Exec(exec) = &mut stage.action {
-                exec.command.extend(draw.chance(60).then(|| draw.below(1000).to_string()));
+                exec.command
+                    .extend(draw.chance(60).then(|| draw.below(1000).to_string()));
             }
             let mut stage_options = StageOptions::default();
             stage_options.host = host_options(&stage.action);
@@ -196,7 +222,11 @@ impl World {
             stage
         });
         let stage = stage.collect();
-        submission(NewJob { name: String::new(), exclusive: Some(draw.chance(60)), stage })
+        submission(NewJob {
+            name: String::new(),
+            exclusive: Some(draw.chance(60)),
+            stage,
+        })
     }
 
     /// Ends the faults, and checks the recovery. First, all jobs must end although one host stays away. Then that host
@@ -208,7 +238,9 @@ impl World {
 
         let away = self.base.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].asleep_until = Duration::MAX;
-        self.wait("items", |world, _| batches::all_ended(&world.server.store, Some(&world.hosts[away].name)));
+        self.wait("items", |world, _| {
+            batches::all_ended(&world.server.store, Some(&world.hosts[away].name))
+        });
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
 
         self.hosts[away].asleep_until = Duration::ZERO;
@@ -216,18 +248,28 @@ impl World {
         // Give the server and the agents time to notice which links are broken.
         (0..20).for_each(|_| self.step());
         self.wait("items", |world, _| batches::all_ended(&world.server.store, None));
-        self.wait("recovery", |world, time| all_work(&world.server.store, None, world.hosts.iter(), time));
+        self.wait("recovery", |world, time| {
+            all_work(&world.server.store, None, world.hosts.iter(), time)
+        });
         self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
 
-        let job = NewJob { name: String::new(), exclusive: Some(true), stage: vec![stage("all")] };
+        let job = NewJob {
+            name: String::new(),
+            exclusive: Some(true),
+            stage: vec![stage("all")],
+        };
         self.server.request(&self.base, Request::Submit(submission(job)));
         self.step();
         self.wait("jobs", |world, time| all_ended(&world.server.store, time));
         let last = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
-        self.wait("recovery", |world, time| all_work(&world.server.store, last, world.hosts.iter(), time));
+        self.wait("recovery", |world, time| {
+            all_work(&world.server.store, last, world.hosts.iter(), time)
+        });
 
         if let Some(checker) = &self.updates {
-            self.base.checkers.note("all_or_none", checker.all_keep_their_version(&self.hosts));
+            self.base
+                .checkers
+                .note("all_or_none", checker.all_keep_their_version(&self.hosts));
         }
     }
 
@@ -263,9 +305,17 @@ impl World {
 fn stage(on: &str) -> NewStage {
     let on = on.to_owned().try_into().expect("a choice of hosts");
     let action = Action::Exec(Exec { command: vec!["true".to_owned()], env_file: None });
-    NewStage { timeout: Duration::from_secs(60), ..NewStage::new(on, action) }
+    NewStage {
+        timeout: Duration::from_secs(60),
+        ..NewStage::new(on, action)
+    }
 }
 
 fn submission(job: NewJob) -> Submission {
-    Submission { author: "olga".to_owned(), job, key: None, former: None }
+    Submission {
+        author: "olga".to_owned(),
+        job,
+        key: None,
+        former: None,
+    }
 }

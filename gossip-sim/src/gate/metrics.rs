@@ -47,13 +47,36 @@ const fn count(column: &'static str, words: &'static str, summary: Summary, tole
 pub(super) const METRICS: [Metric; 10] = [
     time("half_know_ms", "half know after ms", Summary::Quantile(0.5), 0.05),
     time("all_know_ms", "all know after ms", Summary::Mean, 0.3),
-    Metric { scale: 10.0, ..time("bytes_per_node_and_event", "bytes per node and event", Summary::Mean, 0.05) },
+    Metric {
+        scale: 10.0,
+        ..time(
+            "bytes_per_node_and_event",
+            "bytes per node and event",
+            Summary::Mean,
+            0.05,
+        )
+    },
     count("incomplete_events", "incomplete events", Summary::Losses, 0.0),
-    time("awake_half_know_ms", "half of the awake nodes know after ms", Summary::Quantile(0.5), 0.05),
+    time(
+        "awake_half_know_ms",
+        "half of the awake nodes know after ms",
+        Summary::Quantile(0.5),
+        0.05,
+    ),
     time("awake_all_know_ms", "all awake nodes know after ms", Summary::Mean, 0.1),
-    time("awake_all_know_p99_ms", "99 % of the events reach all awake nodes within ms", Summary::Quantile(0.99), 0.2),
+    time(
+        "awake_all_know_p99_ms",
+        "99 % of the events reach all awake nodes within ms",
+        Summary::Quantile(0.99),
+        0.2,
+    ),
     count("unfinished_events", "unfinished events", Summary::Losses, 0.0),
-    time("crash_detection_ms", "crashes are detected after ms", Summary::Mean, 0.1),
+    time(
+        "crash_detection_ms",
+        "crashes are detected after ms",
+        Summary::Mean,
+        0.1,
+    ),
     count("false_deaths", "false deaths", Summary::Sum, 0.1),
 ];
 /// The number of metrics that every table has. They come first in `METRICS`.
@@ -86,7 +109,10 @@ pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32
         run.detections().collect(),
         vec![run.false_deaths as f64],
     ];
-    samples.iter_mut().zip(values).for_each(|(sample, values)| sample.0.push(values));
+    samples
+        .iter_mut()
+        .zip(values)
+        .for_each(|(sample, values)| sample.0.push(values));
 }
 
 impl Sample {
@@ -98,7 +124,11 @@ impl Sample {
         let clusters = self.0.len() as f64;
         let mean = self.0.iter().map(sum).sum::<f64>() / count;
         let square = |residual: f64| residual * residual;
-        let squares: f64 = self.0.iter().map(|values| square(sum(values) - mean * values.len() as f64)).sum();
+        let squares: f64 = self
+            .0
+            .iter()
+            .map(|values| square(sum(values) - mean * values.len() as f64))
+            .sum();
         (mean, squares * clusters / (clusters - 1.0).max(1.0) / square(count))
     }
 }
@@ -128,7 +158,11 @@ impl Metric {
 
     /// Returns a description if the value `now` exceeds the stored value `was` by more than the tolerance.
     pub(super) fn excess(&self, was: f64, now: f64) -> Option<String> {
-        let percent = if was > 0.0 { format!(" ({:+.0} %)", (now / was - 1.0) * 100.0) } else { String::new() };
+        let percent = if was > 0.0 {
+            format!(" ({:+.0} %)", (now / was - 1.0) * 100.0)
+        } else {
+            String::new()
+        };
         (now > was * (1.0 + self.tolerance)).then(|| format!("{} {now}, stored {was}{percent}", self.words))
     }
 
@@ -143,7 +177,10 @@ impl Metric {
                 return sample.0.iter().flatten().filter(|&&lost| lost > 0.0).count() < CLUSTERS_WITH_LOSSES;
             }
             Summary::Sum | Summary::Losses => (was / sample.0.len() as f64, sample.mean(|value| value)),
-            Summary::Quantile(share) => (1.0 - share, sample.mean(|value| f64::from(value > was + 0.5 / self.scale))),
+            Summary::Quantile(share) => (
+                1.0 - share,
+                sample.mean(|value| f64::from(value > was + 0.5 / self.scale)),
+            ),
         };
 
         // The stored value has a sampling error too. Its variance is assumed to be proportional to the value, as the
@@ -158,7 +195,11 @@ mod tests {
 
     /// Creates a sample of 40 clusters with 40 values each.
     fn sample(value: impl Fn(u32, u32) -> f64) -> Sample {
-        Sample((0..40).map(|cluster| (0..40).map(|event| value(cluster, event)).collect()).collect())
+        Sample(
+            (0..40)
+                .map(|cluster| (0..40).map(|event| value(cluster, event)).collect())
+                .collect(),
+        )
     }
 
     #[test]

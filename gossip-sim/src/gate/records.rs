@@ -76,7 +76,10 @@ impl Spread {
     /// the last time.
     fn of(times: &[u64], nodes: usize) -> Self {
         let at = |place: usize| times[place.min(times.len() - 1)] as f64 / 1e6;
-        Self { half: at(nodes.div_ceil(2) - 1), all: at(nodes - 1) }
+        Self {
+            half: at(nodes.div_ceil(2) - 1),
+            all: at(nodes - 1),
+        }
     }
 }
 
@@ -87,7 +90,11 @@ impl Run {
                 && plan.fault_options(setting, *index).peers.is_none()
         };
 
-        let faults = plan.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
+        let faults = plan
+            .plan
+            .setting(setting)
+            .into_iter()
+            .flat_map(|setting| &setting.faults);
         Self {
             outages: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
             lives: Vec::new(),
@@ -158,7 +165,9 @@ impl Run {
     /// Records that the wait for an event ended while `lacking` nodes did not have it. `named` lists the first of those
     /// nodes, and may be incomplete.
     fn complete(&mut self, key: &EventKey, lacking: usize, named: &[String]) {
-        let Some(event) = self.events.get_mut(key).filter(|_| lacking > 0) else { return };
+        let Some(event) = self.events.get_mut(key).filter(|_| lacking > 0) else {
+            return;
+        };
         self.incomplete += 1;
 
         let mut knows = vec![false; self.lives.len()];
@@ -167,14 +176,19 @@ impl Run {
         let is_awaited = |life: &Life| {
             life.gone == NEVER && life.born <= start && (lacking > named.len() || named.contains(&life.name))
         };
-        event.missing = (0..knows.len()).filter(|&life| !knows[life] && is_awaited(&self.lives[life])).collect();
+        event.missing = (0..knows.len())
+            .filter(|&life| !knows[life] && is_awaited(&self.lives[life]))
+            .collect();
     }
 
     /// Records the start (`active`) or the end of a fault at one node.
     fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
         let outages = &mut self.lives[life].outages;
         if !active {
-            outages.iter_mut().filter(|it| it.0 == fault && it.2 == NEVER).for_each(|it| it.2 = at);
+            outages
+                .iter_mut()
+                .filter(|it| it.0 == fault && it.2 == NEVER)
+                .for_each(|it| it.2 = at);
         } else if self.outages.contains(&fault) {
             outages.push((fault, at, NEVER));
         }
@@ -182,7 +196,9 @@ impl Run {
 
     /// Records that `observer` saw the state of `member` change, and notes a detected crash or a false death.
     fn change(&mut self, observer: usize, member: SocketAddr, state: MemberState, incarnation: u32, at: u64) {
-        let Some(member) = self.by_addr.get(&member).map(|&life| &mut self.lives[life]) else { return };
+        let Some(member) = self.by_addr.get(&member).map(|&life| &mut self.lives[life]) else {
+            return;
+        };
         member.incarnation = member.incarnation.max(incarnation);
         if state != MemberState::Dead {
             return;
@@ -198,7 +214,11 @@ impl Run {
 
     /// Returns the bytes that a node sent on average.
     pub(super) fn bytes(&self) -> f64 {
-        self.bytes.values().map(|&(first, last)| last.saturating_sub(first) as f64).sum::<f64>() / self.nodes() as f64
+        self.bytes
+            .values()
+            .map(|&(first, last)| last.saturating_sub(first) as f64)
+            .sum::<f64>()
+            / self.nodes() as f64
     }
 
     fn nodes(&self) -> usize {
@@ -208,7 +228,10 @@ impl Run {
     /// Returns the spread of each event among all nodes that ever got it.
     pub(super) fn spreads(&self) -> impl Iterator<Item = Spread> {
         self.events.values().map(|Event { receipts, .. }| {
-            Spread::of(&receipts.iter().map(|&(_, at)| at - receipts[0].1).collect::<Vec<u64>>(), self.nodes())
+            Spread::of(
+                &receipts.iter().map(|&(_, at)| at - receipts[0].1).collect::<Vec<u64>>(),
+                self.nodes(),
+            )
         })
     }
 
@@ -217,8 +240,13 @@ impl Run {
     pub(super) fn awake_spreads(&self, limit: u64) -> impl Iterator<Item = (Spread, bool)> {
         self.events.values().map(move |Event { receipts, missing }| {
             let start = receipts[0].1;
-            let in_time = receipts[1..].iter().filter(|(life, _)| missing.binary_search(life).is_err()).copied();
-            let gone = self.gone_without(receipts, start + limit).filter(|life| missing.binary_search(life).is_err());
+            let in_time = receipts[1..]
+                .iter()
+                .filter(|(life, _)| missing.binary_search(life).is_err())
+                .copied();
+            let gone = self
+                .gone_without(receipts, start + limit)
+                .filter(|life| missing.binary_search(life).is_err());
             let lacking = missing.iter().copied().chain(gone);
             let all = in_time.chain(lacking.map(|life| (life, NEVER)));
 

@@ -24,7 +24,10 @@ pub struct TableError {
 
 impl TableError {
     fn new(line: Option<usize>, fault: &str) -> Self {
-        Self { line, message: format!("{fault}. Correct the table, or restore it from version control") }
+        Self {
+            line,
+            message: format!("{fault}. Correct the table, or restore it from version control"),
+        }
     }
 }
 
@@ -44,7 +47,11 @@ pub struct Table {
 pub fn to_csv(cells: &[Cell]) -> String {
     let mut table = Table::with_columns((0..REQUIRED).collect());
     for cell in cells {
-        table.push(cell.nodes, cell.setting.clone(), std::array::from_fn(|at| cell.values().get(at).copied()));
+        table.push(
+            cell.nodes,
+            cell.setting.clone(),
+            std::array::from_fn(|at| cell.values().get(at).copied()),
+        );
     }
     table.to_csv()
 }
@@ -72,24 +79,41 @@ impl Table {
     }
 
     pub(super) fn push(&mut self, nodes: u32, setting: String, values: [Option<f64>; METRICS.len()]) {
-        self.cells.push(Cell::new(nodes, setting, std::array::from_fn(|at| values[at].unwrap_or_default())));
+        self.cells.push(Cell::new(
+            nodes,
+            setting,
+            std::array::from_fn(|at| values[at].unwrap_or_default()),
+        ));
         self.values.push(values);
     }
 
     /// Returns the names of the metric columns that the table lacks.
     #[must_use]
     pub fn lacks(&self) -> Vec<&'static str> {
-        (0..METRICS.len()).filter(|at| !self.columns.contains(at)).map(|at| METRICS[at].column).collect()
+        (0..METRICS.len())
+            .filter(|at| !self.columns.contains(at))
+            .map(|at| METRICS[at].column)
+            .collect()
     }
 
     /// Writes the table as CSV.
     #[must_use]
     pub fn to_csv(&self) -> String {
-        let names = ["nodes", "setting"].into_iter().chain(self.columns.iter().map(|&at| METRICS[at].column));
+        let names = ["nodes", "setting"]
+            .into_iter()
+            .chain(self.columns.iter().map(|&at| METRICS[at].column));
         let mut rows: Vec<Vec<String>> = vec![names.map(str::to_owned).collect()];
         for (cell, values) in self.cells.iter().zip(&self.values) {
-            let values = self.columns.iter().map(|&at| values[at].map(|value| value.to_string()).unwrap_or_default());
-            rows.push([cell.nodes.to_string(), cell.setting.clone()].into_iter().chain(values).collect());
+            let values = self
+                .columns
+                .iter()
+                .map(|&at| values[at].map(|value| value.to_string()).unwrap_or_default());
+            rows.push(
+                [cell.nodes.to_string(), cell.setting.clone()]
+                    .into_iter()
+                    .chain(values)
+                    .collect(),
+            );
         }
         sheet::write(&rows)
     }
@@ -102,26 +126,43 @@ impl Table {
         let sheet = Sheet::parse(&sheet::decode(bytes).map_err(|fault| TableError::new(None, &fault))?);
 
         // Titles may stand above the header.
-        let is_header =
-            |row: &Row| HEADER.split(',').filter(|name| columns_named(row, name).next().is_some()).count() > 1;
+        let is_header = |row: &Row| {
+            HEADER
+                .split(',')
+                .filter(|name| columns_named(row, name).next().is_some())
+                .count()
+                > 1
+        };
         let Some([header, rows @ ..]) = sheet.rows.iter().position(is_header).map(|at| &sheet.rows[at..]) else {
             return Err(TableError::new(None, &format!("there is no header `{HEADER}`")));
         };
 
         let column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
             [column] => Ok(column),
-            [] => Err(TableError::new(Some(header.line), &format!("the column `{name}` is missing"))),
-            _ => Err(TableError::new(Some(header.line), &format!("there are two columns `{name}`"))),
+            [] => Err(TableError::new(
+                Some(header.line),
+                &format!("the column `{name}` is missing"),
+            )),
+            _ => Err(TableError::new(
+                Some(header.line),
+                &format!("there are two columns `{name}`"),
+            )),
         };
         let is_there = |&at: &usize| at < REQUIRED || columns_named(header, METRICS[at].column).next().is_some();
         let mut table = Self::with_columns((0..METRICS.len()).filter(is_there).collect());
-        let names = ["nodes", "setting"].into_iter().chain(table.columns.iter().map(|&at| METRICS[at].column));
+        let names = ["nodes", "setting"]
+            .into_iter()
+            .chain(table.columns.iter().map(|&at| METRICS[at].column));
         let columns = names.map(column).collect::<Result<Vec<usize>, TableError>>()?;
 
-        let notation =
-            sheet.notation(rows.iter().flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())));
+        let notation = sheet.notation(
+            rows.iter()
+                .flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())),
+        );
         for row in rows {
-            table.read_row(row, header, &columns, notation).map_err(|fault| TableError::new(Some(row.line), &fault))?;
+            table
+                .read_row(row, header, &columns, notation)
+                .map_err(|fault| TableError::new(Some(row.line), &fault))?;
         }
         Ok(table)
     }
@@ -130,10 +171,14 @@ impl Table {
     /// metrics, in this order.
     fn read_row(&mut self, row: &Row, header: &Row, columns: &[usize], notation: Notation) -> Result<(), String> {
         // An unquoted decimal comma shifts every later value by one column.
-        let mut beyond = row.cells.iter().zip(&header.cells).skip(columns.iter().max().map_or(0, |last| last + 1));
+        let mut beyond = row
+            .cells
+            .iter()
+            .zip(&header.cells)
+            .skip(columns.iter().max().map_or(0, |last| last + 1));
         if beyond.any(|(cell, name)| name.is_empty() && !cell.is_empty()) {
             return Err(
-                "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned()
+                "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned(),
             );
         }
 
@@ -155,7 +200,11 @@ impl Table {
             }
         }
 
-        if self.cells.iter().any(|other| (other.nodes, &other.setting) == (nodes, setting)) {
+        if self
+            .cells
+            .iter()
+            .any(|other| (other.nodes, &other.setting) == (nodes, setting))
+        {
             return Err(format!("a second row for {nodes} nodes, setting {setting:?}"));
         }
         self.push(nodes, setting.clone(), values);
@@ -171,8 +220,11 @@ fn columns_named<'a>(row: &'a Row, name: &'a str) -> impl Iterator<Item = usize>
 
 /// Returns the index of the row for a size and setting. Letter case is ignored if no row matches exactly.
 pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize> {
-    let find =
-        |same: &dyn Fn(&str) -> bool| table.iter().position(|cell| cell.nodes == nodes && same(cell.setting.trim()));
+    let find = |same: &dyn Fn(&str) -> bool| {
+        table
+            .iter()
+            .position(|cell| cell.nodes == nodes && same(cell.setting.trim()))
+    };
     find(&|name| name == setting.trim()).or_else(|| find(&|name| name.to_lowercase() == setting.trim().to_lowercase()))
 }
 
@@ -191,7 +243,11 @@ pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
             None => faults.push(format!("there is no row for {}", name(key.size, &key.setting))),
         }
     }
-    faults.extend(unused.iter().map(|cell| format!("the plan does not measure {}", name(cell.nodes, &cell.setting))));
+    faults.extend(
+        unused
+            .iter()
+            .map(|cell| format!("the plan does not measure {}", name(cell.nodes, &cell.setting))),
+    );
 
     if faults.is_empty() {
         return Ok(());

@@ -70,10 +70,18 @@ impl Collected {
 
         let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| wrong(error.to_string()))?;
         self.check_clock(&birth.labels).map_err(wrong)?;
-        let played = play(&birth, recording, keys, &mut Collector { local: birth.local, into: self })
-            .map_err(|error| wrong(error.to_string()))?;
+        let played = play(
+            &birth,
+            recording,
+            keys,
+            &mut Collector { local: birth.local, into: self },
+        )
+        .map_err(|error| wrong(error.to_string()))?;
         if played.end == End::Different {
-            return Err(wrong(format!("its replay differs after input {}: run gossip-sim inputs", played.inputs)));
+            return Err(wrong(format!(
+                "its replay differs after input {}: run gossip-sim inputs",
+                played.inputs
+            )));
         }
 
         self.nodes.push(birth.local);
@@ -83,7 +91,10 @@ impl Collected {
 
     /// Checks that a recording was made on the same clock as the others.
     fn check_clock(&mut self, labels: &[(String, String)]) -> Result<(), String> {
-        let boot_id = labels.iter().find(|(name, _)| name == "boot_id").map(|(_, value)| value.clone());
+        let boot_id = labels
+            .iter()
+            .find(|(name, _)| name == "boot_id")
+            .map(|(_, value)| value.clone());
         if boot_id.is_none() || self.boot_id.get_or_insert_with(|| boot_id.clone()) != &boot_id {
             return Err("it was made on another machine than the others, or before a restart of it".to_owned());
         }
@@ -103,7 +114,10 @@ impl Collected {
             })
         };
 
-        let mut measured = Measured { timers: self.lateness.clone(), ..Measured::default() };
+        let mut measured = Measured {
+            timers: self.lateness.clone(),
+            ..Measured::default()
+        };
         measured.timers.sort_unstable();
 
         for (way, sent) in &self.sent {
@@ -121,12 +135,18 @@ impl Collected {
                 let place = sent.partition_point(|sent| sent <= at).checked_sub(1)?;
                 Some((sent.remove(place), *at))
             });
-            measured.one_way.extend(matched.filter(|(from, _)| wanted(*from)).map(|(from, to)| to - from));
+            measured
+                .one_way
+                .extend(matched.filter(|(from, _)| wanted(*from)).map(|(from, to)| to - from));
         }
 
         measured.unmatched = measured.sent - measured.one_way.len();
-        measured.unknown =
-            self.received.iter().filter(|(way, _)| !self.sent.contains_key(*way)).map(|(_, at)| at.len()).sum();
+        measured.unknown = self
+            .received
+            .iter()
+            .filter(|(way, _)| !self.sent.contains_key(*way))
+            .map(|(_, at)| at.len())
+            .sum();
         measured.one_way.sort_unstable();
         measured
     }
@@ -138,8 +158,13 @@ impl Collected {
 /// Panics if `count` is less than 2, or if `sorted` is empty.
 #[must_use]
 pub fn quantiles(sorted: &[u64], count: usize) -> Vec<u64> {
-    assert!(count >= 2 && !sorted.is_empty(), "a table needs values and two quantiles");
-    (0..count).map(|k| sorted[k * (sorted.len() - 1) / (count - 1)]).collect()
+    assert!(
+        count >= 2 && !sorted.is_empty(),
+        "a table needs values and two quantiles"
+    );
+    (0..count)
+        .map(|k| sorted[k * (sorted.len() - 1) / (count - 1)])
+        .collect()
 }
 
 /// Observes the replay of the node with the address `local`, and collects its times.
@@ -152,7 +177,11 @@ impl Watch for Collector<'_> {
     fn on_input(&mut self, node: &Node<SocketAddr>, _: u64, at: Instant, input: &Input<'_, SocketAddr>) {
         match input {
             Input::Datagram { from, bytes } => {
-                self.into.received.entry((*from, self.local, hash(bytes))).or_default().push(at.as_nanos());
+                self.into
+                    .received
+                    .entry((*from, self.local, hash(bytes)))
+                    .or_default()
+                    .push(at.as_nanos());
             }
             Input::Timeout => {
                 if let Some(due) = node.poll_timeout().filter(|due| *due <= at) {
@@ -165,13 +194,19 @@ impl Watch for Collector<'_> {
     }
 
     fn on_transmit(&mut self, _: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
-        self.into.sent.entry((self.local, to, hash(bytes))).or_default().push(at.as_nanos());
+        self.into
+            .sent
+            .entry((self.local, to, hash(bytes)))
+            .or_default()
+            .push(at.as_nanos());
     }
 }
 
 /// Returns a hash (FNV-1a) that distinguishes the datagrams of a link.
 fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 #[cfg(test)]
@@ -184,8 +219,11 @@ mod tests {
 
     /// Builds the times of one link. `sent` and `received` are pairs of a datagram's hash and a time.
     fn collected(sent: &[(u64, u64)], received: &[(u64, u64)], starts: &[u64]) -> Collected {
-        let mut collected =
-            Collected { nodes: vec![addr(1), addr(2)], starts: starts.to_vec(), ..Collected::default() };
+        let mut collected = Collected {
+            nodes: vec![addr(1), addr(2)],
+            starts: starts.to_vec(),
+            ..Collected::default()
+        };
         for &(hash, at) in sent {
             collected.sent.entry((addr(1), addr(2), hash)).or_default().push(at);
         }
@@ -198,8 +236,12 @@ mod tests {
     #[test]
     fn a_datagram_matches_the_latest_equal_one_before_it() {
         // There are three identical datagrams, of which the second is lost, and one different datagram in between.
-        let measured =
-            collected(&[(1, 100), (1, 200), (1, 300), (2, 110)], &[(1, 107), (1, 305), (2, 111)], &[]).measure(None);
+        let measured = collected(
+            &[(1, 100), (1, 200), (1, 300), (2, 110)],
+            &[(1, 107), (1, 305), (2, 111)],
+            &[],
+        )
+        .measure(None);
         assert_eq!(measured.one_way, [1, 5, 7]);
         assert_eq!((measured.sent, measured.unmatched, measured.unknown), (4, 1, 0));
     }
@@ -209,7 +251,15 @@ mod tests {
         let mut collected = collected(&[(1, 100)], &[(9, 5)], &[]);
         collected.sent.insert((addr(1), addr(77), 3), vec![5]);
         let measured = collected.measure(None);
-        assert_eq!((measured.sent, measured.unmatched, measured.unknown, measured.one_way.len()), (1, 1, 1, 0));
+        assert_eq!(
+            (
+                measured.sent,
+                measured.unmatched,
+                measured.unknown,
+                measured.one_way.len()
+            ),
+            (1, 1, 1, 0)
+        );
     }
 
     #[test]

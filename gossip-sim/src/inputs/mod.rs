@@ -26,7 +26,10 @@ pub fn recordings(path: &Path) -> io::Result<Vec<PathBuf>> {
     files.sort_unstable();
 
     if files.is_empty() {
-        let text = format!("{} has no recordings (*.rec): run with --record-inputs", folder.display());
+        let text = format!(
+            "{} has no recordings (*.rec): run with --record-inputs",
+            folder.display()
+        );
         return Err(io::Error::new(io::ErrorKind::NotFound, text));
     }
     Ok(files)

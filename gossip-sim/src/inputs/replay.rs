@@ -140,10 +140,19 @@ fn replay(
     let mut first = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();
-    let mut played = Played { to: birth.at, inputs: 0, datagrams: 0, sent: 0, events: 0, end: End::Regular };
+    let mut played = Played {
+        to: birth.at,
+        inputs: 0,
+        datagrams: 0,
+        sent: 0,
+        events: 0,
+        end: End::Regular,
+    };
 
     let end = loop {
-        let Some(frame) = recording.next_frame()? else { break End::CutOff { rest: recording.rest() } };
+        let Some(frame) = recording.next_frame()? else {
+            break End::CutOff { rest: recording.rest() };
+        };
         match frame {
             Frame::Request(at, request) => {
                 played.to = at;
@@ -189,5 +198,11 @@ fn replay(
         }
     };
 
-    Ok((Played { end: if first.is_some() { End::Different } else { end }, ..played }, first))
+    Ok((
+        Played {
+            end: if first.is_some() { End::Different } else { end },
+            ..played
+        },
+        first,
+    ))
 }

@@ -39,7 +39,10 @@ impl<O: Write> Watch for Trace<'_, O> {
         let cluster = node.config().cluster;
         self.line(at, || match input {
             Input::Datagram { from, bytes } => {
-                format!("> #{number} from {from}: {}", describe(bytes, cluster, (*from, node.local()), keys))
+                format!(
+                    "> #{number} from {from}: {}",
+                    describe(bytes, cluster, (*from, node.local()), keys)
+                )
             }
             other => format!("> #{number} {other:?}"),
         });
@@ -56,7 +59,9 @@ impl<O: Write> Watch for Trace<'_, O> {
     fn on_transmit(&mut self, node: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
         let keys = self.keys;
         let cluster = node.config().cluster;
-        self.line(at, || format!("< to {to}: {}", describe(bytes, cluster, (node.local(), to), keys)));
+        self.line(at, || {
+            format!("< to {to}: {}", describe(bytes, cluster, (node.local(), to), keys))
+        });
     }
 
     fn on_event(&mut self, at: Instant, event: &Event<SocketAddr>) {

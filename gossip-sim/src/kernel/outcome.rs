@@ -26,9 +26,12 @@ impl Reached {
     /// decrease.
     pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
         let share = |percent: u128| u128::from(informed) * 100 >= u128::from(nodes) * percent;
-        for (slot, percent) in
-            [(&mut self.half, 50), (&mut self.ninety, 90), (&mut self.ninety_nine, 99), (&mut self.all, 100)]
-        {
+        for (slot, percent) in [
+            (&mut self.half, 50),
+            (&mut self.ninety, 90),
+            (&mut self.ninety_nine, 99),
+            (&mut self.all, 100),
+        ] {
             if slot.is_none() && share(percent) {
                 *slot = Some(time);
             }
@@ -98,7 +101,15 @@ mod tests {
         for (round, informed) in [1, 49, 50, 89, 99, 99, 100].into_iter().enumerate() {
             reached.note(round as f64, informed, 100);
         }
-        assert_eq!(reached, Reached { half: Some(2.0), ninety: Some(4.0), ninety_nine: Some(4.0), all: Some(6.0) });
+        assert_eq!(
+            reached,
+            Reached {
+                half: Some(2.0),
+                ninety: Some(4.0),
+                ninety_nine: Some(4.0),
+                all: Some(6.0)
+            }
+        );
     }
 
     #[test]

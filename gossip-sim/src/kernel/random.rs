@@ -183,7 +183,10 @@ mod tests {
 
             let mean = trials as f64 * probability;
             let sd = (trials as f64 * probability * (1.0 - probability)).sqrt();
-            assert!((successes as f64 - mean).abs() < 4.0 * sd, "{successes} successes, not {mean} ± {sd}");
+            assert!(
+                (successes as f64 - mean).abs() < 4.0 * sd,
+                "{successes} successes, not {mean} ± {sd}"
+            );
         }
     }
 
@@ -197,7 +200,14 @@ mod tests {
     #[test]
     fn families_of_streams_differ_by_every_part_of_their_name() {
         let key = Key::of_run(1, 1);
-        let names = [key, Key::of_run(1, 2), Key::of_run(2, 1), key.child(0), key.child(1), key.child(0).child(0)];
+        let names = [
+            key,
+            Key::of_run(1, 2),
+            Key::of_run(2, 1),
+            key.child(0),
+            key.child(1),
+            key.child(0).child(0),
+        ];
         for (i, a) in names.iter().enumerate() {
             assert!(names[i + 1..].iter().all(|b| (a.0 ^ b.0).count_ones() > 10));
         }

@@ -42,7 +42,12 @@ impl Skewed {
         let strategy = Strategy::PushPull { fanout: 1 };
         Spec { strategy, nodes, loss, seed }.check()?;
         if nodes > NODES_MAX {
-            return Err(KernelError::TooMany { nodes, max: NODES_MAX, method: "the chain of ranks", strategy });
+            return Err(KernelError::TooMany {
+                nodes,
+                max: NODES_MAX,
+                method: "the chain of ranks",
+                strategy,
+            });
         }
         Ok(Self { nodes, loss, seed })
     }
@@ -69,7 +74,11 @@ impl Skewed {
         outcome.traffic.out_max = 1;
 
         for round in 0..=ROUNDS_MAX {
-            outcome.note(round.into(), knows.iter().filter(|&&knows| knows).count() as u64, self.nodes);
+            outcome.note(
+                round.into(),
+                knows.iter().filter(|&&knows| knows).count() as u64,
+                self.nodes,
+            );
             if outcome.reached.all.is_some() {
                 break;
             }

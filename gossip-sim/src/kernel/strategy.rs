@@ -155,12 +155,20 @@ impl HeavyTail {
                 return parameter("budget", budget, "from 1 to 1000000 calls per node and round");
             }
             Some(_) if self.beta <= 2.0 && self.cap == Cap::None => {
-                return parameter("beta", self.beta, "above 2, or with a cap: else there is no mean to rescale");
+                return parameter(
+                    "beta",
+                    self.beta,
+                    "above 2, or with a cap: else there is no mean to rescale",
+                );
             }
             _ => {}
         }
 
-        if self.cap == Cap::At(0) { parameter("cap", 0.0, "at least one call a round") } else { Ok(()) }
+        if self.cap == Cap::At(0) {
+            parameter("cap", 0.0, "at least one call a round")
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns r = 2^−(β−1), the factor by which a fan-out's probability shrinks when the fan-out doubles.
@@ -204,7 +212,11 @@ impl HeavyTail {
     #[must_use]
     pub fn scale(&self, nodes: u64) -> f64 {
         let Some(budget) = self.budget else { return 1.0 };
-        let mean: f64 = self.classes(nodes).iter().map(|&(probability, fanout)| probability * fanout as f64).sum();
+        let mean: f64 = self
+            .classes(nodes)
+            .iter()
+            .map(|&(probability, fanout)| probability * fanout as f64)
+            .sum();
         budget / mean
     }
 }
@@ -285,7 +297,15 @@ mod tests {
     /// growth of the rounds is compared with the literature.
     #[test]
     fn the_growing_fanout_is_that_of_the_formula() {
-        for (nodes, fanout) in [(2, 1), (64, 2), (256, 3), (512, 4), (1024, 4), (10_000, 6), (1_000_000, 12)] {
+        for (nodes, fanout) in [
+            (2, 1),
+            (64, 2),
+            (256, 3),
+            (512, 4),
+            (1024, 4),
+            (10_000, 6),
+            (1_000_000, 12),
+        ] {
             assert_eq!(grown_fanout(nodes), fanout, "{nodes} nodes");
         }
         assert_eq!(grown_fanout(1_000_000_000_000_000_000), 561);
@@ -314,7 +334,10 @@ mod tests {
             assert!(classes.windows(2).all(|pair| pair[0].1 < pair[1].1));
         }
 
-        assert_eq!(HeavyTail { beta: 2.5, cap: Cap::Natural, budget: None }.cap(1_000_000), 9_999);
+        assert_eq!(
+            HeavyTail { beta: 2.5, cap: Cap::Natural, budget: None }.cap(1_000_000),
+            9_999
+        );
         assert_eq!(HeavyTail::new(2.5).classes(10).len(), 62);
     }
 
@@ -327,7 +350,12 @@ mod tests {
 
     #[test]
     fn nonsense_is_refused_in_words() {
-        let spec = Spec { strategy: Strategy::Push { fanout: 1 }, nodes: 10, loss: 0.0, seed: 1 };
+        let spec = Spec {
+            strategy: Strategy::Push { fanout: 1 },
+            nodes: 10,
+            loss: 0.0,
+            seed: 1,
+        };
         let refused = |spec: Spec| spec.check().expect_err("nonsense").to_string();
 
         assert!(refused(Spec { loss: 1.0, ..spec }).contains("loss = 1 is not"));

@@ -47,7 +47,9 @@ impl Set {
     }
 
     fn has(&self, id: NodeId) -> bool {
-        self.0.get(id as usize / 64).is_some_and(|word| word >> (id % 64) & 1 == 1)
+        self.0
+            .get(id as usize / 64)
+            .is_some_and(|word| word >> (id % 64) & 1 == 1)
     }
 }
 

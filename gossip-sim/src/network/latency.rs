@@ -77,7 +77,9 @@ impl Regions {
     /// Returns the region of a host.
     #[must_use]
     pub fn of(&self, id: NodeId) -> usize {
-        self.of.get(id as usize).map_or(id as usize % self.count, |&region| region.into())
+        self.of
+            .get(id as usize)
+            .map_or(id as usize % self.count, |&region| region.into())
     }
 }
 
@@ -88,9 +90,16 @@ impl Latency {
     /// Panics if `times` is empty or `quantiles` is less than two.
     #[must_use]
     pub fn measured(mut times: Vec<Duration>, quantiles: usize) -> Self {
-        assert!(!times.is_empty() && quantiles >= 2, "a distribution needs times and two quantiles");
+        assert!(
+            !times.is_empty() && quantiles >= 2,
+            "a distribution needs times and two quantiles"
+        );
         times.sort_unstable();
-        Self::Table((0..quantiles).map(|k| times[k * (times.len() - 1) / (quantiles - 1)]).collect())
+        Self::Table(
+            (0..quantiles)
+                .map(|k| times[k * (times.len() - 1) / (quantiles - 1)])
+                .collect(),
+        )
     }
 
     /// Draws the time for one datagram. `u` is a random number from 0 to 1.
@@ -103,7 +112,9 @@ impl Latency {
                 *floor + Duration::from_nanos((median.as_nanos() as f64 * factor) as u64)
             }
             Self::Table(quantiles) => {
-                let Some(last) = quantiles.len().checked_sub(1) else { return Duration::ZERO };
+                let Some(last) = quantiles.len().checked_sub(1) else {
+                    return Duration::ZERO;
+                };
                 let place = u * last as f64;
                 let low = quantiles[place as usize];
                 let high = quantiles[(place as usize + 1).min(last)];
@@ -135,7 +146,11 @@ fn normal_quantile(p: f64) -> f64 {
 
     let tail = if q < 0.0 { p } else { 1.0 - p };
     let r = libm::sqrt(-libm::log(tail.max(f64::EPSILON / 4.0)));
-    let value = if r <= 5.0 { ratio(r - 1.6, &MIDDLE) } else { ratio(r - 5.0, &FAR) };
+    let value = if r <= 5.0 {
+        ratio(r - 1.6, &MIDDLE)
+    } else {
+        ratio(r - 5.0, &FAR)
+    };
     if q < 0.0 { -value } else { value }
 }
 
@@ -248,7 +263,11 @@ mod tests {
             assert!((normal_quantile(1.0 - p) + z).abs() < 1e-13, "{p}");
         }
 
-        assert!((normal_quantile(1e-13) + 7.348_796_102_800).abs() < 1e-9, "{}", normal_quantile(1e-13));
+        assert!(
+            (normal_quantile(1e-13) + 7.348_796_102_800).abs() < 1e-9,
+            "{}",
+            normal_quantile(1e-13)
+        );
         assert!(normal_quantile(0.0).is_finite());
     }
 
@@ -266,10 +285,18 @@ mod tests {
     fn a_lognormal_distribution_has_its_floor_median_and_spread() {
         let all = draws(&Latency::Lognormal { floor: MS(5), median: MS(20), sigma: 0.5 });
         assert!(all[0] > MS(5));
-        assert!(all[20_000].abs_diff(MS(25)) < Duration::from_micros(300), "{:?}", all[20_000]);
+        assert!(
+            all[20_000].abs_diff(MS(25)) < Duration::from_micros(300),
+            "{:?}",
+            all[20_000]
+        );
         // The 99th percentile lies exp(0.5·2.3263) = 3.2 medians above the floor. Its standard error is 0.6 ms, so the
         // tolerance of 1.9 ms is about three standard errors.
-        assert!(all[39_600].abs_diff(MS(5 + 64)) < Duration::from_micros(1_900), "{:?}", all[39_600]);
+        assert!(
+            all[39_600].abs_diff(MS(5 + 64)) < Duration::from_micros(1_900),
+            "{:?}",
+            all[39_600]
+        );
     }
 
     #[test]
@@ -277,12 +304,21 @@ mod tests {
         let all = draws(&Latency::Table([MS(1), MS(2), MS(10)].into()));
         assert!(all[0] >= MS(1) && all[39_999] <= MS(10));
         for (place, expected) in [(10_000, MS(1) + MS(1) / 2), (20_000, MS(2)), (30_000, MS(6))] {
-            assert!(all[place].abs_diff(expected) < Duration::from_micros(90), "{:?}", all[place]);
+            assert!(
+                all[place].abs_diff(expected) < Duration::from_micros(90),
+                "{:?}",
+                all[place]
+            );
         }
 
         let again = Latency::measured(all, 3);
-        let Latency::Table(quantiles) = &again else { panic!("{again:?}") };
-        assert!(quantiles[1].abs_diff(MS(2)) < Duration::from_micros(90), "{quantiles:?}");
+        let Latency::Table(quantiles) = &again else {
+            panic!("{again:?}")
+        };
+        assert!(
+            quantiles[1].abs_diff(MS(2)) < Duration::from_micros(90),
+            "{quantiles:?}"
+        );
     }
 
     #[test]
@@ -290,13 +326,19 @@ mod tests {
         let near = || Latency::Constant(MS(1));
         let regions = Regions::new(
             vec![1, 0],
-            vec![vec![near(), Latency::Constant(MS(40))], vec![Latency::Constant(MS(60)), near()]],
+            vec![
+                vec![near(), Latency::Constant(MS(40))],
+                vec![Latency::Constant(MS(60)), near()],
+            ],
         )
         .unwrap();
         let latency = Latency::Regions(Arc::new(regions));
         let time = |from, to| latency.draw(from, to, 0.0);
 
-        assert_eq!([time(0, 1), time(1, 0), time(0, 3), time(1, 2)], [MS(60), MS(40), MS(1), MS(1)]);
+        assert_eq!(
+            [time(0, 1), time(1, 0), time(0, 3), time(1, 2)],
+            [MS(60), MS(40), MS(1), MS(1)]
+        );
 
         assert!(Regions::new(vec![2], vec![vec![near(), near()], vec![near(), near()]]).is_err());
         assert!(Regions::new(vec![], vec![vec![near(), near()]]).is_err());

@@ -206,7 +206,9 @@ impl Network {
 
     /// Draws the delay of a datagram. `copy` is 0 for the original and 1 for its duplicate.
     fn delay(&self, seeds: &Seeds, occasion: Occasion, copy: usize) -> Duration {
-        let latency = self.latency.draw(occasion.from, occasion.to, unit(occasion.word(seeds.latency[copy])));
+        let latency = self
+            .latency
+            .draw(occasion.from, occasion.to, unit(occasion.word(seeds.latency[copy])));
         if self.reorder.is_zero() {
             return latency;
         }
@@ -294,7 +296,10 @@ mod tests {
     fn only_too_long_datagrams_are_dropped() {
         let network = Network { mtu: 100, ..Network::default() };
         let seeds = Seeds::new(3);
-        assert_eq!(network.judge(&seeds, occasion(1, 2, 3, 0), 101), Fate::Dropped(Cause::TooLong));
+        assert_eq!(
+            network.judge(&seeds, occasion(1, 2, 3, 0), 101),
+            Fate::Dropped(Cause::TooLong)
+        );
         let delay = Duration::from_millis(1);
         assert_eq!(network.judge(&seeds, occasion(1, 2, 3, 0), 100), Fate::Sent { delay });
     }
@@ -317,16 +322,25 @@ mod tests {
         let count = flipped.iter().filter(|(_, bits)| *bits > 0).count();
         // Four standard deviations are 183. The tolerance is a little wider, because two flips of the same bit cancel
         // out in about one of 2,000 corrupted datagrams.
-        assert!(count.abs_diff(3_000) < 200 && flipped.iter().all(|&(len, bits)| len == 64 && bits <= 4), "{count}");
+        assert!(
+            count.abs_diff(3_000) < 200 && flipped.iter().all(|&(len, bits)| len == 64 && bits <= 4),
+            "{count}"
+        );
 
         let cut = damaged(&Network { truncate: 0.3, ..Network::default() });
         let count = cut.iter().filter(|(len, _)| *len < 64).count();
-        assert!(count.abs_diff(3_000) < 200 && cut.iter().all(|&(_, bits)| bits == 0), "{count}");
+        assert!(
+            count.abs_diff(3_000) < 200 && cut.iter().all(|&(_, bits)| bits == 0),
+            "{count}"
+        );
     }
 
     #[test]
     fn reordered_datagrams_overtake_each_other() {
-        let network = Network { reorder: Duration::from_millis(10), ..Network::default() };
+        let network = Network {
+            reorder: Duration::from_millis(10),
+            ..Network::default()
+        };
         let seeds = Seeds::new(3);
         let delays: Vec<Duration> = (0..1_000)
             .map(|n| match network.judge(&seeds, occasion(1, 2, n * 1_000_000, 0), 100) {
@@ -337,7 +351,10 @@ mod tests {
 
         assert!(delays.iter().all(|delay| (1..=11).contains(&delay.as_millis())));
 
-        let overtaken = delays.windows(2).filter(|pair| pair[1] + Duration::from_millis(1) < pair[0]).count();
+        let overtaken = delays
+            .windows(2)
+            .filter(|pair| pair[1] + Duration::from_millis(1) < pair[0])
+            .count();
         // Of two uniform delays of up to 10 ms, the first exceeds the second by more than 1 ms with probability
         // 0.9²/2 = 0.405.
         assert!(overtaken.abs_diff(405) < 80, "{overtaken}");

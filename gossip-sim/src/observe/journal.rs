@@ -91,7 +91,12 @@ pub struct Journal<A> {
 
 impl<A> Default for Journal<A> {
     fn default() -> Self {
-        Self { hosts: Vec::new(), nothing: HostJournal::default(), capture: None, lost: [0; Cause::COUNT] }
+        Self {
+            hosts: Vec::new(),
+            nothing: HostJournal::default(),
+            capture: None,
+            lost: [0; Cause::COUNT],
+        }
     }
 }
 
@@ -119,7 +124,11 @@ impl<A: Addresses> Journal<A> {
     /// Returns how often the application of a host received an event.
     #[must_use]
     pub fn times_delivered(&self, id: EventId<A>, to: NodeId) -> usize {
-        self.of(to).delivered.iter().filter(|delivery| delivery.id == id).count()
+        self.of(to)
+            .delivered
+            .iter()
+            .filter(|delivery| delivery.id == id)
+            .count()
     }
 
     /// Returns all deaths that nodes reported, as (reporting node, dead member).
@@ -144,7 +153,13 @@ impl<A: Addresses> Observer<A> for Journal<A> {
 
         match event {
             Event::UserEvent { id, hops, from, via, .. } => {
-                host.delivered.push(Delivery { at: now, id: *id, hops: *hops, from: *from, via: *via });
+                host.delivered.push(Delivery {
+                    at: now,
+                    id: *id,
+                    hops: *hops,
+                    from: *from,
+                    via: *via,
+                });
             }
             Event::MemberChanged { addr, state, .. } => host.changes.push((now, *addr, *state)),
             Event::Query { id, .. } => host.asked.push(*id),

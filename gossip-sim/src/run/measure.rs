@@ -68,12 +68,17 @@ pub fn measure<R: Send>(
 ) -> Result<Vec<(Run, R)>, MeasureError> {
     let prelude = Prelude::Idle(plan.extensions.idle.get());
     let work = |run: &Run, gauge: &Gauge| {
-        Conductor::new(plan, run, prelude, Recorder::measuring(), gauge)?.measure().map(&reduce)
+        Conductor::new(plan, run, prelude, Recorder::measuring(), gauge)?
+            .measure()
+            .map(&reduce)
     };
 
     let mut results = Vec::new();
     pool::conduct_all(&plan.runs(), threads, show, work, |run, outcome| {
-        results.push((run.clone(), outcome.map_err(|error| MeasureError { run: pool::name(run), error })?));
+        results.push((
+            run.clone(),
+            outcome.map_err(|error| MeasureError { run: pool::name(run), error })?,
+        ));
         Ok(None)
     })?;
 
@@ -107,11 +112,17 @@ impl Reading {
             let before = earlier.nodes.iter().map(count).chain(std::iter::repeat(0));
             // The subtraction saturates because a run that writes records resets a node's counters at its restart. Such
             // a run does not use these rates.
-            self.nodes.iter().map(count).zip(before).map(|(now, before)| now.saturating_sub(before))
+            self.nodes
+                .iter()
+                .map(count)
+                .zip(before)
+                .map(|(now, before)| now.saturating_sub(before))
         };
 
         let mean = |count| each(count).sum::<u64>() as f64 / earlier.nodes.len() as f64 / seconds;
-        let busiest = each(|wire| wire.datagrams_sent + wire.datagrams_received).max().unwrap_or(0);
+        let busiest = each(|wire| wire.datagrams_sent + wire.datagrams_received)
+            .max()
+            .unwrap_or(0);
         Rates {
             datagrams: mean(|wire| wire.datagrams_sent),
             bytes: mean(|wire| wire.bytes_sent),

@@ -66,13 +66,21 @@ pub struct MemoryError {
 #[must_use]
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let events = &plan.plan.events;
-    let joins = |action| if let Action::Churn(it) = action { it.joins * it.duration.get().as_secs_f64() } else { 0.0 };
+    let joins = |action| {
+        if let Action::Churn(it) = action {
+            it.joins * it.duration.get().as_secs_f64()
+        } else {
+            0.0
+        }
+    };
     let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
 
     // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
     let kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
-        (config.event_lifetime.as_secs_f64() / gap).ceil().min(config.events_max as f64)
+        (config.event_lifetime.as_secs_f64() / gap)
+            .ceil()
+            .min(config.events_max as f64)
     });
     let events = kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
 
@@ -168,7 +176,11 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
     for (before, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
         together = together.saturating_add(needed);
         let left = |room: &Room| room.bytes.saturating_sub(room.per_thread * (before as u64 + 1));
-        let Some(room) = rooms.iter().min_by_key(|room| left(room)).filter(|room| left(room) < together) else {
+        let Some(room) = rooms
+            .iter()
+            .min_by_key(|room| left(room))
+            .filter(|room| left(room) < together)
+        else {
             continue;
         };
 
@@ -211,9 +223,13 @@ mod tests {
         let runs = plan.runs();
         let one = estimate(&plan, &plan.runs()[0]);
         let fit = |bytes, per_thread| {
-            let rooms =
-                [Room { name: "much", bytes: u64::MAX, per_thread: 0 }, Room { name: "little", bytes, per_thread }];
-            fit_into(&plan, &runs, 8, &rooms).map(|fit| (fit.threads, fit.note.is_some())).map_err(|it| it.to_string())
+            let rooms = [
+                Room { name: "much", bytes: u64::MAX, per_thread: 0 },
+                Room { name: "little", bytes, per_thread },
+            ];
+            fit_into(&plan, &runs, 8, &rooms)
+                .map(|fit| (fit.threads, fit.note.is_some()))
+                .map_err(|it| it.to_string())
         };
 
         assert_eq!(fit(4 * one, 0), Ok((8, false)));

@@ -95,6 +95,10 @@ pub enum SimError {
 /// Returns a [`SimError`] if a run fails, the runs could last too long, or the result cannot be written.
 pub fn run(request: &Request<'_>) -> Result<Finished, SimError> {
     let plan = ExtendedPlan::from(request.plan.clone());
-    let sweep = Sweep { threads: request.threads, show: request.show, ..Sweep::new(&plan, request.build.clone()) };
+    let sweep = Sweep {
+        threads: request.threads,
+        show: request.show,
+        ..Sweep::new(&plan, request.build.clone())
+    };
     sweep.start(request.out, request.plan_text)
 }

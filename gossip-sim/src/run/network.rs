@@ -28,9 +28,11 @@ fn latency(words: &plan::Latency) -> Result<Latency, String> {
     Ok(match words {
         plan::Latency::Constant(time) => Latency::Constant(time.get()),
         plan::Latency::Uniform(uniform) => Latency::Uniform { min: uniform.min.get(), max: uniform.max.get() },
-        plan::Latency::Lognormal(plan::Lognormal { floor, median, sigma }) => {
-            Latency::Lognormal { floor: floor.get(), median: median.get(), sigma: *sigma }
-        }
+        plan::Latency::Lognormal(plan::Lognormal { floor, median, sigma }) => Latency::Lognormal {
+            floor: floor.get(),
+            median: median.get(),
+            sigma: *sigma,
+        },
         plan::Latency::Table(quantiles) => Latency::Table(quantiles.iter().map(|time| time.get()).collect()),
         plan::Latency::File(name) => return Err(format!("the file {name} with latencies was not read")),
         plan::Latency::Regions(plan::Regions { between }) => {

@@ -12,7 +12,11 @@ use crate::meter::{Meter, REFRESH};
 
 /// Names a run as in `N = 64 · loss · repetition 2`.
 pub(super) fn name(run: &Run) -> String {
-    let repetition = if run.repetition > 0 { format!(" · repetition {}", run.repetition + 1) } else { String::new() };
+    let repetition = if run.repetition > 0 {
+        format!(" · repetition {}", run.repetition + 1)
+    } else {
+        String::new()
+    };
     format!("N = {} · {}{repetition}", run.key.size, run.key.setting)
 }
 
@@ -80,7 +84,15 @@ pub(super) fn conduct_all<R: Send, E>(
 /// detail.
 fn draw(meter: &mut Meter, runs: &[(&Run, Gauge)], finished: usize) {
     let total: f64 = runs.iter().map(|(run, _)| f64::from(run.key.size)).sum();
-    let done: f64 = runs.iter().map(|(run, gauge)| f64::from(run.key.size) * gauge.done()).sum();
-    let going = runs.iter().find_map(|(run, gauge)| Some(format!("; {}: {}", name(run), gauge.describe()?)));
-    meter.update(done / total, &format!("{finished} of {} runs{}", runs.len(), going.unwrap_or_default()));
+    let done: f64 = runs
+        .iter()
+        .map(|(run, gauge)| f64::from(run.key.size) * gauge.done())
+        .sum();
+    let going = runs
+        .iter()
+        .find_map(|(run, gauge)| Some(format!("; {}: {}", name(run), gauge.describe()?)));
+    meter.update(
+        done / total,
+        &format!("{finished} of {} runs{}", runs.len(), going.unwrap_or_default()),
+    );
 }

@@ -143,7 +143,11 @@ impl Recorder {
 
         let node = node.map_or_else(|| MASTER.to_owned(), node_name);
         let at_ns = self.base_ns + now.as_nanos() as u64;
-        let line = Line { run: self.run, node, record: Record { number, at_ns, what } };
+        let line = Line {
+            run: self.run,
+            node,
+            record: Record { number, at_ns, what },
+        };
 
         if let Err(error) = write_line(out, &line) {
             self.failed.get_or_insert(error);
@@ -174,13 +178,21 @@ impl Recorder {
     pub(super) fn born(&mut self, now: Duration, id: NodeId) {
         let addr = SocketAddr::of(id);
         // The traffic in records counts from the node's latest start, whereas measurements continue across restarts.
-        let wire = if self.out.is_none() { self.seen(id).wire } else { Wire::default() };
+        let wire = if self.out.is_none() {
+            self.seen(id).wire
+        } else {
+            Wire::default()
+        };
         *self.seen(id) = Seen { wire, ..Seen::default() };
         self.dead.retain(|(member, observer)| *member != id && *observer != id);
 
         self.tell(now, RecordBody::NodeAdded { name: node_name(id), addr });
         let version = self.node_version.clone();
-        self.node(now, id, RecordBody::NodeStarted { addr, version, receive_buffer_bytes: 0 });
+        self.node(
+            now,
+            id,
+            RecordBody::NodeStarted { addr, version, receive_buffer_bytes: 0 },
+        );
     }
 
     /// Notes that a restarted node has lost all events.
@@ -202,7 +214,10 @@ impl Recorder {
 
     /// Returns the traffic of all nodes so far.
     pub(super) fn reading(&self, at: Duration) -> Reading {
-        Reading { at, nodes: self.nodes.iter().map(|seen| seen.wire).collect() }
+        Reading {
+            at,
+            nodes: self.nodes.iter().map(|seen| seen.wire).collect(),
+        }
     }
 
     /// Records the cumulative traffic of a node.
@@ -229,8 +244,15 @@ impl Recorder {
         counters: impl Iterator<Item = (&'static str, u64)>,
     ) {
         self.traffic(now, id);
-        self.node(now, id, RecordBody::Faults(faults.map(FaultCounts::from).unwrap_or_default()));
-        let counts = counters.filter(|(_, count)| *count > 0).map(|(name, count)| (name.to_owned(), count)).collect();
+        self.node(
+            now,
+            id,
+            RecordBody::Faults(faults.map(FaultCounts::from).unwrap_or_default()),
+        );
+        let counts = counters
+            .filter(|(_, count)| *count > 0)
+            .map(|(name, count)| (name.to_owned(), count))
+            .collect();
         self.node(now, id, RecordBody::Counters { counts });
     }
 
@@ -245,12 +267,25 @@ impl Recorder {
     ) {
         let key = EventKey::new(id.origin, id.sequence);
         self.by_id.insert(id, self.events.len());
-        let times = if self.out.is_none() { vec![now; self.nodes.len()] } else { Vec::new() };
-        let mut known = Known { key: key.clone(), informed: Vec::new(), times, origin };
+        let times = if self.out.is_none() {
+            vec![now; self.nodes.len()]
+        } else {
+            Vec::new()
+        };
+        let mut known = Known {
+            key: key.clone(),
+            informed: Vec::new(),
+            times,
+            origin,
+        };
         known.set(origin, true);
         self.events.push((index, known));
 
-        self.node(now, origin, RecordBody::EventStarted { event: key, index, payload_bytes });
+        self.node(
+            now,
+            origin,
+            RecordBody::EventStarted { event: key, index, payload_bytes },
+        );
     }
 
     /// Returns the identity of an event by its place in the order of starts.
@@ -292,7 +327,12 @@ impl Recorder {
             after if known.get(id) && after <= limit => after.as_secs_f64() * 1e3,
             _ => f64::INFINITY,
         };
-        let mut all: Vec<f64> = awaited.iter().filter(|&&id| id != known.origin).map(after).chain([0.0]).collect();
+        let mut all: Vec<f64> = awaited
+            .iter()
+            .filter(|&&id| id != known.origin)
+            .map(after)
+            .chain([0.0])
+            .collect();
         all.sort_unstable_by(f64::total_cmp);
         Some(all)
     }
@@ -306,7 +346,9 @@ impl Recorder {
 impl Known {
     /// Returns true if node `id` has the event.
     fn get(&self, id: NodeId) -> bool {
-        self.informed.get(id as usize / 64).is_some_and(|word| word >> (id % 64) & 1 == 1)
+        self.informed
+            .get(id as usize / 64)
+            .is_some_and(|word| word >> (id % 64) & 1 == 1)
     }
 
     /// Sets whether node `id` has the event.
@@ -316,7 +358,11 @@ impl Known {
         if index >= self.informed.len() {
             self.informed.resize(index + 1, 0);
         }
-        if on { self.informed[index] |= bit } else { self.informed[index] &= !bit }
+        if on {
+            self.informed[index] |= bit
+        } else {
+            self.informed[index] &= !bit
+        }
     }
 }
 
@@ -418,5 +464,8 @@ impl Recorder {
 
 /// Returns true if a node's own fault models dropped the datagram, rather than the network.
 fn is_own(cause: Cause) -> bool {
-    matches!(cause, Cause::Asleep | Cause::Partitioned | Cause::DropNext | Cause::Loss)
+    matches!(
+        cause,
+        Cause::Asleep | Cause::Partitioned | Cause::DropNext | Cause::Loss
+    )
 }

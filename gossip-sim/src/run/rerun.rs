@@ -40,7 +40,11 @@ pub enum RerunError {
 
 /// Returns the path of the log if `result` is a result folder, and otherwise `result` itself.
 pub(super) fn log_of(result: &Path) -> PathBuf {
-    if result.is_dir() { result.join(RECORDS) } else { result.to_path_buf() }
+    if result.is_dir() {
+        result.join(RECORDS)
+    } else {
+        result.to_path_buf()
+    }
 }
 
 /// The outcome of repeating an experiment.
@@ -78,10 +82,17 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
     }
-    let Some(stated) = manifest.trace_hash.clone() else { return Err(RerunError::Unfinished(manifest.name)) };
+    let Some(stated) = manifest.trace_hash.clone() else {
+        return Err(RerunError::Unfinished(manifest.name));
+    };
     let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
-        return Err(ReadError::Line { file: path.display().to_string(), line: 1, message: setting.message() }.into());
+        return Err(ReadError::Line {
+            file: path.display().to_string(),
+            line: 1,
+            message: setting.message(),
+        }
+        .into());
     }
 
     let mut warnings = warnings(&manifest, &build);
@@ -89,18 +100,35 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     let text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
     let (expected, _) = event_log::trace::hash_of(&path).map_err(io)?;
     if expected != stated {
-        warnings.push(format!("its records were altered: their hash is {expected}, and the manifest states {stated}"));
+        warnings.push(format!(
+            "its records were altered: their hash is {expected}, and the manifest states {stated}"
+        ));
     }
 
     // The new records must have the schema and the node version of the old ones to get the same hash.
-    let schema = event_log::Version { minor: manifest.schema.minor.min(event_log::SCHEMA.minor), ..manifest.schema };
+    let schema = event_log::Version {
+        minor: manifest.schema.minor.min(event_log::SCHEMA.minor),
+        ..manifest.schema
+    };
     let recorded_version = first_node_version(&path).map_err(io)?;
     let node_version = recorded_version.as_deref().unwrap_or(&manifest.version);
 
-    let finished = Sweep { threads, show, part, schema, node_version, ..Sweep::new(&plan, build) }.start(out, &text)?;
+    let finished = Sweep {
+        threads,
+        show,
+        part,
+        schema,
+        node_version,
+        ..Sweep::new(&plan, build)
+    }
+    .start(out, &text)?;
 
     let same = finished.manifest.trace_hash.as_deref() == Some(expected.as_str());
-    let difference = if same { None } else { first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)? };
+    let difference = if same {
+        None
+    } else {
+        first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)?
+    };
     Ok(Rerun { warnings, finished, expected, difference })
 }
 
@@ -120,10 +148,17 @@ fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
 fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
     let mut warnings = Vec::new();
     if manifest.version != env!("CARGO_PKG_VERSION") {
-        warnings.push(format!("it was made by version {}, this is {}", manifest.version, env!("CARGO_PKG_VERSION")));
+        warnings.push(format!(
+            "it was made by version {}, this is {}",
+            manifest.version,
+            env!("CARGO_PKG_VERSION")
+        ));
     }
     if manifest.commit != build.commit {
-        warnings.push(format!("it was made by commit {}, this is {}", manifest.commit, build.commit));
+        warnings.push(format!(
+            "it was made by commit {}, this is {}",
+            manifest.commit, build.commit
+        ));
     }
     if manifest.dirty || build.dirty {
         warnings.push("one of the two builds had local changes: a commit does not say what was in them".to_owned());

@@ -82,8 +82,13 @@ impl Store {
 
         let mut saved = BTreeMap::new();
         let mut earlier_ns = 0;
-        for line in text.split_inclusive(|&byte| byte == b'\n').filter(|line| line.ends_with(b"\n")) {
-            let Ok(run) = serde_json::from_slice::<Saved>(line) else { break };
+        for line in text
+            .split_inclusive(|&byte| byte == b'\n')
+            .filter(|line| line.ends_with(b"\n"))
+        {
+            let Ok(run) = serde_json::from_slice::<Saved>(line) else {
+                break;
+            };
             if run.start != end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
                 break;
             }
@@ -93,7 +98,13 @@ impl Store {
 
         journal.set_len(confirmed)?;
         log.set_len(end)?;
-        Ok(Self { folder: folder.to_owned(), log, journal, saved, earlier_ns })
+        Ok(Self {
+            folder: folder.to_owned(),
+            log,
+            journal,
+            saved,
+            earlier_ns,
+        })
     }
 
     /// Returns true if the run with this index has been saved.
@@ -109,8 +120,17 @@ impl Store {
 
         let virtual_ns = done.virtual_time.as_nanos() as u64;
         let wall_ns = self.earlier_ns + wall_ns;
-        let saved = Saved { run, start, len, crc32, virtual_ns, steps: done.steps, wall_ns };
-        self.journal.write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
+        let saved = Saved {
+            run,
+            start,
+            len,
+            crc32,
+            virtual_ns,
+            steps: done.steps,
+            wall_ns,
+        };
+        self.journal
+            .write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
         self.saved.insert(run, saved);
         Ok(())
     }
@@ -158,11 +178,15 @@ fn remove(path: &Path) -> io::Result<()> {
 
 /// Opens or creates the journal, and locks it. Fails if another process holds the lock.
 fn lock(folder: &Path) -> io::Result<File> {
-    let journal = File::options().read(true).append(true).create(true).open(folder.join(JOURNAL))?;
+    let journal = File::options()
+        .read(true)
+        .append(true)
+        .create(true)
+        .open(folder.join(JOURNAL))?;
     match journal.try_lock() {
-        Err(TryLockError::WouldBlock) => {
-            Err(io::Error::other("another process works on this result: wait for it, or end it"))
-        }
+        Err(TryLockError::WouldBlock) => Err(io::Error::other(
+            "another process works on this result: wait for it, or end it",
+        )),
         // Other errors are ignored, because some shared file systems do not support locks.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(journal),
     }

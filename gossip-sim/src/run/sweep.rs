@@ -132,7 +132,11 @@ impl<'a> Sweep<'a> {
 
         // Only a finished result has a hash.
         if let Some(hash) = &manifest.manifest.trace_hash {
-            if event_log::trace::hash_of(&folder.join(RECORDS)).map_err(unwritable(&folder))?.0 != *hash {
+            if event_log::trace::hash_of(&folder.join(RECORDS))
+                .map_err(unwritable(&folder))?
+                .0
+                != *hash
+            {
                 return Err(ResumeError::Damaged(folder));
             }
             store::tidy(&folder).map_err(unwritable(&folder))?;
@@ -145,7 +149,13 @@ impl<'a> Sweep<'a> {
     }
 
     fn manifest(&self, started: SystemTime) -> ExtendedManifest {
-        let mut manifest = describe(String::new(), &self.plan.plan, Backend::Sim, self.build.clone(), started);
+        let mut manifest = describe(
+            String::new(),
+            &self.plan.plan,
+            Backend::Sim,
+            self.build.clone(),
+            started,
+        );
         // The timestamps of records are virtual times, which begin at zero.
         (manifest.started_ns, manifest.schema) = (0, self.schema);
         ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part)
@@ -181,7 +191,11 @@ impl<'a> Sweep<'a> {
             let said = match outcome {
                 Ok(done) => {
                     store.save(run.index, &mut records, done, wall.elapsed().as_nanos() as u64)?;
-                    format!("{:.1} s of virtual time, {} steps", done.virtual_time.as_secs_f64(), done.steps)
+                    format!(
+                        "{:.1} s of virtual time, {} steps",
+                        done.virtual_time.as_secs_f64(),
+                        done.steps
+                    )
                 }
                 Err(RunError::Write(error)) => return Err(error),
                 Err(error) => {
@@ -202,7 +216,9 @@ impl<'a> Sweep<'a> {
             return Err(SimError::Run { key: run.key, error, folder });
         }
 
-        store.finish(&mut manifest, threads as u32, wall.elapsed().as_nanos() as u64).map_err(unwritable(&folder))?;
+        store
+            .finish(&mut manifest, threads as u32, wall.elapsed().as_nanos() as u64)
+            .map_err(unwritable(&folder))?;
         Ok(Finished { folder, manifest: manifest.manifest })
     }
 
@@ -218,11 +234,18 @@ impl<'a> Sweep<'a> {
         let records = tempfile::tempfile_in(folder)?;
         let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * stretch)
             .with_node_version(self.node_version);
-        Ok((records, Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run)))
+        Ok((
+            records,
+            Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run),
+        ))
     }
 
     fn prelude(&self) -> Prelude {
-        if self.schema.minor < PRELUDE_SINCE { Prelude::None } else { Prelude::Idle(self.plan.extensions.idle.get()) }
+        if self.schema.minor < PRELUDE_SINCE {
+            Prelude::None
+        } else {
+            Prelude::Idle(self.plan.extensions.idle.get())
+        }
     }
 
     /// Returns an upper bound on the duration of a run, in nanoseconds. The log reserves this much time for each run,
@@ -243,28 +266,41 @@ impl<'a> Sweep<'a> {
                 }
         };
         let faults = plan.settings.iter().flat_map(|setting| {
-            (0..).zip(&setting.faults).map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
+            (0..)
+                .zip(&setting.faults)
+                .map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
         });
         let faults = faults.map(fault).max().unwrap_or_default();
 
         // Each event may need a random pause of up to one gossip interval, the wait for an awake origin, and the wait
         // for the last node to receive it.
-        let configs = plan.settings.iter().filter_map(|setting| self.plan.protocol(&setting.name).config().ok());
+        let configs = plan
+            .settings
+            .iter()
+            .filter_map(|setting| self.plan.protocol(&setting.name).config().ok());
         let pause = configs.map(|config| config.gossip_interval).max().unwrap_or_default();
-        let events =
-            (pause + 2 * limit).max(plan.events.every.unwrap_or_default().get()).saturating_mul(plan.events.count);
+        let events = (pause + 2 * limit)
+            .max(plan.events.every.unwrap_or_default().get())
+            .saturating_mul(plan.events.count);
 
         // After the last fault, a run may wait for nodes to catch up, and then for crashes to be detected.
         let ends = faults + limit + limit.max(Duration::from_secs(60));
         let convergence = plan.cluster.convergence_limit.get();
-        let prelude = if let Prelude::Idle(idle) = self.prelude() { convergence + idle } else { Duration::ZERO };
+        let prelude = if let Prelude::Idle(idle) = self.prelude() {
+            convergence + idle
+        } else {
+            Duration::ZERO
+        };
         let forming = convergence + prelude + Duration::from_secs(20);
         let all = forming.saturating_add(events).saturating_add(ends) + Duration::from_secs(60);
 
         let seconds = all.as_secs() + 1;
         // `gossip-analysis` refuses larger timestamps.
         let most = (i64::MAX / 4) as u64 / 1_000_000_000;
-        match seconds.checked_mul(self.plan.runs().len() as u64).filter(|whole| *whole < most) {
+        match seconds
+            .checked_mul(self.plan.runs().len() as u64)
+            .filter(|whole| *whole < most)
+        {
             Some(_) => Ok(seconds * 1_000_000_000),
             None => Err(SimError::TooLong(all)),
         }

@@ -52,19 +52,43 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let runs = runs.len();
 
     let mut findings = vec![
-        Finding { good: true, text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema) },
-        Finding { good: !truncated, text: format!("the last line is {}", if truncated { "cut off" } else { "whole" }) },
-        compare("the plan's hash", &stored_plan_sha256(&path).map_err(io)?, Some(&manifest.plan_sha256)),
+        Finding {
+            good: true,
+            text: format!("schema {}, {records} records, {unknown} unknown", manifest.schema),
+        },
+        Finding {
+            good: !truncated,
+            text: format!("the last line is {}", if truncated { "cut off" } else { "whole" }),
+        },
+        compare(
+            "the plan's hash",
+            &stored_plan_sha256(&path).map_err(io)?,
+            Some(&manifest.plan_sha256),
+        ),
         compare("the plan's seed", &manifest.plan.seed, Some(&manifest.seed)),
-        Finding { good: complete == runs, text: format!("{complete} of {runs} runs are complete") },
+        Finding {
+            good: complete == runs,
+            text: format!("{complete} of {runs} runs are complete"),
+        },
     ];
     findings.push(compare_plan_file(&path.with_file_name(PLAN), &whole));
 
     if manifest.backend == Backend::Sim {
-        findings.push(compare("the records' hash", &hash_of(&path).map_err(io)?.0, manifest.trace_hash.as_ref()));
-        findings.push(compare("the record count", &records, manifest.simulation.as_ref().map(|it| &it.records)));
+        findings.push(compare(
+            "the records' hash",
+            &hash_of(&path).map_err(io)?.0,
+            manifest.trace_hash.as_ref(),
+        ));
+        findings.push(compare(
+            "the record count",
+            &records,
+            manifest.simulation.as_ref().map(|it| &it.records),
+        ));
     } else {
-        let text = format!("backend {} stores no hash, so edited records cannot be detected", manifest.backend);
+        let text = format!(
+            "backend {} stores no hash, so edited records cannot be detected",
+            manifest.backend
+        );
         findings.push(Finding { good: true, text });
     }
 
@@ -102,7 +126,10 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
         ExtendedPlan::unchecked(&text).map_err(|error| error.message().to_owned())?;
     let manifest = &whole.manifest;
     let (question, retired) = split_question(&manifest.plan);
-    let stated = Plan { question: question.to_owned(), ..manifest.plan.clone() };
+    let stated = Plan {
+        question: question.to_owned(),
+        ..manifest.plan.clone()
+    };
 
     // Command-line flags can override these values, so the manifest may differ from the file.
     extensions.place = whole.extensions.place;
@@ -111,7 +138,11 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
 
     // Where the plan names a file of latencies, the manifest has that file's contents. The file is not part of the
     // result, so the manifest's values are taken as they are.
-    let settings = plan.settings.iter_mut().zip(&stated.settings).map(|(own, it)| (&mut own.network, &it.network));
+    let settings = plan
+        .settings
+        .iter_mut()
+        .zip(&stated.settings)
+        .map(|(own, it)| (&mut own.network, &it.network));
     for pair in settings.chain([(&mut plan.network, &stated.network)]) {
         if let (Some(own), Some(stated)) = pair
             && names_a_file(&own.latency)
@@ -122,7 +153,10 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
 
     // Keys that this version has removed are not part of the parsed plans, so they are compared separately.
     let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
-    let own: BTreeSet<String> = compat::plan::retired(&text).into_iter().filter_map(|(_, it)| removed(it)).collect();
+    let own: BTreeSet<String> = compat::plan::retired(&text)
+        .into_iter()
+        .filter_map(|(_, it)| removed(it))
+        .collect();
     let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&whole.plan());
     Ok(plan == stated && same_extensions && own == retired.into_iter().filter_map(removed).collect())
 }
@@ -131,8 +165,15 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
 /// because a setting without an entry behaves like a setting with an empty one.
 fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     let of = |Setting { name, .. }: &Setting| {
-        let program = plan.program(name).map(|program| (program.to_vec(), plan.topology(name).to_string()));
-        let nodes = (plan.protocol(name).clone(), program, plan.traffic(name), plan.origin(name).map(str::to_owned));
+        let program = plan
+            .program(name)
+            .map(|program| (program.to_vec(), plan.topology(name).to_string()));
+        let nodes = (
+            plan.protocol(name).clone(),
+            program,
+            plan.traffic(name),
+            plan.origin(name).map(str::to_owned),
+        );
         (plan.describe_faults(name), plan.time_per_byte(name), nodes)
     };
     (

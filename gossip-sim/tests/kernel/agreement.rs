@@ -35,19 +35,25 @@ fn chain(spec: &Spec, run: u64) -> Outcome {
 /// Asserts that two samples of runs agree in the time until all nodes knew, the time until 99 % knew, and the traffic.
 /// `continuous` says that the times are not whole rounds, as with Poisson clocks.
 fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
-    for (what, time) in
-        [("all", (|o| o.reached.all) as fn(&Outcome) -> Option<f64>), ("99 %", |o| o.reached.ninety_nine)]
-    {
+    for (what, time) in [
+        ("all", (|o| o.reached.all) as fn(&Outcome) -> Option<f64>),
+        ("99 %", |o| o.reached.ninety_nine),
+    ] {
         let times = |of: &[Outcome]| of.iter().map(|o| time(o).expect("it ends")).collect::<Vec<f64>>();
         let (x, y) = (times(a), times(b));
         let whole = |times: Vec<f64>| counts(times.into_iter().map(|time| time as u64));
-        let p = if continuous { kolmogorov(x, y) } else { same(&whole(x), &whole(y)) };
+        let p = if continuous {
+            kolmogorov(x, y)
+        } else {
+            same(&whole(x), &whole(y))
+        };
         passes(&format!("{name}: rounds to {what}"), p);
     }
 
-    for (what, cost) in
-        [("copies", (|o| o.traffic.rumor) as fn(&Outcome) -> u128), ("datagrams", |o| o.traffic.datagrams)]
-    {
+    for (what, cost) in [
+        ("copies", (|o| o.traffic.rumor) as fn(&Outcome) -> u128),
+        ("datagrams", |o| o.traffic.datagrams),
+    ] {
         let costs = |of: &[Outcome]| of.iter().map(|o| cost(o) as f64).collect::<Vec<f64>>();
         // The chain of Poisson clocks counts expected datagrams, and so lacks their fluctuation of the order of 1/√N.
         // Its traffic is therefore not compared.
@@ -86,10 +92,16 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
         for loss in [0.0, 0.2] {
             let spec = Spec { strategy: *strategy, nodes: 1000, loss, seed: 5 };
             let fast: Vec<Outcome> = (0..scaled(2000)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
-            let every: Vec<Outcome> =
-                (2000..2000 + scaled(2000)).map(|run| nodes(&spec, run, Detail::EveryCall)).collect();
+            let every: Vec<Outcome> = (2000..2000 + scaled(2000))
+                .map(|run| nodes(&spec, run, Detail::EveryCall))
+                .collect();
 
-            compare(&format!("{strategy}, p = {loss}: fast and every call"), &fast, &every, false);
+            compare(
+                &format!("{strategy}, p = {loss}: fast and every call"),
+                &fast,
+                &every,
+                false,
+            );
         }
     }
 }
@@ -132,15 +144,22 @@ fn every_strategy_does_what_its_naive_simulation_does() {
             let spec = Spec { strategy, nodes: 100, loss, seed: 3 };
             let ours: Vec<Outcome> = (0..scaled(5000)).map(|run| nodes(&spec, run, Detail::Loads)).collect();
             let mut stream = Stream::new(17);
-            let theirs: Vec<brute::Naive> =
-                (0..scaled(5000)).map(|_| naive(strategy, 100, loss, &mut stream)).collect();
+            let theirs: Vec<brute::Naive> = (0..scaled(5000))
+                .map(|_| naive(strategy, 100, loss, &mut stream))
+                .collect();
 
             let all = counts(ours.iter().map(|o| o.reached.all.map_or(0, |all| all as u64)));
             let name = format!("{strategy}, p = {loss}: nodes and naive");
-            passes(&format!("{name}: rounds"), same(&all, &counts(theirs.iter().map(|n| n.all))));
+            passes(
+                &format!("{name}: rounds"),
+                same(&all, &counts(theirs.iter().map(|n| n.all))),
+            );
 
             let costs = ours.iter().map(|o| o.traffic.rumor as f64).collect();
-            passes(&format!("{name}: copies"), kolmogorov(costs, theirs.iter().map(|n| n.rumor as f64).collect()));
+            passes(
+                &format!("{name}: copies"),
+                kolmogorov(costs, theirs.iter().map(|n| n.rumor as f64).collect()),
+            );
 
             let costs = ours.iter().map(|o| o.traffic.datagrams as f64).collect();
             passes(
@@ -154,22 +173,41 @@ fn every_strategy_does_what_its_naive_simulation_does() {
 #[test]
 fn clocks_that_ring_by_themselves_give_the_same_times() {
     for loss in [0.0, 0.3] {
-        let spec = Spec { strategy: Strategy::Poisson, nodes: 50, loss, seed: 3 };
+        let spec = Spec {
+            strategy: Strategy::Poisson,
+            nodes: 50,
+            loss,
+            seed: 3,
+        };
         let time = |o: Outcome| o.reached.all.expect("it ends");
-        let ours = (0..scaled(5000)).map(|run| time(nodes(&spec, run, Detail::Fast))).collect();
+        let ours = (0..scaled(5000))
+            .map(|run| time(nodes(&spec, run, Detail::Fast)))
+            .collect();
         let mut stream = Stream::new(1);
-        let theirs = (0..scaled(5000)).map(|_| brute::poisson(50, loss, &mut stream)).collect();
+        let theirs = (0..scaled(5000))
+            .map(|_| brute::poisson(50, loss, &mut stream))
+            .collect();
 
-        passes(&format!("Poisson clocks, p = {loss}: nodes and naive"), kolmogorov(ours, theirs));
+        passes(
+            &format!("Poisson clocks, p = {loss}: nodes and naive"),
+            kolmogorov(ours, theirs),
+        );
     }
 }
 
 #[test]
 fn a_run_is_the_same_on_any_number_of_threads() {
-    let more = [Strategy::MedianCounter, Strategy::SqrtTree { split_max: Some(32), repair: true }];
+    let more = [
+        Strategy::MedianCounter,
+        Strategy::SqrtTree { split_max: Some(32), repair: true },
+    ];
 
     // Poisson clocks and the cluster strategy are left out, because they always run on one thread.
-    for strategy in ALL.into_iter().filter(|strategy| *strategy != Strategy::Poisson).chain(more) {
+    for strategy in ALL
+        .into_iter()
+        .filter(|strategy| *strategy != Strategy::Poisson)
+        .chain(more)
+    {
         for detail in [Detail::Fast, Detail::Loads] {
             // These sizes make two or three of the kernel's chunks of 65,536 nodes, and the last chunk is not full.
             let nodes = test_support::size(70_000, 140_000);
@@ -187,18 +225,25 @@ fn a_run_is_the_same_on_any_number_of_threads() {
 /// The expected hashes were recorded on one machine. Every other machine and build must produce the same runs.
 #[test]
 fn a_run_is_a_function_of_its_seed() {
-    let spec = Spec { strategy: Strategy::PushPull { fanout: 1 }, nodes: 100_000, loss: 0.05, seed: 1 };
+    let spec = Spec {
+        strategy: Strategy::PushPull { fanout: 1 },
+        nodes: 100_000,
+        loss: 0.05,
+        seed: 1,
+    };
     let played = nodes(&spec, 0, Detail::Fast);
     let drawn = chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
     assert_eq!(nodes(&spec, 0, Detail::Fast), played);
 
     let hash = |outcome: &Outcome| {
-        outcome
-            .curve
-            .iter()
-            .fold(0_u64, |hash, &informed| (hash ^ informed).wrapping_mul(0x0100_0000_01b3).rotate_left(23))
+        outcome.curve.iter().fold(0_u64, |hash, &informed| {
+            (hash ^ informed).wrapping_mul(0x0100_0000_01b3).rotate_left(23)
+        })
     };
-    assert_eq!((hash(&played), hash(&drawn)), (14_570_593_502_049_027_362, 18_001_490_529_760_933_783));
+    assert_eq!(
+        (hash(&played), hash(&drawn)),
+        (14_570_593_502_049_027_362, 18_001_490_529_760_933_783)
+    );
 }
 
 /// The cluster strategy has no second implementation, so this test asserts what its authors promise: the rounds hardly
@@ -208,7 +253,12 @@ fn clusters_inform_all_in_rounds_that_hardly_grow() {
     const RUNS: u64 = 4;
     for loss in [0.0, 0.05] {
         for size in [1_000, 10_000, 100_000] {
-            let spec = Spec { strategy: Strategy::Cluster, nodes: size, loss, seed: 3 };
+            let spec = Spec {
+                strategy: Strategy::Cluster,
+                nodes: size,
+                loss,
+                seed: 3,
+            };
             let runs: Vec<Outcome> = (0..RUNS).map(|run| nodes(&spec, run, Detail::Fast)).collect();
 
             let rounds =

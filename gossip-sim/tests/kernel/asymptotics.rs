@@ -9,7 +9,13 @@ use crate::stats::{mean, runs};
 /// full test size.
 fn rounds(strategy: Strategy, nodes: u64, loss: f64, full: u64) -> (f64, f64) {
     let spec = Spec { strategy, nodes, loss, seed: 2 };
-    let all = |run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends");
+    let all = |run| {
+        simulate_chain(&spec, run)
+            .expect("a count")
+            .reached
+            .all
+            .expect("it ends")
+    };
     mean(&(0..runs(full)).map(all).collect::<Vec<f64>>())
 }
 
@@ -30,16 +36,36 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
     // Each entry has a strategy, a loss, and the predicted rounds as a function of the number of nodes.
     let laws: [(Strategy, f64, Law<'_>); 7] = [
         (Strategy::Push { fanout: 1 }, 0.0, Box::new(|n| log(2.0, n) + ln(n))),
-        (Strategy::Pull { fanout: 1 }, 0.0, Box::new(|n| log(2.0, n) + libm::log2(ln(n)))),
-        (Strategy::PushPull { fanout: 1 }, 0.0, Box::new(|n| log(3.0, n) + libm::log2(ln(n)))),
-        (Strategy::Push { fanout: 3 }, 0.0, Box::new(|n| log(4.0, n) + ln(n) / 3.0)),
-        (Strategy::PushPull { fanout: 3 }, 0.0, Box::new(|n| log(7.0, n) + libm::log2(ln(n)) / 2.0)),
+        (
+            Strategy::Pull { fanout: 1 },
+            0.0,
+            Box::new(|n| log(2.0, n) + libm::log2(ln(n))),
+        ),
+        (
+            Strategy::PushPull { fanout: 1 },
+            0.0,
+            Box::new(|n| log(3.0, n) + libm::log2(ln(n))),
+        ),
+        (
+            Strategy::Push { fanout: 3 },
+            0.0,
+            Box::new(|n| log(4.0, n) + ln(n) / 3.0),
+        ),
+        (
+            Strategy::PushPull { fanout: 3 },
+            0.0,
+            Box::new(|n| log(7.0, n) + libm::log2(ln(n)) / 2.0),
+        ),
         (
             Strategy::PushPull { fanout: 1 },
             p,
             Box::new(|n| log(1.0 + (1.0 - p) + (1.0 - p) * (1.0 - p), n) + ln(n) / (1.0 - p - libm::log(q))),
         ),
-        (Strategy::OneAnswer, 0.0, Box::new(|n| log(3.0 - 2.0 / std::f64::consts::E, n) + ln(n) / 2.0)),
+        (
+            Strategy::OneAnswer,
+            0.0,
+            Box::new(|n| log(3.0 - 2.0 / std::f64::consts::E, n) + ln(n) / 2.0),
+        ),
     ];
 
     for (strategy, loss, law) in laws {
@@ -52,8 +78,15 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
 
         // With several calls per round, the time of the end grows in steps, so its mean deviates from the formula by up
         // to half a round.
-        let lattice = if matches!(strategy, Strategy::PushPull { fanout: 3 }) { 0.5 } else { 0.15 };
-        assert!((rise - theory).abs() < lattice + 4.0 * error, "{strategy}: {rise} ± {error}, not {theory}");
+        let lattice = if matches!(strategy, Strategy::PushPull { fanout: 3 }) {
+            0.5
+        } else {
+            0.15
+        };
+        assert!(
+            (rise - theory).abs() < lattice + 4.0 * error,
+            "{strategy}: {rise} ± {error}, not {theory}"
+        );
     }
 }
 
@@ -61,9 +94,11 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
 /// the values of this formula.
 #[test]
 fn poisson_clocks_take_a_harmonic_number() {
-    for (nodes, mean) in
-        [(50, 4.479_205_338_329_425 * 0.98), (1_000_000, 14.392_726 - 15.392_726e-6 + 1e-6), (1 << 59, 41.472_9)]
-    {
+    for (nodes, mean) in [
+        (50, 4.479_205_338_329_425 * 0.98),
+        (1_000_000, 14.392_726 - 15.392_726e-6 + 1e-6),
+        (1 << 59, 41.472_9),
+    ] {
         let (ours, error) = rounds(Strategy::Poisson, nodes, 0.0, if nodes < 1000 { 40_000 } else { 2000 });
         println!("Poisson clocks, N = {nodes}: {ours:.4} ± {error:.4}, theory {mean:.4}");
         assert!((ours - mean).abs() < 4.0 * error);

@@ -87,7 +87,14 @@ pub(crate) fn calls(fanouts: &[usize], push: bool, pull: bool, loss: f64, stream
 pub(crate) fn aging(n: usize, loss: f64, stream: &mut Stream) -> Naive {
     assert_eq!(n, 100);
     let calls = |round: u64| [1, 2, 4, 8, 10, 10].get(round as usize - 1).copied().unwrap_or(1);
-    calls_by_round(n, true, true, loss, |_, knows, round| if knows { calls(round) } else { 1 }, stream)
+    calls_by_round(
+        n,
+        true,
+        true,
+        loss,
+        |_, knows, round| if knows { calls(round) } else { 1 },
+        stream,
+    )
 }
 
 /// Simulates push, pull or both. `fanout` returns how many calls a node makes, given the node, whether it knows the
@@ -234,7 +241,10 @@ pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive 
                     Median::Counting(1)
                 }
                 Median::Counting(mine) => {
-                    let ahead = heard.iter().filter(|other| matches!(other, Median::Counting(m) if *m >= mine)).count();
+                    let ahead = heard
+                        .iter()
+                        .filter(|other| matches!(other, Median::Counting(m) if *m >= mine))
+                        .count();
                     match (2 * ahead > heard.len(), mine >= most) {
                         (false, _) => Median::Counting(mine),
                         (true, false) => Median::Counting(mine + 1),
@@ -300,7 +310,11 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
     let mut rumor = Rumor::new(n, loss);
     let root = n / 2;
     rumor.knows = (0..n).map(|node| node == root).collect();
-    let mut tasks = vec![Task { node: root, members: (0..n).collect(), retry: false }];
+    let mut tasks = vec![Task {
+        node: root,
+        members: (0..n).collect(),
+        retry: false,
+    }];
 
     rumor.play(|rumor| {
         let mut told = Vec::new();
@@ -313,7 +327,9 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 task.members.iter().map(|&node| vec![node]).collect()
             } else {
                 let groups = ((m as f64).sqrt().ceil() as usize).min(split_max);
-                (0..groups).map(|g| task.members[m * g / groups..m * (g + 1) / groups].to_vec()).collect()
+                (0..groups)
+                    .map(|g| task.members[m * g / groups..m * (g + 1) / groups].to_vec())
+                    .collect()
             };
 
             for part in parts {

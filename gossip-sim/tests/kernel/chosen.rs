@@ -19,15 +19,26 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
 
             let half = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.half.unwrap() as u64));
             let all = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.all.unwrap() as u64));
-            passes(&format!("skewed, {nodes} nodes, loss {loss}, half"), same(&half(&played), &half(&drawn)));
-            passes(&format!("skewed, {nodes} nodes, loss {loss}, all"), same(&all(&played), &all(&drawn)));
+            passes(
+                &format!("skewed, {nodes} nodes, loss {loss}, half"),
+                same(&half(&played), &half(&drawn)),
+            );
+            passes(
+                &format!("skewed, {nodes} nodes, loss {loss}, all"),
+                same(&all(&played), &all(&drawn)),
+            );
         }
     }
 }
 
 #[test]
 fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
-    let load = Skewed::new(100_000, 0.0, 1).unwrap().node_by_node(0).traffic.in_max.unwrap();
+    let load = Skewed::new(100_000, 0.0, 1)
+        .unwrap()
+        .node_by_node(0)
+        .traffic
+        .in_max
+        .unwrap();
     // 100,000^(4/5) is 10,000.
     assert!((9_900..10_400).contains(&load), "{load}");
 }
@@ -35,7 +46,12 @@ fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
 #[test]
 fn the_recursion_has_the_rounds_of_the_tree() {
     for nodes in (2..700).chain((5_000..5_500).step_by(7)).chain([100_000, 1_000_000]) {
-        let spec = Spec { strategy: Strategy::SqrtTree { split_max: None, repair: false }, nodes, loss: 0.0, seed: 1 };
+        let spec = Spec {
+            strategy: Strategy::SqrtTree { split_max: None, repair: false },
+            nodes,
+            loss: 0.0,
+            seed: 1,
+        };
         let played = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
         assert_eq!(played.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
     }

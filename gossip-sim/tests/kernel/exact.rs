@@ -16,7 +16,9 @@ fn binomial(n: usize, p: f64, ln_factorial: &[f64]) -> Vec<f64> {
     }
 
     let ln = |k: usize| ln_factorial[n] - ln_factorial[k] - ln_factorial[n - k];
-    (0..=n).map(|k| (ln(k) + k as f64 * p.ln() + (n - k) as f64 * (1.0 - p).ln()).exp()).collect()
+    (0..=n)
+        .map(|k| (ln(k) + k as f64 * p.ln() + (n - k) as f64 * (1.0 - p).ln()).exp())
+        .collect()
 }
 
 /// Returns the distribution of the number of distinct bins that are hit when `balls` balls fall at random into `bins`
@@ -61,9 +63,17 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
             }
 
             let success = (1.0 - loss).powi(2) * informed as f64 / others;
-            let learns = if pull { 1.0 - (1.0 - success).powi(i32::try_from(k).expect("small")) } else { 0.0 };
+            let learns = if pull {
+                1.0 - (1.0 - success).powi(i32::try_from(k).expect("small"))
+            } else {
+                0.0
+            };
             let mut row = vec![0.0; n + 1];
-            for (d, probability) in hit.into_iter().enumerate().filter(|&(_, probability)| probability > 1e-18) {
+            for (d, probability) in hit
+                .into_iter()
+                .enumerate()
+                .filter(|&(_, probability)| probability > 1e-18)
+            {
                 for (pulled, share) in binomial(uninformed - d, learns, &ln_factorial).into_iter().enumerate() {
                     row[informed + d + pulled] += probability * share;
                 }
@@ -73,7 +83,10 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
         .collect();
 
     for row in &transitions[1..] {
-        assert!((row.iter().sum::<f64>() - 1.0).abs() < 1e-9, "a row of a transition matrix sums to 1");
+        assert!(
+            (row.iter().sum::<f64>() - 1.0).abs() < 1e-9,
+            "a row of a transition matrix sums to 1"
+        );
     }
 
     let mut state = vec![0.0; n + 1];
@@ -82,7 +95,11 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
     let mut done = 0.0;
     while done < 1.0 - 1e-12 && law.len() < 2000 {
         let mut next = vec![0.0; n + 1];
-        for (informed, probability) in state.iter().enumerate().filter(|&(_, &probability)| probability > 1e-18) {
+        for (informed, probability) in state
+            .iter()
+            .enumerate()
+            .filter(|&(_, &probability)| probability > 1e-18)
+        {
             for (to, share) in transitions[informed].iter().enumerate().skip(informed) {
                 next[to] += probability * share;
             }

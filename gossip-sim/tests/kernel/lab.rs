@@ -37,7 +37,11 @@ const LATENCY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_
 /// Spreads one event among real nodes. Returns the rounds until 99 % of the nodes knew it, and the rounds until all
 /// did.
 fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
-    let config = Config { strategy: gossip_core::Strategy::PushPull, fanout: Fanout::Fixed(1), ..Config::lab() };
+    let config = Config {
+        strategy: gossip_core::Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
+        ..Config::lab()
+    };
     let mut cluster: Cluster<u16, Hearing> = Cluster::with_members(seed, &config, size, Hearing::default());
     let latency = Latency::Uniform { min: LATENCY.0, max: LATENCY.1 };
     cluster.set_network(Network { loss, ..Network::with_latency(latency) });
@@ -45,7 +49,9 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     // Rounds begin at whole seconds, so the event starts between two rounds.
     cluster.run_for(Duration::from_millis(2_700));
     let start = cluster.now();
-    cluster.command(0, Command::event(b"x")).expect("a node starts an event");
+    cluster
+        .command(0, Command::event(b"x"))
+        .expect("a node starts an event");
 
     let all = |cluster: &Cluster<u16, Hearing>| {
         let heard = &cluster.observer().0;
@@ -53,7 +59,11 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
         heard.len() + usize::from(!heard.contains_key(&0)) == size as usize
     };
     let took = cluster.run_until_every(Duration::from_millis(100), Duration::from_secs(300), all);
-    assert!(took.is_some(), "{} of {size} know it after 300 rounds", cluster.observer().0.len());
+    assert!(
+        took.is_some(),
+        "{} of {size} know it after 300 rounds",
+        cluster.observer().0.len()
+    );
 
     let first_round = Duration::from_millis(start.as_millis() as u64 / 1000 * 1000);
     let mut rounds: Vec<u64> = cluster
@@ -67,7 +77,10 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     rounds.push(0);
     rounds.sort_unstable();
 
-    (rounds[(size as usize * 99).div_ceil(100) - 1], rounds[size as usize - 1])
+    (
+        rounds[(size as usize * 99).div_ceil(100) - 1],
+        rounds[size as usize - 1],
+    )
 }
 
 /// Returns the same two numbers as `real`, but from a model. All nodes call at the beginning of a round, and send the
@@ -102,7 +115,12 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
         };
 
         for (me, &tells) in knows.iter().enumerate() {
-            send(&mut flights, 0, (somebody_else(me, size, stream), Some(me), tells), stream);
+            send(
+                &mut flights,
+                0,
+                (somebody_else(me, size, stream), Some(me), tells),
+                stream,
+            );
         }
 
         while let Some(((at, _), (to, caller, rumor))) = flights.pop_first() {
@@ -121,14 +139,30 @@ fn the_real_core_takes_the_rounds_of_its_model() {
     let largest = test_support::size(None, Some((10_000, 0.0, 40)));
     let medium = test_support::size(256, 1024);
 
-    for (size, loss, real_runs) in [(64, 0.0, 2000), (64, 0.2, 2000), (medium, 0.0, 1000)].into_iter().chain(largest) {
+    for (size, loss, real_runs) in [(64, 0.0, 2000), (64, 0.2, 2000), (medium, 0.0, 1000)]
+        .into_iter()
+        .chain(largest)
+    {
         let played: Vec<(u64, u64)> = (0..runs(real_runs)).map(|seed| real(seed, size, loss)).collect();
         let mut stream = Stream::new(size.into());
         let of_model = runs(real_runs * 5);
-        let model: Vec<(u64, u64)> = (0..of_model).map(|_| modelled(size as usize, loss, &mut stream)).collect();
-        let spec = Spec { strategy: Strategy::PushPull { fanout: 1 }, nodes: size.into(), loss, seed: 1 };
+        let model: Vec<(u64, u64)> = (0..of_model)
+            .map(|_| modelled(size as usize, loss, &mut stream))
+            .collect();
+        let spec = Spec {
+            strategy: Strategy::PushPull { fanout: 1 },
+            nodes: size.into(),
+            loss,
+            seed: 1,
+        };
         let chain: Vec<f64> = (0..runs(8000))
-            .map(|run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends"))
+            .map(|run| {
+                simulate_chain(&spec, run)
+                    .expect("a count")
+                    .reached
+                    .all
+                    .expect("it ends")
+            })
             .collect();
 
         let all = |of: &[(u64, u64)]| -> Counts { counts(of.iter().map(|rounds| rounds.1)) };
@@ -140,13 +174,22 @@ fn the_real_core_takes_the_rounds_of_its_model() {
             means[0].0, means[0].1, means[1].0, means[1].1, synchronous.0, synchronous.1
         );
 
-        passes(&format!("N = {size}, p = {loss}: core and model, all"), same(&all(&played), &all(&model)));
-        passes(&format!("N = {size}, p = {loss}: core and model, 99 %"), same(&most(&played), &most(&model)));
+        passes(
+            &format!("N = {size}, p = {loss}: core and model, all"),
+            same(&all(&played), &all(&model)),
+        );
+        passes(
+            &format!("N = {size}, p = {loss}: core and model, 99 %"),
+            same(&most(&played), &most(&model)),
+        );
 
         let lead = synchronous.0 - means[0].0;
         let error = 4.0 * (synchronous.1.powi(2) + means[0].1.powi(2)).sqrt();
         // The core's lead grows with N, and the comparison with the model above covers its size. This assertion checks
         // only that the core is never behind.
-        assert!(lead > -error, "the core is {lead} rounds ahead of the synchronous model");
+        assert!(
+            lead > -error,
+            "the core is {lead} rounds ahead of the synchronous model"
+        );
     }
 }

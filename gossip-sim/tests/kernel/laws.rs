@@ -22,7 +22,13 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
         for (strategy, push, pull) in strategies {
             let law = rounds_to_all(nodes, fanout as usize, loss, push, pull);
             let spec = Spec { strategy, nodes: nodes as u64, loss, seed: 11 };
-            let all = |run| simulate_chain(&spec, run).expect("a count").reached.all.expect("it ends") as u64;
+            let all = |run| {
+                simulate_chain(&spec, run)
+                    .expect("a count")
+                    .reached
+                    .all
+                    .expect("it ends") as u64
+            };
             let seen = counts((0..runs(40_000)).map(all));
 
             let p = fits(&seen, |t| law.get(t as usize).copied().unwrap_or(0.0));
@@ -34,7 +40,15 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
 /// Where one method takes over from another, both must draw from the distribution that dynamic programming gives.
 #[test]
 fn occupancies_follow_their_law_on_both_sides_of_every_border() {
-    let cases = [(100, 100), (1000, 30), (30, 1000), (3000, 4000), (4000, 400), (1500, 100_000), (9000, 1000)];
+    let cases = [
+        (100, 100),
+        (1000, 30),
+        (30, 1000),
+        (3000, 4000),
+        (4000, 400),
+        (1500, 100_000),
+        (9000, 1000),
+    ];
     for (balls, bins) in cases {
         let law = occupancy(balls, bins as usize);
 
@@ -55,9 +69,13 @@ fn occupancies_follow_their_law_on_both_sides_of_every_border() {
 /// 131,073 balls and 16,385 bins are just beyond the limits of the two exact methods.
 #[test]
 fn the_matched_occupancy_is_the_thrown_one_where_it_takes_over() {
-    for (balls, bins) in
-        [(131_073, 16_385), (131_073, 100_000), (131_073, 1_000_000), (131_073, 1 << 40), (400_000, 40_000)]
-    {
+    for (balls, bins) in [
+        (131_073, 16_385),
+        (131_073, 100_000),
+        (131_073, 1_000_000),
+        (131_073, 1 << 40),
+        (400_000, 40_000),
+    ] {
         let this = Occupancy { balls, bins };
         assert_eq!(this.method(), Method::Matched);
 

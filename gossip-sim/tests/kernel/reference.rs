@@ -28,14 +28,26 @@ const TABLE: [Row; 7] = [
         [6.5, 9.1, 11.6, 14.0, 16.3, 18.6, 29.8, 43.0],
         [6.3, 8.5, 10.7, 12.8, 15.0, 17.0],
     ),
-    (Strategy::Push { fanout: 3 }, [5.7, 8.2, 10.6, 13.1, 15.4, 17.9, 30.1, 44.6], [5.3, 7.0, 9.0, 10.9, 12.0, 14.0]),
-    (Strategy::PushPull { fanout: 3 }, [3.9, 5.1, 6.7, 8.0, 9.0, 10.5, 17.0, 24.0], [3.8, 5.0, 6.0, 7.1, 8.4, 9.9]),
+    (
+        Strategy::Push { fanout: 3 },
+        [5.7, 8.2, 10.6, 13.1, 15.4, 17.9, 30.1, 44.6],
+        [5.3, 7.0, 9.0, 10.9, 12.0, 14.0],
+    ),
+    (
+        Strategy::PushPull { fanout: 3 },
+        [3.9, 5.1, 6.7, 8.0, 9.0, 10.5, 17.0, 24.0],
+        [3.8, 5.0, 6.0, 7.1, 8.4, 9.9],
+    ),
     (
         Strategy::HeavyTail(HeavyTail::new(2.5)),
         [4.6, 5.9, 6.9, 7.9, 8.8, 9.5, 12.6, 15.2],
         [4.4, 5.4, 6.1, 6.9, 7.5, 8.1],
     ),
-    (Strategy::PushPullGrow, [4.0, 4.9, 5.0, 5.0, 6.0, 6.0, 6.0, 7.0], [3.8, 4.2, 5.0, 5.0, 5.0, 5.2]),
+    (
+        Strategy::PushPullGrow,
+        [4.0, 4.9, 5.0, 5.0, 6.0, 6.0, 6.0, 7.0],
+        [3.8, 4.2, 5.0, 5.0, 5.0, 5.2],
+    ),
 ];
 
 /// The assumed number of runs behind each of the prototype's figures, which gives their standard errors. The real
@@ -59,8 +71,9 @@ fn the_table_of_the_prototype_is_reproduced() {
     for (strategy, all, ninety_nine) in TABLE {
         for (column, nodes) in SIZES.into_iter().enumerate() {
             let spec = Spec { strategy, nodes: nodes as u64, loss: 0.0, seed: 4 };
-            let outcomes: Vec<Outcome> =
-                (0..runs(2000)).map(|run| simulate_chain(&spec, run).expect("a count")).collect();
+            let outcomes: Vec<Outcome> = (0..runs(2000))
+                .map(|run| simulate_chain(&spec, run).expect("a count"))
+                .collect();
             let times =
                 |time: fn(&Outcome) -> Option<f64>| outcomes.iter().map(|o| time(o).expect("ends")).collect::<Vec<_>>();
 
@@ -84,10 +97,19 @@ fn the_trees_of_the_prototype_are_reproduced() {
     let sizes = [100, 1000, 10_000, 100_000];
     for (loss, repair, rounds) in [(0.0, false, [3.0, 3.0, 4.0, 4.0]), (0.05, true, [4.0, 5.1, 6.6, 7.5])] {
         for (nodes, there) in sizes.into_iter().zip(rounds) {
-            let spec = Spec { strategy: Strategy::SqrtTree { split_max: None, repair }, nodes, loss, seed: 4 };
+            let spec = Spec {
+                strategy: Strategy::SqrtTree { split_max: None, repair },
+                nodes,
+                loss,
+                seed: 4,
+            };
             let all = |run| {
                 let options = Options::default();
-                simulate_nodes(&spec, run, &options, &mut |_, _| {}).expect("sound").reached.all.expect("it ends")
+                simulate_nodes(&spec, run, &options, &mut |_, _| {})
+                    .expect("sound")
+                    .reached
+                    .all
+                    .expect("it ends")
             };
             let count = if nodes < 100_000 { runs(1200) } else { runs(160) };
             let times: Vec<f64> = (0..count).map(all).collect();
@@ -96,7 +118,10 @@ fn the_trees_of_the_prototype_are_reproduced() {
             // The kernel replaces a subtree's head that was not reached in a better way than the prototype. Under loss
             // it may therefore be faster, but not slower.
             let mean = times.iter().sum::<f64>() / times.len() as f64;
-            assert!(agrees || repair && mean < there, "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {there}");
+            assert!(
+                agrees || repair && mean < there,
+                "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {there}"
+            );
         }
     }
 }

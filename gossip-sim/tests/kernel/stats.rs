@@ -17,7 +17,9 @@ pub(crate) type Counts = BTreeMap<u64, u64>;
 
 pub(crate) fn counts(values: impl IntoIterator<Item = u64>) -> Counts {
     let mut counts = Counts::new();
-    values.into_iter().for_each(|value| *counts.entry(value).or_default() += 1);
+    values
+        .into_iter()
+        .for_each(|value| *counts.entry(value).or_default() += 1);
     counts
 }
 
@@ -86,7 +88,10 @@ pub(crate) fn fits(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
         return 1.0;
     }
 
-    let chi: f64 = joined.iter().map(|(expected, seen)| (seen - expected).powi(2) / expected).sum();
+    let chi: f64 = joined
+        .iter()
+        .map(|(expected, seen)| (seen - expected).powi(2) / expected)
+        .sum();
     chi_square_tail(chi, joined.len() as f64 - 1.0)
 }
 
@@ -169,7 +174,12 @@ pub(crate) fn mean(values: &[f64]) -> (f64, f64) {
 #[test]
 fn tails_of_chi_square_are_those_of_the_tables() {
     // The upper 5 %, 1 % and 0.1 % points, as printed tables give them.
-    for (chi, df, p) in [(3.841, 1.0, 0.05), (18.307, 10.0, 0.05), (23.209, 10.0, 0.01), (59.703, 30.0, 0.001)] {
+    for (chi, df, p) in [
+        (3.841, 1.0, 0.05),
+        (18.307, 10.0, 0.05),
+        (23.209, 10.0, 0.01),
+        (59.703, 30.0, 0.001),
+    ] {
         assert!((chi_square_tail(chi, df) / p - 1.0).abs() < 2e-3, "{chi} {df}");
     }
 }
@@ -179,7 +189,9 @@ fn the_tests_see_a_difference_of_a_tenth_of_a_standard_deviation() {
     let mut stream = gossip_sim::kernel::Stream::new(1);
     let mut sample = |shift: f64| -> Vec<f64> {
         // The sum of twelve uniform numbers, less 6, is nearly normal with a standard deviation of 1.
-        (0..20_000).map(|_| (0..12).map(|_| stream.unit()).sum::<f64>() - 6.0 + shift).collect()
+        (0..20_000)
+            .map(|_| (0..12).map(|_| stream.unit()).sum::<f64>() - 6.0 + shift)
+            .collect()
     };
     let a = sample(0.0);
     let b = sample(0.0);

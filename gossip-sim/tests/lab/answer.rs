@@ -18,7 +18,10 @@ fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
     assert_eq!(laws[8], "log log N or less", "{text}");
     // Under loss, the last nodes fail to learn at a constant rate, whatever their partners are. The column with index 8
     // is `a3`, the rounds that are added from 10⁸ to 10¹⁶ nodes.
-    assert!(rows(&text, "push-pull 1 skewed,0.2,")[0][8].parse::<f64>().unwrap() > 15.0, "{text}");
+    assert!(
+        rows(&text, "push-pull 1 skewed,0.2,")[0][8].parse::<f64>().unwrap() > 15.0,
+        "{text}"
+    );
     assert_contains(&text, "direct addressing tree,0,");
 
     // With skewed partners, the busiest of 10⁴ nodes receives about N^0.8 datagrams in a round.
@@ -41,12 +44,18 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 #[test]
 fn real_code_in_synchronous_rounds_follows_the_chain() {
     let only = test_support::size(" --strategy push-pull", "");
-    assert_contains(&Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0), "holds");
+    assert_contains(
+        &Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0),
+        "holds",
+    );
 }
 
 #[test]
 fn real_code_with_growing_calls_follows_the_chain() {
-    assert_contains(&Desk::with_plan("").run("ladder chain --quick --strategy growing", 0), "push-pull growing");
+    assert_contains(
+        &Desk::with_plan("").run("ladder chain --quick --strategy growing", 0),
+        "push-pull growing",
+    );
 }
 
 #[test]

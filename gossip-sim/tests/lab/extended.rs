@@ -38,11 +38,22 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
     let converged = position(&log, |what| matches!(what, RecordBody::Converged { .. }));
     let started = position(&log, |what| matches!(what, RecordBody::RunStarted { .. }));
     let between = &log.lines[converged + 1..started];
-    assert_eq!(between.iter().filter(|line| matches!(line.record.what, RecordBody::Traffic { .. })).count(), 32);
+    assert_eq!(
+        between
+            .iter()
+            .filter(|line| matches!(line.record.what, RecordBody::Traffic { .. }))
+            .count(),
+        32
+    );
 
-    let [(first_ns, first), (second_ns, second), _] = traffic(&log.lines)[..] else { panic!("three counts") };
+    let [(first_ns, first), (second_ns, second), _] = traffic(&log.lines)[..] else {
+        panic!("three counts")
+    };
     assert!(first_ns > log.lines[converged].record.at_ns);
-    assert_eq!((second_ns - first_ns, second_ns), (5_000_000_000, log.lines[started].record.at_ns));
+    assert_eq!(
+        (second_ns - first_ns, second_ns),
+        (5_000_000_000, log.lines[started].record.at_ns)
+    );
     // In the five idle seconds, the node sends five pings and about as many answers, which carry no membership updates.
     assert!((50..500).contains(&(second - first)), "{} bytes", second - first);
 
@@ -54,7 +65,10 @@ fn news_that_does_not_end_in_time_gives_a_warning() {
     let log =
         simulate("cluster = { sizes = [4], convergence_limit = '10s' }\nprotocol.preset = 'lab'\nevents.count = 1");
     // `position` panics if the log has no such warning.
-    position(&log, |what| matches!(what, RecordBody::Warning { text } if text.contains("still spread news")));
+    position(
+        &log,
+        |what| matches!(what, RecordBody::Warning { text } if text.contains("still spread news")),
+    );
 }
 
 #[test]
@@ -72,14 +86,24 @@ fn repetitions_differ_and_settings_keep_to_their_sizes() {
         }
     }
 
-    assert_eq!((keys.join(" ").as_str(), events.len()), ("0:4a 1:6a 2:6b 3:4a 4:6a 5:6b", 6));
-    assert!(log.lines.starts_with(&simulate(plan).lines), "the first repetition is the plan without `repeat`");
+    assert_eq!(
+        (keys.join(" ").as_str(), events.len()),
+        ("0:4a 1:6a 2:6b 3:4a 4:6a 5:6b", 6)
+    );
+    assert!(
+        log.lines.starts_with(&simulate(plan).lines),
+        "the first repetition is the plan without `repeat`"
+    );
 }
 
 /// Returns the times of all receipts of events, in nanoseconds.
 fn receipts(log: &Log) -> Vec<u64> {
     let is_receipt = |line: &&Line| matches!(line.record.what, RecordBody::EventReceived { .. });
-    log.lines.iter().filter(is_receipt).map(|line| line.record.at_ns).collect()
+    log.lines
+        .iter()
+        .filter(is_receipt)
+        .map(|line| line.record.at_ns)
+        .collect()
 }
 
 #[test]
@@ -91,7 +115,10 @@ fn the_place_changes_nothing_and_bursts_lengthen_the_outages() {
     let longest_gap = |log: &Log| receipts(log).windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
 
     let plain = with("loss.probability = 0.3");
-    assert_eq!(receipts(&plain), receipts(&with("loss.probability = 0.3\nplace = 'network'")));
+    assert_eq!(
+        receipts(&plain),
+        receipts(&with("loss.probability = 0.3\nplace = 'network'"))
+    );
     assert!(longest_gap(&with("loss = { probability = 0.3, burst = 30 }")) > 2 * longest_gap(&plain));
 }
 
@@ -102,7 +129,9 @@ fn each_byte_adds_its_time() {
             "cluster.sizes = [2]\nnetwork.time_per_byte = '1us'\nevents = {{ count = 1, payload_bytes = {payload} }}"
         ));
         receipts(&log)[0]
-            - log.lines[position(&log, |what| matches!(what, RecordBody::EventStarted { .. }))].record.at_ns
+            - log.lines[position(&log, |what| matches!(what, RecordBody::EventStarted { .. }))]
+                .record
+                .at_ns
     };
 
     assert_eq!(one_way(700) - one_way(300), 400_000);

@@ -28,7 +28,11 @@ fn baseline(plan: impl Fn(&str) -> String) -> Desk {
 #[track_caller]
 fn complaints(desk: &Desk, plan: &str) -> String {
     desk.write("p.toml", plan);
-    desk.run("gate p.toml", 1).split_once("worse than the table says:").unwrap().1.to_owned()
+    desk.run("gate p.toml", 1)
+        .split_once("worse than the table says:")
+        .unwrap()
+        .1
+        .to_owned()
 }
 
 /// Returns the TOML of a setting in which `fault` affects one random node.
@@ -59,22 +63,46 @@ fn nodes_with_a_cut_link_count_as_awake() {
 
 #[test]
 fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
-    let plan =
-        |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &fault("sleep = { duration = '3s' }"));
+    let plan = |protocol: &str| {
+        plan(
+            20,
+            "count = 10, every = '500ms'",
+            protocol,
+            &fault("sleep = { duration = '3s' }"),
+        )
+    };
     let desk = baseline(plan);
 
     let table = desk.read("p.csv");
-    desk.write("p.csv", rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect::<String>());
+    desk.write(
+        "p.csv",
+        rows(&table, "")
+            .iter()
+            .map(|row| row[..6].join(",") + "\n")
+            .collect::<String>(),
+    );
     desk.write("p.toml", plan("fanout = 4"));
 
-    assert_contains(&desk.run("gate p.toml", 0), "not judged, because the table lacks them: awake_half_know_ms");
+    assert_contains(
+        &desk.run("gate p.toml", 0),
+        "not judged, because the table lacks them: awake_half_know_ms",
+    );
 }
 
 #[test]
 fn lost_events_fail() {
-    let plan =
-        |protocol: &str| plan(40, "count = 20, limit = '5s', every = '200ms'", protocol, "[network]\nloss = 0.2");
-    let text = complaints(&baseline(plan), &plan("strategy = 'push'\nsync_interval = '0s'\nretransmit_multiplier = 2"));
+    let plan = |protocol: &str| {
+        plan(
+            40,
+            "count = 20, limit = '5s', every = '200ms'",
+            protocol,
+            "[network]\nloss = 0.2",
+        )
+    };
+    let text = complaints(
+        &baseline(plan),
+        &plan("strategy = 'push'\nsync_interval = '0s'\nretransmit_multiplier = 2"),
+    );
     assert_contains(&text, "unfinished events");
     assert_contains(&text, "incomplete events");
 }
@@ -83,10 +111,16 @@ fn lost_events_fail() {
 fn slower_detection_and_false_deaths_fail() {
     let crash = |protocol: &str| plan(20, "count = 5", protocol, &fault("crash = {}"));
     let desk = baseline(crash);
-    assert_contains(&complaints(&desk, &crash("suspicion_min = '15s'")), "crashes are detected after ms");
+    assert_contains(
+        &complaints(&desk, &crash("suspicion_min = '15s'")),
+        "crashes are detected after ms",
+    );
 
     desk.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
-    assert_contains(&desk.run("gate p.toml", 2), "crash_detection_ms has a value, but no node crashes");
+    assert_contains(
+        &desk.run("gate p.toml", 2),
+        "crash_detection_ms has a value, but no node crashes",
+    );
 
     let sleep = |protocol: &str| plan(20, "count = 5", protocol, &fault("sleep = { duration = '3s' }"));
     let desk = baseline(sleep);
@@ -97,8 +131,14 @@ fn slower_detection_and_false_deaths_fail() {
 
 #[test]
 fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
-    let desk =
-        baseline(|_| plan(10, "count = 30, every = '500ms'", "", &fault("at = '1s'\ncrash = { restart = '9s' }")));
+    let desk = baseline(|_| {
+        plan(
+            10,
+            "count = 30, every = '500ms'",
+            "",
+            &fault("at = '1s'\ncrash = { restart = '9s' }"),
+        )
+    });
 
     let table = desk.read("p.csv");
     let row = &rows(&table, "10,")[0];
@@ -112,12 +152,21 @@ fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
 #[test]
 fn other_seeds_raise_no_alarm() {
     let rest = format!("[network]\nloss = 0.3\n{}", fault("crash = {}"));
-    let plan =
-        |protocol: &str| plan(10, "count = 10, every = '200ms', limit = '300ms', quiet = '300ms'", protocol, &rest);
+    let plan = |protocol: &str| {
+        plan(
+            10,
+            "count = 10, every = '200ms', limit = '300ms', quiet = '300ms'",
+            protocol,
+            &rest,
+        )
+    };
     let desk = baseline(plan);
 
     for set in 1..=size(4, 20) {
-        desk.write("p.toml", plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)));
+        desk.write(
+            "p.toml",
+            plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)),
+        );
         desk.run("gate p.toml", 0);
     }
 }
@@ -138,7 +187,12 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let with_faults = |deafness: &str| {
         let crash = "{ crash = { restart = '1s' }, at = '2500ms', nodes = { named = ['n004'] } }";
         let events = "count = 12, every = '300ms', quiet = '1s', limit = '1s', idle = '0s', origin = 'n001'";
-        plan(6, events, "", &format!("[[setting]]\nname = 's'\nfault = [{crash}, {deafness}]"))
+        plan(
+            6,
+            events,
+            "",
+            &format!("[[setting]]\nname = 's'\nfault = [{crash}, {deafness}]"),
+        )
     };
     let desk = baseline(|_| with_faults(""));
 
@@ -148,6 +202,9 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     desk.run("gate p.toml --store", 0);
 
     let table = desk.read("p.csv");
-    let column = rows(&table, "")[0].iter().position(|name| *name == "unfinished_events").unwrap();
+    let column = rows(&table, "")[0]
+        .iter()
+        .position(|name| *name == "unfinished_events")
+        .unwrap();
     assert!(rows(&table, "6,")[0][column].parse::<f64>().unwrap() > 0.0, "{table}");
 }

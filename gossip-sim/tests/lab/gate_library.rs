@@ -9,8 +9,13 @@ const PLAN: &str = include_str!("../../../experiments/gate.toml");
 /// Measures the shipped plan with this fan-out, given as a TOML value. Only 50 nodes and the settings before `outages`
 /// are simulated.
 fn measured(fanout: &str) -> Vec<Cell> {
-    let losses = PLAN.split("[[setting]]\nname = \"outages\"").next().expect("a first part");
-    let text = losses.replace("sizes = [50, 150]", "sizes = [50]").replace("\"logarithmic\"", fanout);
+    let losses = PLAN
+        .split("[[setting]]\nname = \"outages\"")
+        .next()
+        .expect("a first part");
+    let text = losses
+        .replace("sizes = [50, 150]", "sizes = [50]")
+        .replace("\"logarithmic\"", fanout);
     let seeds = test_support::size(2, 4);
 
     measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), seeds, 2).expect("it runs")

@@ -43,7 +43,10 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
                 4,\"loss, 10 %\",9,9,9999,0\n";
 
     for (rest, part) in [
-        ("4,Plain,NaN,9,9,0", "line 3: half_know_ms: \"NaN\" is not a finite number"),
+        (
+            "4,Plain,NaN,9,9,0",
+            "line 3: half_know_ms: \"NaN\" is not a finite number",
+        ),
         ("\n4,Plain,9,inf,9,0", "line 4: all_know_ms"),
         ("4,Plain,9,9,,0", "line 3: bytes_per_node_and_event"),
         ("4,Plain,9,5,9,9,0", "more cells than the header"),
@@ -63,7 +66,11 @@ fn an_edited_record_is_not_the_same() {
     let desk = Desk::with_plan(GATE);
     desk.run("run p.toml --out .", 0);
 
-    desk.write("latest/records.jsonl", desk.read("latest/records.jsonl").replacen("\"hops\":1", "\"hops\":2", 1));
+    desk.write(
+        "latest/records.jsonl",
+        desk.read("latest/records.jsonl")
+            .replacen("\"hops\":1", "\"hops\":2", 1),
+    );
     let text = desk.run("rerun latest", 1);
     assert_contains(&text, "its records were altered");
     assert_contains(&text, "\"hops\":2");
@@ -77,7 +84,10 @@ fn a_result_whose_nodes_state_another_version_is_rerun_with_equal_records() {
     let records = desk.read("latest/records.jsonl");
     assert!(records.matches(this_version).count() > 1);
 
-    desk.write("latest/records.jsonl", records.replace(this_version, "\"version\":\"0.1.0\""));
+    desk.write(
+        "latest/records.jsonl",
+        records.replace(this_version, "\"version\":\"0.1.0\""),
+    );
     assert_contains(&desk.run("rerun latest", 0), "it was made by version 0.1.0");
 }
 
@@ -97,7 +107,10 @@ fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line(
 fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result() {
     let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
     desk.write("ms.txt", "34\n123\n");
-    assert_contains(&desk.run("run p.toml --out .", 0), "warning: p.toml: the median latency is 123ns");
+    assert_contains(
+        &desk.run("run p.toml --out .", 0),
+        "warning: p.toml: the median latency is 123ns",
+    );
     assert_contains(&desk.read("latest/records.jsonl"), "the median latency is 123ns");
 
     desk.write("p.toml", desk.read("p.toml") + "\nnetwork.latency.unit = 'ms'");
@@ -109,12 +122,21 @@ fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result
 #[test]
 fn a_result_with_many_sites_is_repeated_without_its_file() {
     let latency = "{ file = 'square.txt', unit = 'ms', round_trip = true }";
-    let desk =
-        Desk::with_plan(&format!("name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"));
-    let row = |from: u32| (0..99).map(|to: u32| format!("{} ", from.abs_diff(to))).collect::<String>() + "\n";
+    let desk = Desk::with_plan(&format!(
+        "name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"
+    ));
+    let row = |from: u32| {
+        (0..99)
+            .map(|to: u32| format!("{} ", from.abs_diff(to)))
+            .collect::<String>()
+            + "\n"
+    };
     desk.write("square.txt", (0..99).map(row).collect::<String>());
 
-    assert_contains(&desk.run("run p.toml --out .", 0), "square.txt: 99 sites, 9702 times, median 14.50ms one way");
+    assert_contains(
+        &desk.run("run p.toml --out .", 0),
+        "square.txt: 99 sites, 9702 times, median 14.50ms one way",
+    );
 
     std::fs::remove_file(desk.path("square.txt")).unwrap();
     desk.run("verify latest", 0);
@@ -123,12 +145,17 @@ fn a_result_with_many_sites_is_repeated_without_its_file() {
 
 #[test]
 fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
-    for (cluster, part) in
-        [("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"), ("{ sizes = [60000] }", "\"preloaded\"")]
-    {
-        let desk = Desk::with_plan(&format!("name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"));
+    for (cluster, part) in [
+        ("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"),
+        ("{ sizes = [60000] }", "\"preloaded\""),
+    ] {
+        let desk = Desk::with_plan(&format!(
+            "name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"
+        ));
         let mut shell = Command::new("sh");
-        shell.args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM]).current_dir(desk.path(""));
+        shell
+            .args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM])
+            .current_dir(desk.path(""));
 
         let text = finish(&mut shell, 1);
         assert_contains(&text, part);

@@ -77,5 +77,8 @@ fn assert_contains(text: &str, part: &str) {
 
 /// Returns the comma-separated cells of each line that begins with `start`.
 fn rows<'a>(text: &'a str, start: &str) -> Vec<Vec<&'a str>> {
-    text.lines().filter(|line| line.starts_with(start)).map(|line| line.split(',').collect()).collect()
+    text.lines()
+        .filter(|line| line.starts_with(start))
+        .map(|line| line.split(',').collect())
+        .collect()
 }

@@ -26,9 +26,16 @@ const OUTPUT: &str = "strategy,loss,rounds,law\npush,0.2,9,between\npush,0,1200.
 fn check(old: &str, new: &str, code: i32) -> String {
     let desk = Desk::with_plan("");
     std::fs::create_dir(desk.path("experiments")).unwrap();
-    std::fs::copy(Path::new(EXPERIMENTS).join("answer.sh"), desk.path("experiments/answer.sh")).unwrap();
-    for (name, text) in [("experiments/answer.csv", TABLE), ("experiments/FINDINGS.md", FINDINGS), ("out.csv", OUTPUT)]
-    {
+    std::fs::copy(
+        Path::new(EXPERIMENTS).join("answer.sh"),
+        desk.path("experiments/answer.sh"),
+    )
+    .unwrap();
+    for (name, text) in [
+        ("experiments/answer.csv", TABLE),
+        ("experiments/FINDINGS.md", FINDINGS),
+        ("out.csv", OUTPUT),
+    ] {
         desk.write(name, text.replace(old, new));
     }
 
@@ -38,7 +45,10 @@ fn check(old: &str, new: &str, code: i32) -> String {
 
 #[test]
 fn rows_that_need_docker_are_skipped_and_not_passed() {
-    assert_contains(&check("nothing", "", 0), "2 numbers agree, 0 checks failed, 1 numbers skipped");
+    assert_contains(
+        &check("nothing", "", 0),
+        "2 numbers agree, 0 checks failed, 1 numbers skipped",
+    );
 }
 
 #[test]
@@ -50,7 +60,11 @@ fn a_moved_or_missing_number_fails() {
         ("push,0,1200", "pull,0,1200", "is missing"),
         ("1,200.5", "1,200.6", "FINDINGS.md states [ 1200.6 log N ]"),
         ("|real|7||\n", "", "FINDINGS.md has no such row"),
-        ("Laws,push,log N,0,cat out.csv,push/0,law,\n", "", "answer.csv [ 1200.5 ]"),
+        (
+            "Laws,push,log N,0,cat out.csv,push/0,law,\n",
+            "",
+            "answer.csv [ 1200.5 ]",
+        ),
         ("cat out.csv", "cat out.csv none", "ended with 1"),
         ("cat out.csv", "tail -f out.csv", "did not end within 2 s"),
     ] {
@@ -60,10 +74,18 @@ fn a_moved_or_missing_number_fails() {
 
 #[test]
 fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
-    finish(Command::new("bash").arg(Path::new(EXPERIMENTS).join("answer.sh")).arg("--text-only"), 0);
+    finish(
+        Command::new("bash")
+            .arg(Path::new(EXPERIMENTS).join("answer.sh"))
+            .arg("--text-only"),
+        0,
+    );
 
     let findings = std::fs::read_to_string(Path::new(EXPERIMENTS).join("FINDINGS.md")).unwrap();
-    let words = findings.split([' ', '\n', '|']).filter(|word| word.contains(char::is_alphanumeric)).count();
+    let words = findings
+        .split([' ', '\n', '|'])
+        .filter(|word| word.contains(char::is_alphanumeric))
+        .count();
     assert!(words <= 900, "{words} words");
 }
 
@@ -72,7 +94,9 @@ fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
     let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
     let run = |programs: &Path, code| {
         let mut script = Command::new(Path::new(EXPERIMENTS).join("run.sh"));
-        script.args(["p.toml", "--backend", "sim", "--out", "results", "--bin"]).arg(programs);
+        script
+            .args(["p.toml", "--backend", "sim", "--out", "results", "--bin"])
+            .arg(programs);
         finish(script.current_dir(desk.path("")), code)
     };
 

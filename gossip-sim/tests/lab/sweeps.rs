@@ -26,24 +26,42 @@ fault = [{ loss = { probability = 0.1, burst = 3 } }, { leave = {}, nodes = { ra
 
 /// Returns a log without its manifest.
 fn records(desk: &Desk, result: &str) -> String {
-    desk.read(&format!("{result}/records.jsonl")).split_once('\n').unwrap().1.to_owned()
+    desk.read(&format!("{result}/records.jsonl"))
+        .split_once('\n')
+        .unwrap()
+        .1
+        .to_owned()
 }
 
 fn complete_runs(desk: &Desk, result: &str) -> usize {
-    desk.log(result).lines.iter().filter(|line| line.record.what == RecordBody::RunEnded { complete: true }).count()
+    desk.log(result)
+        .lines
+        .iter()
+        .filter(|line| line.record.what == RecordBody::RunEnded { complete: true })
+        .count()
 }
 
 /// Starts the program, and waits until it has reported two runs. The pipe of its standard error stays open.
 fn after_two_runs(desk: &Desk, arguments: &str) -> Child {
-    let mut child = desk.command(arguments).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(child.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    let mut child = desk
+        .command(arguments)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let lines = BufReader::new(child.stderr.as_mut().unwrap())
+        .lines()
+        .map(Result::unwrap);
     assert_eq!(lines.filter(|line| line.starts_with("N = ")).take(2).count(), 2);
     child
 }
 
 /// Sends the signal `name`, such as `TERM`, to the child process.
 fn signal(child: &Child, name: &str) {
-    finish(Command::new("sh").args(["-c", &format!("kill -{name} {}", child.id())]), 0);
+    finish(
+        Command::new("sh").args(["-c", &format!("kill -{name} {}", child.id())]),
+        0,
+    );
 }
 
 #[test]
@@ -53,7 +71,11 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
 
     let mut saved = 0;
     for (sitting, name) in ["KILL", "TERM", "KILL", "KILL", "TERM"].into_iter().enumerate() {
-        let place = if sitting == 0 { "--out cut" } else { "--resume cut/latest" };
+        let place = if sitting == 0 {
+            "--out cut"
+        } else {
+            "--resume cut/latest"
+        };
         let mut child = after_two_runs(&desk, &format!("run p.toml --threads 1 {place}"));
         signal(&child, name);
         assert!(!child.wait().unwrap().success(), "the sweep ended before the signal");
@@ -64,17 +86,27 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
         saved = now - 1;
     }
 
-    assert_contains(&desk.run("run --resume cut/latest --threads 2", 0), "runs are saved already");
+    assert_contains(
+        &desk.run("run --resume cut/latest --threads 2", 0),
+        "runs are saved already",
+    );
     assert!(records(&desk, "cut/latest") == records(&desk, "whole/latest"));
     assert_contains(&desk.run("verify cut/latest", 0), "30 of 30 runs");
-    assert_eq!(std::fs::read_dir(desk.path("cut/latest")).unwrap().count(), 2, "only the plan and the records");
+    assert_eq!(
+        std::fs::read_dir(desk.path("cut/latest")).unwrap().count(),
+        2,
+        "only the plan and the records"
+    );
 
     // Resuming a finished sweep changes nothing.
     let finished = desk.read("cut/latest/records.jsonl");
     desk.run("run p.toml --resume cut/latest", 0);
     assert!(desk.read("cut/latest/records.jsonl") == finished);
 
-    desk.write("cut/latest/records.jsonl", finished.split_inclusive('\n').take(20).collect::<String>());
+    desk.write(
+        "cut/latest/records.jsonl",
+        finished.split_inclusive('\n').take(20).collect::<String>(),
+    );
     assert_contains(&desk.run("run --resume cut/latest", 1), "were cut or changed");
 }
 
@@ -88,11 +120,17 @@ fn a_damaged_tail_is_run_again_and_a_running_sweep_is_not_shared() {
     let second = desk.command("run --resume cut/latest").output().unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
-    assert_contains(&String::from_utf8_lossy(&second.stderr), "another process works on this result");
+    assert_contains(
+        &String::from_utf8_lossy(&second.stderr),
+        "another process works on this result",
+    );
 
     let log = desk.read("cut/latest/records.jsonl");
     // Damage the records of run 2, and append half a line.
-    desk.write("cut/latest/records.jsonl", log.replace("\"run\":2,", "\"run\":7,") + "{\"run\":");
+    desk.write(
+        "cut/latest/records.jsonl",
+        log.replace("\"run\":2,", "\"run\":7,") + "{\"run\":",
+    );
     assert_contains(&desk.run("run --resume cut/latest", 0), "1 runs are saved already");
     assert!(records(&desk, "cut/latest") == records(&desk, "whole/latest"));
 }
@@ -106,15 +144,28 @@ fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
     let first = records(&desk, "latest");
 
     let again = desk.run("run p.toml --resume latest", 1);
-    assert_eq!((again.matches("deaf: failed").count(), again.matches("fine:").count()), (1, 0), "{again}");
+    assert_eq!(
+        (again.matches("deaf: failed").count(), again.matches("fine:").count()),
+        (1, 0),
+        "{again}"
+    );
     assert!(records(&desk, "latest") == first);
 
-    assert_contains(&desk.run("run p.toml --resume latest --seed 7", 1), "seed 1 instead of 7");
-    assert_contains(&desk.run("run p.toml --resume latest --part 1/2", 1), "all runs instead of part 1/2");
+    assert_contains(
+        &desk.run("run p.toml --resume latest --seed 7", 1),
+        "seed 1 instead of 7",
+    );
+    assert_contains(
+        &desk.run("run p.toml --resume latest --part 1/2", 1),
+        "all runs instead of part 1/2",
+    );
     let other = finish(desk.command("run --resume latest").env("HEARSAY_COMMIT", "def"), 1);
     assert_contains(&other, "commit abc instead of def");
     desk.write("p.toml", plan.replace("count = 1", "count = 2"));
-    assert_contains(&desk.run("run p.toml --resume latest", 1), "another plan (events.count = 1 instead of 2)");
+    assert_contains(
+        &desk.run("run p.toml --resume latest", 1),
+        "another plan (events.count = 1 instead of 2)",
+    );
 
     assert_contains(&desk.run("run --resume nowhere", 1), "--resume needs a result folder");
     std::fs::remove_file(desk.path("latest/finished-runs.jsonl")).unwrap();
@@ -133,7 +184,10 @@ fn run_parts(desk: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
         assert!(child.wait().unwrap().success());
     }
 
-    std::fs::read_dir(desk.path(out)).unwrap().map(|entry| entry.unwrap().path()).collect()
+    std::fs::read_dir(desk.path(out))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect()
 }
 
 #[test]
@@ -150,9 +204,13 @@ fn four_merged_parts_give_the_records_of_the_whole() {
 
     desk.write(
         "parts/latest/records.jsonl",
-        desk.read("parts/latest/records.jsonl").replacen("hops\":1", "hops\":2", 1),
+        desk.read("parts/latest/records.jsonl")
+            .replacen("hops\":1", "hops\":2", 1),
     );
-    assert_contains(&merge(&parts, &desk.path("merged")).unwrap_err().to_string(), "do not have their hash");
+    assert_contains(
+        &merge(&parts, &desk.path("merged")).unwrap_err().to_string(),
+        "do not have their hash",
+    );
 }
 
 #[test]

@@ -10,7 +10,9 @@ use super::*;
 /// Simulates `size` nodes that know each other from the start, with `rest` as the remainder of the plan. Checks that
 /// the result can be verified and repeated, and returns its log.
 fn simulate(size: u32, rest: &str) -> Log {
-    let desk = Desk::with_plan(&format!("name = \"p\"\n[cluster]\nsizes = [{size}]\nstart = \"preloaded\"\n{rest}"));
+    let desk = Desk::with_plan(&format!(
+        "name = \"p\"\n[cluster]\nsizes = [{size}]\nstart = \"preloaded\"\n{rest}"
+    ));
     desk.run("run p.toml --out r", 0);
     desk.run("verify r/latest", 0);
     desk.run("rerun r/latest", 0);
@@ -58,8 +60,17 @@ fn a_fault_of_one_link_has_one_direction_and_ends() {
     let log = simulate(3, &format!("{FOUR_EVENTS}{}", settings.concat()));
 
     // The times are in microseconds, and a hop takes 1 ms. Each row belongs to one of the settings.
-    let expected = [[2_000, 2_000, 1_000, 1_000], [1_000; 4], [2_000, 2_000, 1_000, 1_000], [1_400; 4]];
-    assert_eq!([0, 1, 2, 3].map(|run| times(&log, run, "n002")), expected, "the detour takes two hops");
+    let expected = [
+        [2_000, 2_000, 1_000, 1_000],
+        [1_000; 4],
+        [2_000, 2_000, 1_000, 1_000],
+        [1_400; 4],
+    ];
+    assert_eq!(
+        [0, 1, 2, 3].map(|run| times(&log, run, "n002")),
+        expected,
+        "the detour takes two hops"
+    );
     assert_eq!([0, 1, 2, 3].map(|run| times(&log, run, "n003")), [[1_000; 4]; 4]);
 }
 
@@ -97,10 +108,15 @@ fault = [
     };
     let seconds = |index| Vec::from_iter(ordered(index).iter().map(|at| (at - ordered(2)[0]) as f64 / 1e9));
 
-    assert_eq!([0, 1, 2].map(seconds), [vec![1.0, 3.0, 5.0], vec![10.0, 15.0], vec![0.0; 4]]);
+    assert_eq!(
+        [0, 1, 2].map(seconds),
+        [vec![1.0, 3.0, 5.0], vec![10.0, 15.0], vec![0.0; 4]]
+    );
 
-    let lives =
-        log.lines.iter().filter(|it| it.node == "n002" && matches!(it.record.what, RecordBody::NodeStarted { .. }));
+    let lives = log
+        .lines
+        .iter()
+        .filter(|it| it.node == "n002" && matches!(it.record.what, RecordBody::NodeStarted { .. }));
     assert_eq!(lives.count(), 3);
 }
 
@@ -140,7 +156,10 @@ fn each_value_of_a_sweep_runs_its_own_protocol() {
     let log = simulate(9, plan);
 
     let slowest = [0, 1, 2, 3].map(|run| receipts(&log, run).values().flatten().map(|it| it.0).max().unwrap());
-    assert!(slowest[0] > 2 * slowest[1] && slowest[1] > 10_000 && slowest[2] > 10_000, "{slowest:?}");
+    assert!(
+        slowest[0] > 2 * slowest[1] && slowest[1] > 10_000 && slowest[2] > 10_000,
+        "{slowest:?}"
+    );
     assert_eq!(slowest[3], 2_000);
 }
 
@@ -151,22 +170,38 @@ fn exclusive_traffic_is_all_that_is_sent() {
                 [[setting]]\nname = \"leave\"\nfault = [{ leave = {}, nodes = { random = 1 } }]";
     let log = simulate(32, plan);
 
-    let by_message = |run| receipts(&log, run).values().flatten().filter(|it| it.1 == Via::Message).count();
+    let by_message = |run| {
+        receipts(&log, run)
+            .values()
+            .flatten()
+            .filter(|it| it.1 == Via::Message)
+            .count()
+    };
     // Each of the 20 events reaches the 31 nodes other than its origin.
     assert_eq!(by_message(0), 31 * 20);
     assert!(by_message(1) < 20, "forwarding is quicker");
 
-    let sent = log.lines.iter().filter(|line| line.run == 0).filter_map(|line| match line.record.what {
-        RecordBody::Traffic { datagrams_sent, .. } => Some((line.record.at_ns as f64 / 1e9, datagrams_sent as f64)),
-        _ => None,
-    });
+    let sent = log
+        .lines
+        .iter()
+        .filter(|line| line.run == 0)
+        .filter_map(|line| match line.record.what {
+            RecordBody::Traffic { datagrams_sent, .. } => Some((line.record.at_ns as f64 / 1e9, datagrams_sent as f64)),
+            _ => None,
+        });
     let sent: Vec<(f64, f64)> = sent.collect();
     let last = &sent[sent.len() - 32..];
     let rate = last.iter().map(|it| it.1).sum::<f64>() / 32.0 / (last[0].0 - sent[0].0);
-    assert!((rate / 10.0 - 1.0).abs() < 0.05, "five requests and five responses, not {rate}");
+    assert!(
+        (rate / 10.0 - 1.0).abs() < 0.05,
+        "five requests and five responses, not {rate}"
+    );
 
     let left = |line: &&event_log::record::Line| {
-        matches!(line.record.what, RecordBody::MemberChanged { state: event_log::record::MemberState::Left, .. })
+        matches!(
+            line.record.what,
+            RecordBody::MemberChanged { state: event_log::record::MemberState::Left, .. }
+        )
     };
     assert_eq!(log.lines.iter().filter(left).count(), 31);
 }

@@ -45,11 +45,23 @@ fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
     let desk = Desk::with_plan(&format!("{PLAN}{settings}"));
     let text = desk.run("times p.toml --clusters 3", 0);
 
-    assert!(text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"), "{text}");
-    assert_eq!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,"));
-    assert_ne!(rows(&text, "16,"), rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,"));
+    assert!(
+        text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"),
+        "{text}"
+    );
+    assert_eq!(
+        rows(&text, "16,"),
+        rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,")
+    );
+    assert_ne!(
+        rows(&text, "16,"),
+        rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,")
+    );
 
-    for (setting, cluster) in ["none", "apart"].into_iter().flat_map(|name| (1..=3).map(move |it| (name, it))) {
+    for (setting, cluster) in ["none", "apart"]
+        .into_iter()
+        .flat_map(|name| (1..=3).map(move |it| (name, it)))
+    {
         let rows = rows(&text, &format!("16,{setting},{cluster},"));
         assert!(rows.iter().map(|row| row[3].parse::<u32>().unwrap()).eq(1..=16));
         let ms: Vec<f64> = rows.iter().map(|row| row[4].parse().unwrap()).collect();
@@ -63,9 +75,16 @@ fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
     let desk = Desk::with_plan("");
     pretend_real(&desk, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
     desk.run("times latest --clusters 1", 0);
-    assert_eq!(desk.read("latest/simulated.csv").lines().last(), Some("2,no faults,1,2,0.100"));
+    assert_eq!(
+        desk.read("latest/simulated.csv").lines().last(),
+        Some("2,no faults,1,2,0.100")
+    );
 
-    edit(&desk, "\"events\":", "\"application\":[\"python3\",\"worker.py\"],\"events\":");
+    edit(
+        &desk,
+        "\"events\":",
+        "\"application\":[\"python3\",\"worker.py\"],\"events\":",
+    );
     assert_contains(&desk.run("times latest", 1), "the application `python3 worker.py`");
 
     desk.write("p.toml", "name = 'p'\napplication = ['worker']\ncluster.sizes = [2]");
@@ -87,7 +106,11 @@ fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one(
 
 #[test]
 fn the_cost_is_that_of_the_records() {
-    let desk = Desk::with_plan(&PLAN.replace("count = 21", "count = 1").replace("repeat = 5", "repeat = 3"));
+    let desk = Desk::with_plan(
+        &PLAN
+            .replace("count = 21", "count = 1")
+            .replace("repeat = 5", "repeat = 3"),
+    );
     desk.run("run p.toml --out .", 0);
 
     let mut counts = Vec::new();
@@ -109,7 +132,10 @@ fn the_cost_is_that_of_the_records() {
     let text = desk.run("cost p.toml --csv", 0);
     let row = &rows(&text, "p,")[0];
     // These columns are `all_know_ms` and `idle_bytes`.
-    assert_eq!([row[2], row[9]], [format!("{all_know_ms:.2}"), format!("{idle_bytes:.2}")]);
+    assert_eq!(
+        [row[2], row[9]],
+        [format!("{all_know_ms:.2}"), format!("{idle_bytes:.2}")]
+    );
 }
 
 #[test]

@@ -30,12 +30,19 @@ fn regions(a: NodeId, b: NodeId) -> Duration {
 /// Returns the same latencies as `regions`, except between nodes 1 and 5. Their latency is longer than the path through
 /// any third node, which no coordinates can represent.
 fn detour(a: NodeId, b: NodeId) -> Duration {
-    if a.min(b) == 1 && a.max(b) == 5 { Duration::from_millis(200) } else { regions(a, b) }
+    if a.min(b) == 1 && a.max(b) == 5 {
+        Duration::from_millis(200)
+    } else {
+        regions(a, b)
+    }
 }
 
 /// Returns the relative errors of the predicted round-trip times of all pairs of nodes, in ascending order.
 fn errors(cluster: &Cluster, latency: fn(NodeId, NodeId) -> Duration) -> Vec<f64> {
-    let places: Vec<_> = cluster.up().map(|(addr, host)| (addr, host.node.coordinate().expect("on"))).collect();
+    let places: Vec<_> = cluster
+        .up()
+        .map(|(addr, host)| (addr, host.node.coordinate().expect("on")))
+        .collect();
     let mut errors = Vec::new();
     for (i, (a, here)) in places.iter().enumerate() {
         for (b, there) in &places[..i] {
@@ -82,15 +89,26 @@ fn coordinates_stay_in_place_and_keep_their_accuracy() {
     let mut cluster = spread_out(2, 32, regions);
     cluster.run_for(S(300));
     let places = |cluster: &Cluster| -> Vec<Coordinate> {
-        cluster.up().map(|(_, host)| host.node.coordinate().expect("on")).collect()
+        cluster
+            .up()
+            .map(|(_, host)| host.node.coordinate().expect("on"))
+            .collect()
     };
     let early = places(&cluster);
 
     cluster.run_for(S(1_200));
     let late = errors(&cluster, regions);
-    let moved = early.iter().zip(places(&cluster)).map(|(early, late)| early.distance_to(&late)).max().expect("many");
+    let moved = early
+        .iter()
+        .zip(places(&cluster))
+        .map(|(early, late)| early.distance_to(&late))
+        .max()
+        .expect("many");
 
-    println!("median {:.3} after 1,500 probes; the farthest moved {moved:?} in 1,200", quantile(&late, 0.5));
+    println!(
+        "median {:.3} after 1,500 probes; the farthest moved {moved:?} in 1,200",
+        quantile(&late, 0.5)
+    );
     assert!(quantile(&late, 0.5) < 0.03, "{}", quantile(&late, 0.5));
     assert!(moved < Duration::from_millis(40), "{moved:?}");
 }
@@ -117,7 +135,11 @@ fn a_node_without_coordinates_ignores_those_of_others() {
         let node = cluster.node(addr);
         assert_eq!(node.coordinate().is_some(), addr <= 4);
         let known: Vec<u16> = (1..=8).filter(|other| node.coordinate_of(other).is_some()).collect();
-        assert_eq!(known, if addr <= 4 { vec![1, 2, 3, 4] } else { Vec::new() }, "at {addr}");
+        assert_eq!(
+            known,
+            if addr <= 4 { vec![1, 2, 3, 4] } else { Vec::new() },
+            "at {addr}"
+        );
     }
 
     cluster.crash(3);

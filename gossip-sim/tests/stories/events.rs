@@ -17,12 +17,38 @@ fn strategies() -> [Config; 7] {
     let lan = Config::lan();
     [
         lan.clone(),
-        Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(3), ..lan.clone() },
-        Config { strategy: Strategy::Push, fanout: Fanout::Fixed(3), ..lan.clone() },
-        Config { strategy: Strategy::Pull, fanout: Fanout::Fixed(1), ..lan.clone() },
-        Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..lan.clone() },
-        Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: false, ..lan.clone() },
-        Config { strategy: Strategy::PushPull, fanout: Fanout::Growing, ..lan },
+        Config {
+            strategy: Strategy::Eager,
+            fanout: Fanout::Fixed(3),
+            ..lan.clone()
+        },
+        Config {
+            strategy: Strategy::Push,
+            fanout: Fanout::Fixed(3),
+            ..lan.clone()
+        },
+        Config {
+            strategy: Strategy::Pull,
+            fanout: Fanout::Fixed(1),
+            ..lan.clone()
+        },
+        Config {
+            strategy: Strategy::PushPull,
+            fanout: Fanout::Fixed(1),
+            idle_calls: true,
+            ..lan.clone()
+        },
+        Config {
+            strategy: Strategy::PushPull,
+            fanout: Fanout::Fixed(1),
+            idle_calls: false,
+            ..lan.clone()
+        },
+        Config {
+            strategy: Strategy::PushPull,
+            fanout: Fanout::Growing,
+            ..lan
+        },
     ]
 }
 
@@ -94,7 +120,10 @@ fn a_disconnected_node_catches_up_afterwards() {
 
         let ids: Vec<_> = (0..5).map(|_| cluster.start_event(1, b"during the pause")).collect();
         cluster.run_for(Duration::from_millis(2_999));
-        assert!(ids.iter().all(|&id| cluster.informed(id) == 15), "all other nodes know them");
+        assert!(
+            ids.iter().all(|&id| cluster.informed(id) == 15),
+            "all other nodes know them"
+        );
 
         cluster.run_for(S(3));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
@@ -112,13 +141,22 @@ fn a_new_member_receives_the_events_that_are_still_kept() {
     newcomer(&mut cluster, 9, &Config::lan(), &[4]);
     cluster.run_for(S(5));
 
-    let got: Vec<_> = cluster.journal(9).delivered.iter().map(|delivery| delivery.id).collect();
+    let got: Vec<_> = cluster
+        .journal(9)
+        .delivered
+        .iter()
+        .map(|delivery| delivery.id)
+        .collect();
     assert_eq!(got, [recent], "the lifetime of {old:?} is over");
 }
 
 #[test]
 fn eager_forwarding_takes_latencies_and_not_rounds() {
-    let config = Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::Eager,
+        fanout: Fanout::Fixed(4),
+        ..Config::lan()
+    };
     let mut cluster = converged(16, &config, 64);
 
     let id = cluster.start_event(1, b"event");
@@ -133,7 +171,12 @@ fn eager_forwarding_takes_latencies_and_not_rounds() {
 #[test]
 fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
     for fanout in [Fanout::Growing, Fanout::HeavyTail { beta_hundredths: 220 }] {
-        let config = Config { strategy: Strategy::PushPull, fanout, idle_calls: true, ..Config::lan() };
+        let config = Config {
+            strategy: Strategy::PushPull,
+            fanout,
+            idle_calls: true,
+            ..Config::lan()
+        };
         let mut cluster = converged(21, &config, 150);
         cluster.run_for(S(5));
 
@@ -141,11 +184,17 @@ fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
         cluster.run_for(S(20));
 
         let members = 150;
-        let calls: u32 = cluster.up().map(|(_, host)| fanout.calls(&host.node.local(), members)).sum();
+        let calls: u32 = cluster
+            .up()
+            .map(|(_, host)| fanout.calls(&host.node.local(), members))
+            .sum();
         // There are five rounds per second. Each node also sends one probe per second, and answers one on average.
         let expected = f64::from(calls) * 5.0 / 150.0 + 2.0;
         let rate = cluster.stats().datagrams as f64 / 150.0 / 20.0;
-        assert!((rate / expected - 1.0).abs() < 0.05, "{rate} datagrams per node and second, expected {expected}");
+        assert!(
+            (rate / expected - 1.0).abs() < 0.05,
+            "{rate} datagrams per node and second, expected {expected}"
+        );
 
         let id = cluster.start_event(1, b"event");
         cluster.run_for(Duration::from_millis(1_200));
@@ -156,14 +205,25 @@ fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
 
 #[test]
 fn the_bound_on_forwarding_holds_and_the_rounds_reach_the_other_nodes() {
-    let config = Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(3), forwards_max: 6, ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::Eager,
+        fanout: Fanout::Fixed(3),
+        forwards_max: 6,
+        ..Config::lan()
+    };
     let mut cluster = converged(17, &config, 16);
 
     let ids: Vec<_> = (0..40).map(|_| cluster.start_event(1, b"burst")).collect();
     cluster.run_for(Duration::from_millis(150));
 
-    let most = cluster.up().map(|(_, host)| host.node.counters().events_forwarded).max();
-    assert!(most <= Some(2 * 6), "two intervals at most have begun, {most:?} datagrams");
+    let most = cluster
+        .up()
+        .map(|(_, host)| host.node.counters().events_forwarded)
+        .max();
+    assert!(
+        most <= Some(2 * 6),
+        "two intervals at most have begun, {most:?} datagrams"
+    );
     let refused = cluster.node(1).counters().events_not_forwarded;
     assert!((1..=40).contains(&refused), "{refused} events, each counted once");
 
@@ -183,7 +243,12 @@ fn nodes_with_permanent_differences_ask_ever_more_rarely() {
     newcomer(&mut cluster, 9, &forgetful, &[1]);
     cluster.run_for(S(10));
 
-    let opened = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().syncs_opened).sum::<u64>();
+    let opened = |cluster: &Cluster| {
+        cluster
+            .up()
+            .map(|(_, host)| host.node.counters().syncs_opened)
+            .sum::<u64>()
+    };
     let before = opened(&cluster);
     cluster.run_for(S(30));
     // There are 9 nodes, and the measurement took 30 seconds.
@@ -200,7 +265,12 @@ fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the
     cluster.run_for(S(5));
 
     (1..21).for_each(|id| _ = cluster.start_event(id, b"event"));
-    let opened = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().syncs_opened).sum::<u64>();
+    let opened = |cluster: &Cluster| {
+        cluster
+            .up()
+            .map(|(_, host)| host.node.counters().syncs_opened)
+            .sum::<u64>()
+    };
     cluster.run_for(S(10));
     let before = opened(&cluster);
 
@@ -228,7 +298,12 @@ fn a_cluster_without_news_sends_only_probes() {
 
 #[test]
 fn an_idle_push_pull_cluster_calls_and_hardly_answers() {
-    let config = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
+        idle_calls: true,
+        ..Config::lan()
+    };
     let mut cluster = converged(11, &config, 32);
     cluster.run_for(S(10));
 
@@ -236,12 +311,20 @@ fn an_idle_push_pull_cluster_calls_and_hardly_answers() {
     cluster.run_for(S(20));
 
     let rate = cluster.stats().datagrams as f64 / 32.0 / 20.0;
-    assert!((6.8..=7.2).contains(&rate), "5 calls and 2 of probing, got {rate} per node and second");
+    assert!(
+        (6.8..=7.2).contains(&rate),
+        "5 calls and 2 of probing, got {rate} per node and second"
+    );
 }
 
 #[test]
 fn push_pull_spreads_events_by_calls_and_by_answers() {
-    let config = Config { strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), idle_calls: true, ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
+        idle_calls: true,
+        ..Config::lan()
+    };
     let mut cluster = converged(12, &config, 64);
 
     for _ in 0..10 {
@@ -249,16 +332,32 @@ fn push_pull_spreads_events_by_calls_and_by_answers() {
         cluster.run_for(S(3));
     }
 
-    let deliveries: Vec<_> = cluster.up().flat_map(|(_, host)| host.journal.delivered.iter()).collect();
+    let deliveries: Vec<_> = cluster
+        .up()
+        .flat_map(|(_, host)| host.journal.delivered.iter())
+        .collect();
     let share = |via| deliveries.iter().filter(|delivery| delivery.via == via).count() as f64 / deliveries.len() as f64;
-    assert!(share(Via::Push) > 0.2 && share(Via::Pull) > 0.2, "push {} pull {}", share(Via::Push), share(Via::Pull));
+    assert!(
+        share(Via::Push) > 0.2 && share(Via::Pull) > 0.2,
+        "push {} pull {}",
+        share(Via::Push),
+        share(Via::Pull)
+    );
     assert!(deliveries.iter().all(|delivery| (1..=30).contains(&delivery.hops)));
-    assert!(deliveries.iter().any(|delivery| delivery.hops == 1 && delivery.from == 1));
+    assert!(
+        deliveries
+            .iter()
+            .any(|delivery| delivery.hops == 1 && delivery.from == 1)
+    );
 }
 
 #[test]
 fn under_pull_no_call_carries_an_event() {
-    let config = Config { strategy: Strategy::Pull, fanout: Fanout::Fixed(1), ..Config::lan() };
+    let config = Config {
+        strategy: Strategy::Pull,
+        fanout: Fanout::Fixed(1),
+        ..Config::lan()
+    };
     let mut cluster = converged(21, &config, 64);
 
     let id = cluster.start_event(1, b"event");
@@ -266,10 +365,20 @@ fn under_pull_no_call_carries_an_event() {
     cluster.run_for(S(2));
     cluster.assert_delivered_once(id);
 
-    let of =
-        |via| cluster.up().flat_map(|(_, host)| &host.journal.delivered).filter(|delivery| delivery.via == via).count();
+    let of = |via| {
+        cluster
+            .up()
+            .flat_map(|(_, host)| &host.journal.delivered)
+            .filter(|delivery| delivery.via == via)
+            .count()
+    };
     assert_eq!(of(Via::Push), 0);
-    assert!(of(Via::Pull) > 32, "{} by answers, {} on probes", of(Via::Pull), of(Via::Probe));
+    assert!(
+        of(Via::Pull) > 32,
+        "{} by answers, {} on probes",
+        of(Via::Pull),
+        of(Via::Probe)
+    );
 }
 
 #[test]
@@ -291,15 +400,27 @@ fn messages_between_applications_carry_events() {
     }
 
     let id = cluster.start_event(1, b"event");
-    cluster.command(1, Command::Send { to: 2, payload: Bytes::from_static(b"data") }).unwrap();
+    cluster
+        .command(1, Command::Send { to: 2, payload: Bytes::from_static(b"data") })
+        .unwrap();
     cluster.run_for(S(1));
 
     assert_eq!(cluster.journal(2).messages, [(1, b"data".to_vec())]);
-    assert_eq!(cluster.journal(2).delivered.iter().map(|d| (d.id, d.via)).collect::<Vec<_>>(), [(id, Via::Message)]);
+    assert_eq!(
+        cluster
+            .journal(2)
+            .delivered
+            .iter()
+            .map(|d| (d.id, d.via))
+            .collect::<Vec<_>>(),
+        [(id, Via::Message)]
+    );
     assert_eq!(cluster.informed(id), 2);
 
     assert!(
-        cluster.command(1, Command::Send { to: 99, payload: Bytes::from_static(b"data") }).is_err(),
+        cluster
+            .command(1, Command::Send { to: 99, payload: Bytes::from_static(b"data") })
+            .is_err(),
         "nobody there"
     );
 }
@@ -318,9 +439,12 @@ fn an_event_comes_once_although_a_machine_was_suspended() {
             let meanwhile = cluster.start_event(2, b"meanwhile");
             cluster.run_for(S(span + 300));
 
-            events.into_iter().for_each(|event| cluster.assert_delivered_once(event));
-            let most =
-                cluster.up().map(|(_, host)| host.journal.delivered.iter().filter(|it| it.id == meanwhile).count());
+            events
+                .into_iter()
+                .for_each(|event| cluster.assert_delivered_once(event));
+            let most = cluster
+                .up()
+                .map(|(_, host)| host.journal.delivered.iter().filter(|it| it.id == meanwhile).count());
             assert!(most.max() <= Some(1), "{span} s, {before} s");
         }
     }
@@ -367,19 +491,30 @@ fn the_traffic_of_applications_alone_spreads_events() {
             for to in [1, 2, 6].map(|step| 1 + (addr + step) % 12) {
                 // The command may fail, because the first members may not know the last ones yet. They learn of them
                 // through these messages as well.
-                let _ =
-                    cluster.command(1 + addr, Command::Send { to: u16::of(to), payload: Bytes::from_static(b"data") });
+                let _ = cluster.command(
+                    1 + addr,
+                    Command::Send {
+                        to: u16::of(to),
+                        payload: Bytes::from_static(b"data"),
+                    },
+                );
             }
         }
         cluster.run_for(Duration::from_millis(10));
     }
 
     cluster.assert_delivered_once(id);
-    let ways: Vec<_> =
-        cluster.up().flat_map(|(_, host)| host.journal.delivered.iter().map(|delivery| delivery.via)).collect();
+    let ways: Vec<_> = cluster
+        .up()
+        .flat_map(|(_, host)| host.journal.delivered.iter().map(|delivery| delivery.via))
+        .collect();
     // Two other ways are possible. A message with a different digest may open an anti-entropy exchange, and a sender
     // that the receiver does not know has to validate its address.
-    assert!(ways.iter().all(|via| matches!(via, Via::Message | Via::Sync | Via::Probe)), "{ways:?}");
+    assert!(
+        ways.iter()
+            .all(|via| matches!(via, Via::Message | Via::Sync | Via::Probe)),
+        "{ways:?}"
+    );
     assert!(ways.iter().filter(|via| **via == Via::Message).count() >= 6, "{ways:?}");
     assert!(cluster.is_complete(), "members spread as well: {:?}", cluster.sizes());
 }
@@ -425,9 +560,21 @@ fn events_beyond_the_remembered_identities_are_delivered_once() {
     for (addr, host) in cluster.up() {
         assert!(host.node.counters().event_ids_evicted > 0, "the bound was reached");
         for id in &ids {
-            assert!(host.journal.delivered.iter().filter(|delivery| delivery.id == *id).count() <= 1, "{addr}: {id:?}");
+            assert!(
+                host.journal
+                    .delivered
+                    .iter()
+                    .filter(|delivery| delivery.id == *id)
+                    .count()
+                    <= 1,
+                "{addr}: {id:?}"
+            );
         }
-        assert!(host.journal.delivered.len() > 150, "{addr} got only {}", host.journal.delivered.len());
+        assert!(
+            host.journal.delivered.len() > 150,
+            "{addr} got only {}",
+            host.journal.delivered.len()
+        );
     }
 }
 
@@ -435,19 +582,36 @@ fn events_beyond_the_remembered_identities_are_delivered_once() {
 fn an_event_has_its_own_lifetime() {
     let mut cluster = converged(36, &Config::lan(), 8);
     cluster.disconnect(5, S(4));
-    let short = cluster.start_event_with(1, b"short", EventOptions { lifetime: Some(S(3)), ..EventOptions::default() });
+    let short = cluster.start_event_with(
+        1,
+        b"short",
+        EventOptions { lifetime: Some(S(3)), ..EventOptions::default() },
+    );
     let long = cluster.start_event(1, b"long");
     cluster.run_for(S(10));
 
-    let got: Vec<_> = cluster.journal(5).delivered.iter().map(|delivery| delivery.id).collect();
+    let got: Vec<_> = cluster
+        .journal(5)
+        .delivered
+        .iter()
+        .map(|delivery| delivery.id)
+        .collect();
     assert_eq!(got, [long], "a node that is away for longer does not receive {short:?}");
     assert_eq!((cluster.informed(short), cluster.informed(long)), (7, 8));
     let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
-    assert!(digests.iter().all(|digest| *digest == digests[0]), "all nodes forgot the short-lived event");
+    assert!(
+        digests.iter().all(|digest| *digest == digests[0]),
+        "all nodes forgot the short-lived event"
+    );
 
     for (lifetime, max) in [(Duration::ZERO, S(60)), (S(61), S(60))] {
-        let options = EventOptions { lifetime: Some(lifetime), ..EventOptions::default() };
-        let error = cluster.command(1, Command::StartEvent { payload: Bytes::from_static(b"x"), options }).unwrap_err();
+        let options = EventOptions {
+            lifetime: Some(lifetime),
+            ..EventOptions::default()
+        };
+        let error = cluster
+            .command(1, Command::StartEvent { payload: Bytes::from_static(b"x"), options })
+            .unwrap_err();
         assert_eq!(error, InputError::Command(CommandError::Lifetime { max }));
     }
 }
@@ -486,7 +650,9 @@ fn events_of_low_priority_are_forgotten_first() {
     let mut cluster = converged(38, &config, 2);
     let with = |priority| EventOptions { priority, ..EventOptions::default() };
 
-    let high: Vec<_> = (0..6).map(|_| cluster.start_event_with(1, b"high", with(Priority::High))).collect();
+    let high: Vec<_> = (0..6)
+        .map(|_| cluster.start_event_with(1, b"high", with(Priority::High)))
+        .collect();
     let normal: Vec<_> = (0..20)
         .map(|_| {
             cluster.run_for(Duration::from_millis(200));
@@ -499,15 +665,25 @@ fn events_of_low_priority_are_forgotten_first() {
     newcomer(&mut cluster, 3, &config, &[1]);
     cluster.run_for(S(8));
 
-    let got: Vec<_> = cluster.journal(3).delivered.iter().map(|delivery| delivery.id).collect();
+    let got: Vec<_> = cluster
+        .journal(3)
+        .delivered
+        .iter()
+        .map(|delivery| delivery.id)
+        .collect();
     assert!(high.iter().all(|id| got.contains(id)), "{got:?}");
     // The store holds ten events: the six of high priority, and the last four normal ones.
-    assert!(normal[16..].iter().all(|id| got.contains(id)) && got.len() == 10, "{got:?}");
+    assert!(
+        normal[16..].iter().all(|id| got.contains(id)) && got.len() == 10,
+        "{got:?}"
+    );
 
     for _ in 0..4 {
         cluster.start_event_with(1, b"high", with(Priority::High));
     }
-    let refused = cluster.command(1, Command::event(b"no room among ten of higher priority")).unwrap_err();
+    let refused = cluster
+        .command(1, Command::event(b"no room among ten of higher priority"))
+        .unwrap_err();
     assert_eq!(refused, InputError::Command(CommandError::NoRoom));
 }
 
@@ -518,12 +694,17 @@ fn events_of_low_priority_are_forgotten_first() {
 /// version 1, and forward only to random members.
 fn times_until_all_know(has_ring: bool) -> Vec<u128> {
     let mut cluster = crate::with_members(5, &Config::lan(), 50);
-    (1..=50).filter(|_| !has_ring).for_each(|id| cluster.emulate_version_1(id));
+    (1..=50)
+        .filter(|_| !has_ring)
+        .for_each(|id| cluster.emulate_version_1(id));
 
     let spread = |turn: u32| {
         cluster.run_for(S(1));
         let id = cluster.start_event(1 + turn % 50, b"event");
-        cluster.run_until(S(5), |cluster| cluster.informed(id) == 50).unwrap().as_millis()
+        cluster
+            .run_until(S(5), |cluster| cluster.informed(id) == 50)
+            .unwrap()
+            .as_millis()
     };
 
     let mut times: Vec<_> = (0..200).map(spread).collect();
@@ -533,6 +714,8 @@ fn times_until_all_know(has_ring: bool) -> Vec<u128> {
 
 #[test]
 fn without_loss_no_event_waits_for_a_round() {
-    let [random, ring] = [false, true].map(times_until_all_know).map(|times| (times[100], times[199]));
+    let [random, ring] = [false, true]
+        .map(times_until_all_know)
+        .map(|times| (times[100], times[199]));
     assert_eq!((random, ring), ((4, 164), (4, 5)), "median and slowest");
 }

@@ -22,7 +22,11 @@ fn every_survivor_detects_a_crash_and_there_are_no_false_deaths() {
         assert!(took.is_some(), "{size} nodes: {:?}", cluster.sizes());
 
         cluster.run_for(S(20));
-        assert!(cluster.deaths().iter().all(|&(_, of)| of == 2), "{:?}", cluster.deaths());
+        assert!(
+            cluster.deaths().iter().all(|&(_, of)| of == 2),
+            "{:?}",
+            cluster.deaths()
+        );
         assert_eq!(cluster.deaths().len(), size as usize - 1);
     }
 }
@@ -47,12 +51,20 @@ fn helpers_without_an_answer_confirm_the_suspicion() {
         cluster.crash(2);
 
         let suspected = |cluster: &Cluster| {
-            cluster.up().any(|(_, host)| host.node.member(&2).is_some_and(|it| it.state == MemberState::Suspect))
+            cluster
+                .up()
+                .any(|(_, host)| host.node.member(&2).is_some_and(|it| it.state == MemberState::Suspect))
         };
         cluster.run_until(S(30), suspected).expect("a node probes it");
-        let took = cluster.run_until(S(60), Cluster::is_complete).expect("all nodes learn of the death");
+        let took = cluster
+            .run_until(S(60), Cluster::is_complete)
+            .expect("all nodes learn of the death");
 
-        assert!(cluster.up().any(|(_, host)| host.node.counters().suspicions_corroborated > 0));
+        assert!(
+            cluster
+                .up()
+                .any(|(_, host)| host.node.counters().suspicions_corroborated > 0)
+        );
         // The shortest suspicion lasts 3 s. The rest of the time is for the news to spread.
         assert!(took <= Duration::from_millis(3_800), "{took:?}");
     }
@@ -64,7 +76,9 @@ fn slowest_detection(size: NodeId, crashed: &[NodeId]) -> Duration {
     let detect = |seed| {
         let mut cluster = converged(seed, &Config::lan(), size);
         crashed.iter().for_each(|&id| cluster.crash(id));
-        cluster.run_until(S(60), Cluster::is_complete).expect("all nodes learn of the deaths")
+        cluster
+            .run_until(S(60), Cluster::is_complete)
+            .expect("all nodes learn of the deaths")
     };
     (0..500).map(detect).max().unwrap()
 }
@@ -75,7 +89,10 @@ fn slowest_detection(size: NodeId, crashed: &[NodeId]) -> Duration {
 /// The expected times are exact because the simulation is deterministic.
 #[test]
 fn in_a_small_cluster_the_confirmations_reach_the_survivors() {
-    assert_eq!([3, 4].map(|size| slowest_detection(size, &[size]).as_millis()), [5_914, 6_753]);
+    assert_eq!(
+        [3, 4].map(|size| slowest_detection(size, &[size]).as_millis()),
+        [5_914, 6_753]
+    );
 }
 
 /// Datagrams to the other crashed member can use up the limited transmissions of a suspicion. With two of three
@@ -96,7 +113,11 @@ fn a_node_that_receives_nothing_causes_no_false_deaths() {
     cluster.run_for(S(20));
 
     assert!(cluster.node(1).counters().suspicions > 0);
-    assert!(cluster.deaths().iter().all(|&(by, of)| by == 1 || of == 1), "{:?}", cluster.deaths());
+    assert!(
+        cluster.deaths().iter().all(|&(by, of)| by == 1 || of == 1),
+        "{:?}",
+        cluster.deaths()
+    );
 }
 
 #[test]
@@ -119,7 +140,10 @@ fn loss_causes_no_false_deaths() {
     cluster.set_loss(0.1);
     cluster.run_for(S(120));
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
-    assert!(cluster.up().any(|(_, host)| host.node.counters().probes_indirect > 0), "the loss had an effect");
+    assert!(
+        cluster.up().any(|(_, host)| host.node.counters().probes_indirect > 0),
+        "the loss had an effect"
+    );
 }
 
 #[test]
@@ -133,8 +157,12 @@ fn a_pause_shorter_than_the_suspicion_causes_no_death() {
 
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
     assert!(cluster.is_complete());
-    let suspected =
-        cluster.up().any(|(_, host)| host.journal.changes.iter().any(|(.., state)| *state == MemberState::Suspect));
+    let suspected = cluster.up().any(|(_, host)| {
+        host.journal
+            .changes
+            .iter()
+            .any(|(.., state)| *state == MemberState::Suspect)
+    });
     assert!(suspected, "the pause was noticed");
 }
 
@@ -144,9 +172,16 @@ fn after_a_long_pause_a_node_refutes_its_death() {
     cluster.disconnect(5, S(40));
     cluster.run_for(S(39));
     assert_eq!(cluster.node(1).member(&5).unwrap().state, MemberState::Dead);
-    assert!(!cluster.deaths().iter().any(|&(by, _)| by == 5), "a node that receives nothing accuses nobody");
+    assert!(
+        !cluster.deaths().iter().any(|&(by, _)| by == 5),
+        "a node that receives nothing accuses nobody"
+    );
 
-    assert!(cluster.run_until(S(15), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(15), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     let refuted = |event: &Event<u16>| matches!(event, Event::Refuted { .. });
     assert!(cluster.journal(5).events.iter().any(refuted));
 }
@@ -158,7 +193,11 @@ fn a_node_paused_for_an_hour_accuses_nobody() {
     cluster.run_for(S(3600));
     cluster.run_for(S(30));
     assert!(cluster.is_complete(), "{:?}", cluster.sizes());
-    assert!(!cluster.deaths().iter().any(|&(by, _)| by == 5), "{:?}", cluster.deaths());
+    assert!(
+        !cluster.deaths().iter().any(|&(by, _)| by == 5),
+        "{:?}",
+        cluster.deaths()
+    );
     assert_eq!(cluster.node(5).counters().stalls, 1);
 }
 
@@ -171,7 +210,11 @@ fn both_sides_of_a_healed_partition_meet_again() {
     assert!(cluster.sizes().iter().all(|&size| size == 8), "{:?}", cluster.sizes());
 
     cluster.unblock_all();
-    assert!(cluster.run_until(S(20), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(20), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
 }
 
 #[test]
@@ -182,7 +225,11 @@ fn a_partition_longer_than_all_memory_heals_through_the_seeds() {
     assert!(cluster.node(1).member(&4).is_none(), "forgotten");
 
     cluster.unblock_all();
-    assert!(cluster.run_until(S(60), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(60), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
 }
 
 #[test]
@@ -200,9 +247,12 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
     let mut cluster = converged(13, &Config::lan(), 3);
     let before = cluster.node(1).digest();
 
-    for (bytes, _) in
-        [(&b""[..], 0), (&[0xff; 2000], 0), (b"h\x01\x00\x00", 0), (b"h\x04\x00\x00\x00\x00\x00\x00\x01", 0)]
-    {
+    for (bytes, _) in [
+        (&b""[..], 0),
+        (&[0xff; 2000], 0),
+        (b"h\x01\x00\x00", 0),
+        (b"h\x04\x00\x00\x00\x00\x00\x00\x01", 0),
+    ] {
         _ = cluster.inject(1, 77, bytes);
     }
 
@@ -223,7 +273,10 @@ fn a_node_with_lower_health_still_asks_helpers_first() {
         cluster.run_for(Duration::from_millis(100));
         let counters = cluster.node(1).counters();
         let failed = counters.probes_failed - before.probes_failed;
-        assert!(failed <= counters.probes_indirect - before.probes_indirect, "{failed} failed: {counters:?}");
+        assert!(
+            failed <= counters.probes_indirect - before.probes_indirect,
+            "{failed} failed: {counters:?}"
+        );
     }
 
     assert!(cluster.node(1).health_score() >= 3);
@@ -234,7 +287,11 @@ fn a_few_survivors_detect_many_crashes() {
     for (seed, size) in [(15, 8), (16, 24)] {
         let mut cluster = converged(seed, &Config::lan(), size);
         (3..=size).for_each(|addr| cluster.crash(addr));
-        assert!(cluster.run_until(S(300), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+        assert!(
+            cluster.run_until(S(300), Cluster::is_complete).is_some(),
+            "{:?}",
+            cluster.sizes()
+        );
         cluster.run_for(S(20));
         assert!(cluster.deaths().iter().all(|&(_, of)| of > 2), "{:?}", cluster.deaths());
     }

@@ -31,12 +31,22 @@ fn forge_in(incarnation: u32, message: &Message<'_, u16>, items: &[Item<'_, u16>
 /// Returns an update that claims a state for the member `addr`. A suspicion names that member as its own accuser.
 fn claim(addr: u16, incarnation: u32, state: MemberState) -> Item<'static, u16> {
     let accuser = (state == MemberState::Suspect).then_some(addr);
-    Item::Update(Update { addr, claim: Claim { incarnation, state }, accuser, metadata: None })
+    Item::Update(Update {
+        addr,
+        claim: Claim { incarnation, state },
+        accuser,
+        metadata: None,
+    })
 }
 
 #[test]
 fn a_node_refutes_a_false_claim_about_itself() {
-    for state in [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left] {
+    for state in [
+        MemberState::Alive,
+        MemberState::Suspect,
+        MemberState::Dead,
+        MemberState::Left,
+    ] {
         for incarnation in [0, 1_000_000, INCARNATION_MAX - 1, INCARNATION_MAX] {
             let mut cluster = converged(1, &Config::lan(), 5);
 
@@ -44,8 +54,15 @@ fn a_node_refutes_a_false_claim_about_itself() {
             _ = cluster.inject(3, 1, &bytes);
             cluster.run_for(S(30));
 
-            assert!(cluster.is_complete() && cluster.deaths().is_empty(), "{state:?} {incarnation}");
-            assert_eq!(cluster.stats().refused, 0, "{state:?} {incarnation}: the others accept its datagrams");
+            assert!(
+                cluster.is_complete() && cluster.deaths().is_empty(),
+                "{state:?} {incarnation}"
+            );
+            assert_eq!(
+                cluster.stats().refused,
+                0,
+                "{state:?} {incarnation}: the others accept its datagrams"
+            );
         }
     }
 }
@@ -54,18 +71,29 @@ fn a_node_refutes_a_false_claim_about_itself() {
 fn a_node_overrules_false_metadata_below_the_highest_version() {
     for (version, overruled) in [(1, true), (1_000_000, true), (u32::MAX - 1, true), (u32::MAX, false)] {
         let mut cluster = converged(7, &Config::lan(), 5);
-        cluster.command(3, Command::SetMetadata { metadata: Bytes::from_static(b"true") }).unwrap();
+        cluster
+            .command(3, Command::SetMetadata { metadata: Bytes::from_static(b"true") })
+            .unwrap();
         cluster.run_for(S(2));
 
-        let Item::Update(update) = claim(3, 0, MemberState::Alive) else { unreachable!("a claim is an update") };
+        let Item::Update(update) = claim(3, 0, MemberState::Alive) else {
+            unreachable!("a claim is an update")
+        };
         let metadata = Some(Metadata { version, bytes: b"untrue" });
-        let bytes = forge(&Message::Nack { seq: 1 }, &[Item::Update(Update { metadata, ..update })]);
+        let bytes = forge(
+            &Message::Nack { seq: 1 },
+            &[Item::Update(Update { metadata, ..update })],
+        );
         _ = cluster.inject(2, 1, &bytes);
         cluster.run_for(S(5));
 
         for (addr, host) in cluster.up().filter(|(addr, _)| *addr != 3) {
             let metadata = host.node.member(&3).unwrap().metadata;
-            assert_eq!(metadata, if overruled { &b"true"[..] } else { b"untrue" }, "version {version} at {addr}");
+            assert_eq!(
+                metadata,
+                if overruled { &b"true"[..] } else { b"untrue" },
+                "version {version} at {addr}"
+            );
         }
 
         let before = cluster.stats().bytes;
@@ -94,7 +122,11 @@ fn forged_claims_at_the_highest_incarnation_remove_nobody_and_a_crash_is_still_d
                 cluster.run_for(S(1));
                 assert!(cluster.is_complete(), "{case}: {:?}", cluster.sizes());
                 cluster.run_for(S(60));
-                assert!(cluster.is_complete() && cluster.deaths().is_empty(), "{case}: {:?}", cluster.deaths());
+                assert!(
+                    cluster.is_complete() && cluster.deaths().is_empty(),
+                    "{case}: {:?}",
+                    cluster.deaths()
+                );
 
                 cluster.crash(3);
                 let took = cluster.run_until(S(60), Cluster::is_complete);
@@ -118,7 +150,11 @@ fn sixty_thousand_forged_members_of_strangers_change_nothing() {
     assert_eq!(cluster.sizes(), [5; 5]);
 
     newcomer(&mut cluster, 6, &Config::lan(), &[2]);
-    assert!(cluster.run_until(S(2), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(2), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
 
     cluster.crash(3);
     let took = cluster.run_until(S(60), Cluster::is_complete);
@@ -162,8 +198,16 @@ fn invented_members_are_declared_dead_and_real_ones_are_not() {
     cluster.run_for(S(2));
     assert!(cluster.sizes().iter().all(|&size| size == 28), "{:?}", cluster.sizes());
 
-    assert!(cluster.run_until(S(600), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
-    assert!(cluster.deaths().iter().all(|&(_, of)| of >= 1_000), "{:?}", cluster.deaths());
+    assert!(
+        cluster.run_until(S(600), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
+    assert!(
+        cluster.deaths().iter().all(|&(_, of)| of >= 1_000),
+        "{:?}",
+        cluster.deaths()
+    );
 }
 
 #[test]
@@ -171,7 +215,14 @@ fn events_with_extreme_numbers_are_delivered_once_or_dropped() {
     let mut cluster = converged(4, &Config::lan(), 8);
 
     let rumor = |sequence, age_ms, hops, payload| {
-        Item::Rumor(Rumor { origin: 99, sequence, age_ms, hops, attributes: RumorAttributes::default(), payload })
+        Item::Rumor(Rumor {
+            origin: 99,
+            sequence,
+            age_ms,
+            hops,
+            attributes: RumorAttributes::default(),
+            payload,
+        })
     };
     let items = [
         rumor(u64::MAX, 0, u8::MAX, &b""[..]),
@@ -185,14 +236,27 @@ fn events_with_extreme_numbers_are_delivered_once_or_dropped() {
     cluster.run_for(S(5));
 
     for (addr, host) in cluster.up() {
-        let of = |sequence| host.journal.delivered.iter().filter(|delivery| delivery.id.sequence == sequence).count();
+        let of = |sequence| {
+            host.journal
+                .delivered
+                .iter()
+                .filter(|delivery| delivery.id.sequence == sequence)
+                .count()
+        };
         assert_eq!((of(u64::MAX), of(0)), (1, 0), "at {addr}");
         assert!(of(1) <= 1, "at {addr}");
     }
 
     assert_eq!(cluster.node(2).counters().events_expired, 1);
-    let mut of_the_last = cluster.journal(3).delivered.iter().filter(|delivery| delivery.id.sequence == u64::MAX);
-    assert!(of_the_last.all(|delivery| delivery.hops == u8::MAX), "the counter stays at its maximum");
+    let mut of_the_last = cluster
+        .journal(3)
+        .delivered
+        .iter()
+        .filter(|delivery| delivery.id.sequence == u64::MAX);
+    assert!(
+        of_the_last.all(|delivery| delivery.hops == u8::MAX),
+        "the counter stays at its maximum"
+    );
 }
 
 #[test]
@@ -232,29 +296,49 @@ fn anti_entropy_answers_are_limited_per_round() {
         let sent = cluster.stats().bytes;
         let refused = cluster.node(2).counters().syncs_refused;
         (0..1_000).for_each(|_| _ = cluster.inject(2, 3, &bytes));
-        (cluster.stats().bytes - sent, cluster.node(2).counters().syncs_refused - refused)
+        (
+            cluster.stats().bytes - sent,
+            cluster.node(2).counters().syncs_refused - refused,
+        )
     };
 
     // Per round, a node grants 32 datagrams of sketches or 8 lists. A list of all 50 events takes over 50,000 bytes.
     let (sent, refused) = flood(&mut cluster, &Message::SyncOpen { bits: 0, digests: &[0xff; 4] });
-    assert!((32_000..50_000).contains(&sent) && refused == 968, "{sent} bytes of sketches, {refused} refused");
+    assert!(
+        (32_000..50_000).contains(&sent) && refused == 968,
+        "{sent} bytes of sketches, {refused} refused"
+    );
 
-    let (sent, refused) = flood(&mut cluster, &Message::SyncMore { bits: 0, buckets: 1, first: 0, datagrams: 255 });
-    assert!((32_000..50_000).contains(&sent) && refused == 996, "{sent} bytes of sketches, {refused} refused");
+    let (sent, refused) = flood(
+        &mut cluster,
+        &Message::SyncMore { bits: 0, buckets: 1, first: 0, datagrams: 255 },
+    );
+    assert!(
+        (32_000..50_000).contains(&sent) && refused == 996,
+        "{sent} bytes of sketches, {refused} refused"
+    );
 
     let list = Message::SyncList { bits: 0, want: true, buckets: 1 };
     let (sent, refused) = flood(&mut cluster, &list);
-    assert!((8..=9).contains(&(sent / 50_000)) && refused == 992, "{sent} bytes of lists, {refused} refused");
+    assert!(
+        (8..=9).contains(&(sent / 50_000)) && refused == 992,
+        "{sent} bytes of lists, {refused} refused"
+    );
 
-    let (sent, refused) =
-        flood(&mut cluster, &Message::SyncSketch { bits: 0, buckets: 1, first: 0, symbols: &[7; 26] });
+    let (sent, refused) = flood(
+        &mut cluster,
+        &Message::SyncSketch { bits: 0, buckets: 1, first: 0, symbols: &[7; 26] },
+    );
     assert!((sent, refused) == (0, 1_000), "there is no such exchange");
 
     let bytes = forge(&list, &[]);
     cluster.run_for(S(1));
     let before = cluster.stats().bytes;
     _ = cluster.inject(2, 3, &bytes);
-    assert!(cluster.stats().bytes - before > 50_000, "the next round has new answers");
+    assert!(
+        cluster.stats().bytes - before > 50_000,
+        "the next round has new answers"
+    );
 }
 
 #[test]
@@ -266,21 +350,39 @@ fn a_datagram_of_another_member_does_not_stop_an_exchange() {
     // A forged datagram has the digest 0, so node 2 opens an anti-entropy exchange with node 1.
     let call = forge(&Message::Gossip { answer: false }, &[]);
     _ = cluster.inject(2, 1, &call);
-    assert_eq!(cluster.node(2).counters().syncs_opened, opened + 1, "the digests differ");
+    assert_eq!(
+        cluster.node(2).counters().syncs_opened,
+        opened + 1,
+        "the digests differ"
+    );
 
     let refused = cluster.node(2).counters().syncs_refused;
-    let sketch = forge(&Message::SyncSketch { bits: 0, buckets: 1, first: 0, symbols: &[] }, &[]);
+    let sketch = forge(
+        &Message::SyncSketch { bits: 0, buckets: 1, first: 0, symbols: &[] },
+        &[],
+    );
     _ = cluster.inject(2, 3, &sketch);
     assert_eq!(cluster.node(2).counters().syncs_refused, refused + 1);
 
     _ = cluster.inject(2, 1, &sketch);
-    assert_eq!(cluster.node(2).counters().syncs_refused, refused + 1, "this one was expected");
+    assert_eq!(
+        cluster.node(2).counters().syncs_refused,
+        refused + 1,
+        "this one was expected"
+    );
 }
 
 #[test]
 fn the_crash_of_a_member_at_the_highest_incarnation_is_detected_quickly_in_a_large_cluster() {
     let mut cluster = converged(1, &Config::lan(), 100);
-    _ = cluster.inject(3, 1, &forge(&Message::Nack { seq: 1 }, &[claim(3, INCARNATION_MAX - 1, MemberState::Dead)]));
+    _ = cluster.inject(
+        3,
+        1,
+        &forge(
+            &Message::Nack { seq: 1 },
+            &[claim(3, INCARNATION_MAX - 1, MemberState::Dead)],
+        ),
+    );
     cluster.run_for(S(10));
     assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, INCARNATION_MAX);
 
@@ -295,7 +397,11 @@ fn the_crash_of_a_member_at_the_highest_incarnation_is_detected_quickly_in_a_lar
 
 #[test]
 fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the_two() {
-    for message in [Message::Ping { seq: 1 }, Message::Join { seq: 1 }, Message::Prove { seq: 1, echo: 1, to: 2 }] {
+    for message in [
+        Message::Ping { seq: 1 },
+        Message::Join { seq: 1 },
+        Message::Prove { seq: 1, echo: 1, to: 2 },
+    ] {
         let mut cluster = converged(1, &Config::lan(), 5);
         cluster.start_and_join(&Config::lan(), 6..11);
         cluster.run_for(S(10));
@@ -311,5 +417,10 @@ fn a_list_that_nobody_asked_for_adds_no_address_to_call() {
     let mut cluster = converged(1, &Config::lan(), 3);
     cluster.run_for(S(10));
     _ = cluster.inject(2, 1, &forge(&Message::Members, &[claim(99, 0, MemberState::Dead)]));
-    assert!(cluster.capture(|cluster| cluster.run_for(S(60))).iter().all(|datagram| datagram.to != 99));
+    assert!(
+        cluster
+            .capture(|cluster| cluster.run_for(S(60)))
+            .iter()
+            .all(|datagram| datagram.to != 99)
+    );
 }

@@ -28,7 +28,11 @@ fn sealed_cluster(seed: u64, size: NodeId, keyring: &Keyring) -> Cluster {
         stranger(&mut cluster, addr, Config::lan().cluster, Some(keyring));
     }
 
-    assert!(cluster.run_until(S(60), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(60), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     cluster
 }
 
@@ -62,7 +66,9 @@ fn under_traffic(
 }
 
 fn set_keyring(cluster: &mut Cluster, addr: NodeId, keyring: &Keyring) {
-    cluster.command(addr, Command::SetKeyring { keyring: Some(keyring.clone()) }).unwrap();
+    cluster
+        .command(addr, Command::SetKeyring { keyring: Some(keyring.clone()) })
+        .unwrap();
 }
 
 /// Runs for ten more seconds. Then asserts that no datagram was refused, no member was suspected, and every event was
@@ -73,7 +79,11 @@ fn assert_nothing_lost(cluster: &mut Cluster, size: NodeId, events: &[EventId<u1
     assert_eq!(cluster.stats().refused, 0);
     for addr in 1..=size {
         let counters = counters(cluster, addr);
-        assert_eq!((counters.suspicions, counters.probes_failed, counters.events_evicted), (0, 0, 0), "at {addr}");
+        assert_eq!(
+            (counters.suspicions, counters.probes_failed, counters.events_evicted),
+            (0, 0, 0),
+            "at {addr}"
+        );
     }
     assert!(cluster.is_complete() && cluster.deaths().is_empty());
     events.iter().for_each(|&id| cluster.assert_delivered_once(id));
@@ -86,12 +96,18 @@ fn a_sealed_cluster_converges_and_delivers_events_once() {
 
     let captured = cluster.capture(|cluster| {
         let ids: Vec<_> = (1..=16).map(|addr| cluster.start_event(addr, &longest)).collect();
-        cluster.command(1, Command::Send { to: 2, payload: Bytes::copy_from_slice(&longest) }).unwrap();
+        cluster
+            .command(1, Command::Send { to: 2, payload: Bytes::copy_from_slice(&longest) })
+            .unwrap();
         assert_nothing_lost(cluster, 16, &ids);
     });
 
     assert_eq!(cluster.journal(2).messages, [(1, longest.clone())]);
-    assert!(cluster.stats().largest <= Config::lan().datagram_max, "{}", cluster.stats().largest);
+    assert!(
+        cluster.stats().largest <= Config::lan().datagram_max,
+        "{}",
+        cluster.stats().largest
+    );
 
     assert!(captured.len() > 1_000);
     for Captured { bytes, .. } in &captured {
@@ -100,7 +116,10 @@ fn a_sealed_cluster_converges_and_delivers_events_once() {
     }
 
     // The bytes from 5 to the end of the header are the session and the counter, which make up the nonce.
-    let mut seals: Vec<_> = captured.iter().map(|it| (it.from, &it.bytes[5..SEALED_HEADER_LEN])).collect();
+    let mut seals: Vec<_> = captured
+        .iter()
+        .map(|it| (it.from, &it.bytes[5..SEALED_HEADER_LEN]))
+        .collect();
     seals.sort_unstable();
     seals.dedup();
     assert_eq!(seals.len(), captured.len(), "a nonce is never used twice");
@@ -115,7 +134,9 @@ fn a_key_is_replaced_under_traffic_without_losing_a_datagram() {
     // The three steps are: add the new key, move it to the front, and remove the old key.
     for step in [&[1, 2][..], &[2, 1], &[2]] {
         let keyring = keyring(step);
-        under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| set_keyring(cluster, addr, &keyring));
+        under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {
+            set_keyring(cluster, addr, &keyring)
+        });
         // Let the datagrams in flight arrive, because they are sealed with the key that was in front when they were
         // sent.
         cluster.run_for(MS(10));
@@ -124,8 +145,13 @@ fn a_key_is_replaced_under_traffic_without_losing_a_datagram() {
 
     set_keyring(&mut cluster, 1, &keyring(&[1]));
     cluster.run_for(S(3));
-    assert!(counters(&cluster, 1).datagrams_unknown_key > 0, "the first key is removed");
-    let refused: u64 = (2..=SIZE).map(|addr| counters(&cluster, addr).datagrams_unknown_key).sum();
+    assert!(
+        counters(&cluster, 1).datagrams_unknown_key > 0,
+        "the first key is removed"
+    );
+    let refused: u64 = (2..=SIZE)
+        .map(|addr| counters(&cluster, addr).datagrams_unknown_key)
+        .sum();
     assert!(refused > 0);
 }
 
@@ -137,7 +163,9 @@ fn encryption_is_introduced_without_losing_a_datagram() {
 
     for plain in [Plain::Sent, Plain::Accepted, Plain::Refused] {
         let keyring = keyring(&[1]).with_plain(plain);
-        under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| set_keyring(cluster, addr, &keyring));
+        under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {
+            set_keyring(cluster, addr, &keyring)
+        });
         cluster.run_for(MS(10));
     }
 
@@ -150,7 +178,9 @@ fn encryption_is_introduced_without_losing_a_datagram() {
     for plain in [Some(Plain::Accepted), Some(Plain::Sent), None] {
         let keyring = plain.map(|plain| keyring(&[1]).with_plain(plain));
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {
-            cluster.command(addr, Command::SetKeyring { keyring: keyring.clone() }).unwrap();
+            cluster
+                .command(addr, Command::SetKeyring { keyring: keyring.clone() })
+                .unwrap();
         });
         cluster.run_for(MS(10));
     }
@@ -193,12 +223,18 @@ fn every_replayed_datagram_is_refused() {
         _ = cluster.inject(other_to, from, bytes);
         let after = counters(&cluster, other_to);
         let refused = |of: &Counters| of.datagrams_forged + of.datagrams_replayed;
-        assert_eq!((refused(&after), after.datagrams_accepted), (refused(&before.0) + 1, before.0.datagrams_accepted));
+        assert_eq!(
+            (refused(&after), after.datagrams_accepted),
+            (refused(&before.0) + 1, before.0.datagrams_accepted)
+        );
 
         let before = counters(&cluster, to);
         _ = cluster.inject(to, other_from, bytes);
         let after = counters(&cluster, to);
-        assert_eq!((refused(&after), after.datagrams_accepted), (refused(&before) + 1, before.datagrams_accepted));
+        assert_eq!(
+            (refused(&after), after.datagrams_accepted),
+            (refused(&before) + 1, before.datagrams_accepted)
+        );
     }
 }
 
@@ -210,12 +246,20 @@ fn replay(cluster: &mut Cluster, captured: &Captured<u16>) {
 /// Returns a datagram with the message `secret`, which node 2 sent to node 1 and which did not arrive.
 fn intercepted(cluster: &mut Cluster) -> Vec<u8> {
     cluster.block(&[1], &[2]);
-    cluster.command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") }).unwrap();
+    cluster
+        .command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") })
+        .unwrap();
     let captured = cluster.capture(|cluster| {
-        cluster.command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") }).unwrap();
+        cluster
+            .command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") })
+            .unwrap();
     });
     cluster.unblock_all();
-    captured.into_iter().find(|it| (it.from, it.to) == (2, 1)).expect("it was sent").bytes
+    captured
+        .into_iter()
+        .find(|it| (it.from, it.to) == (2, 1))
+        .expect("it was sent")
+        .bytes
 }
 
 #[test]
@@ -262,7 +306,11 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
     assert!(cluster.journal(1).messages.is_empty());
 
     _ = cluster.inject(1, 2, &bytes);
-    assert_eq!(cluster.journal(1).messages, [(2, b"secret".to_vec())], "the original is accepted after all forgeries");
+    assert_eq!(
+        cluster.journal(1).messages,
+        [(2, b"secret".to_vec())],
+        "the original is accepted after all forgeries"
+    );
     _ = cluster.inject(1, 2, &bytes);
     assert_eq!(counters(&cluster, 1).datagrams_replayed, after.datagrams_replayed + 1);
 }
@@ -315,7 +363,10 @@ fn a_restarted_node_is_accepted_at_once_and_its_former_life_is_refused() {
     cluster.run_for(S(2));
 
     assert_eq!(cluster.informed(id), 8);
-    assert!(cluster.is_complete() && cluster.deaths().is_empty(), "only the incarnation changed");
+    assert!(
+        cluster.is_complete() && cluster.deaths().is_empty(),
+        "only the incarnation changed"
+    );
     assert_eq!(cluster.stats().refused, 0);
 
     let of_third: Vec<_> = former.iter().filter(|it| it.from == 3).collect();
@@ -352,7 +403,9 @@ fn reordered_datagrams_are_accepted() {
     cluster.block(&[1], &[2]);
     let mut captured = cluster.capture(|cluster| {
         for number in 0..150_u8 {
-            cluster.command(2, Command::Send { to: 1, payload: Bytes::copy_from_slice(&[number]) }).unwrap();
+            cluster
+                .command(2, Command::Send { to: 1, payload: Bytes::copy_from_slice(&[number]) })
+                .unwrap();
         }
     });
     captured.retain(|it| (it.from, it.to) == (2, 1));
@@ -361,7 +414,12 @@ fn reordered_datagrams_are_accepted() {
         replay(&mut cluster, it);
     }
 
-    let came: Vec<u8> = cluster.journal(1).messages.iter().map(|(_, payload)| payload[0]).collect();
+    let came: Vec<u8> = cluster
+        .journal(1)
+        .messages
+        .iter()
+        .map(|(_, payload)| payload[0])
+        .collect();
     assert_eq!(came, (0..150).rev().collect::<Vec<u8>>());
 }
 
@@ -395,7 +453,11 @@ fn a_sealed_member_returns_after_another_process_had_its_address() {
 
         // For `span` seconds, host 50 runs a process with the address of node 3. Then node 3 has its address back.
         cluster.disconnect(3, S(span));
-        let options = StartOptions { keyring: Some(&keys), twin_of: Some(3), ..StartOptions::default() };
+        let options = StartOptions {
+            keyring: Some(&keys),
+            twin_of: Some(3),
+            ..StartOptions::default()
+        };
         cluster.start_at(50, &Config::lan(), &options);
         cluster.join(50, &[1]);
 
@@ -405,7 +467,11 @@ fn a_sealed_member_returns_after_another_process_had_its_address() {
         cluster.run_for(S(10));
         assert!(cluster.is_complete(), "{size} nodes, {span} s: {:?}", cluster.sizes());
         cluster.run_for(S(60));
-        assert!(cluster.is_complete(), "{size} nodes, {span} s, later: {:?}", cluster.sizes());
+        assert!(
+            cluster.is_complete(),
+            "{size} nodes, {span} s, later: {:?}",
+            cluster.sizes()
+        );
     }
 }
 
@@ -420,11 +486,17 @@ fn the_first_message_of_a_restarted_member_arrives_and_those_of_its_former_lives
         cluster.run_for(S(2));
 
         recorded.extend(cluster.capture(|cluster| {
-            (3..=30).for_each(|to| _ = cluster.command(2, Command::Send { to, payload: "hello".into() }).unwrap());
+            (3..=30).for_each(|to| {
+                _ = cluster
+                    .command(2, Command::Send { to, payload: "hello".into() })
+                    .unwrap()
+            });
         }));
         cluster.run_for(S(1));
 
-        recorded.iter().for_each(|datagram| _ = cluster.inject(datagram.to.into(), 2, &datagram.bytes));
+        recorded
+            .iter()
+            .for_each(|datagram| _ = cluster.inject(datagram.to.into(), 2, &datagram.bytes));
         (3..=30).for_each(|id| assert_eq!(cluster.journal(id).messages.len(), lives, "at node {id}"));
     }
 }
@@ -448,6 +520,8 @@ fn a_replay_does_not_pass_for_a_restart_during_the_handshake_of_a_later_life() {
 
     let join = cluster.capture(|cluster| restart(cluster, 3, 2));
     cluster.clear_journal(2);
-    join.iter().chain(&old).for_each(|datagram| _ = cluster.inject(2, 3, &datagram.bytes));
+    join.iter()
+        .chain(&old)
+        .for_each(|datagram| _ = cluster.inject(2, 3, &datagram.bytes));
     assert!(cluster.journal(2).messages.is_empty());
 }

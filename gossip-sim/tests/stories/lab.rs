@@ -15,7 +15,9 @@ fn rounds(seed: u64, size: NodeId) -> u32 {
     cluster.run_for(Duration::from_millis(500));
     let beat = cluster.clock(1) + Duration::from_millis(500);
     assert!(
-        cluster.up().all(|(_, host)| host.node.poll_timeout().is_some_and(|due| due <= beat)),
+        cluster
+            .up()
+            .all(|(_, host)| host.node.poll_timeout().is_some_and(|due| due <= beat)),
         "all have the same phase"
     );
 
@@ -41,9 +43,15 @@ fn model(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usi
         round += 1;
         let before = informed.clone();
         let called: Vec<usize> = (0..size).map(|caller| (caller + 1 + random(size - 1)) % size).collect();
-        called.iter().enumerate().for_each(|(caller, &called)| informed[called] |= before[caller]);
+        called
+            .iter()
+            .enumerate()
+            .for_each(|(caller, &called)| informed[called] |= before[caller]);
         let told = if fresh_answers { informed.clone() } else { before };
-        called.iter().enumerate().for_each(|(caller, &called)| informed[caller] |= told[called]);
+        called
+            .iter()
+            .enumerate()
+            .for_each(|(caller, &called)| informed[caller] |= told[called]);
     }
 
     round
@@ -65,7 +73,10 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
         // Of the calls that inform the called node, only some arrive before the call that it answers. The real number
         // therefore lies between the two models.
         let bracket = fresh - 0.3..theory + 0.3;
-        assert!(bracket.contains(&ours), "{size} nodes: {ours} rounds, in theory {bracket:?}");
+        assert!(
+            bracket.contains(&ours),
+            "{size} nodes: {ours} rounds, in theory {bracket:?}"
+        );
         assert!(theory - ours < 1.2, "{size} nodes: {ours} rounds, in theory {theory}");
     }
 }
@@ -73,7 +84,11 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
 #[test]
 fn a_sync_interval_of_zero_switches_anti_entropy_off() {
     let exchanges = |sync_interval| {
-        let config = Config { strategy: gossip_core::Strategy::Push, sync_interval, ..Config::lab() };
+        let config = Config {
+            strategy: gossip_core::Strategy::Push,
+            sync_interval,
+            ..Config::lab()
+        };
         let mut cluster = with_members(1, &config, 64);
 
         // There are two events, so that a caller with only one of them shows the called node a difference, which starts
@@ -81,7 +96,10 @@ fn a_sync_interval_of_zero_switches_anti_entropy_off() {
         let events = [1, 2].map(|origin| cluster.start_event(origin, b"x"));
         cluster.run_for(Duration::from_secs(40));
         assert_eq!(events.map(|event| cluster.informed(event)), [64, 64]);
-        cluster.ids().map(|id| cluster.node(id).counters().syncs_opened).sum::<u64>()
+        cluster
+            .ids()
+            .map(|id| cluster.node(id).counters().syncs_opened)
+            .sum::<u64>()
     };
 
     assert!(exchanges(Config::lab().sync_interval) > 0);
@@ -94,7 +112,11 @@ fn the_news_of_joins_ends() {
     let pending = |cluster: &crate::Cluster| cluster.ids().any(|id| cluster.node(id).member_updates_pending() > 0);
     assert!(pending(&cluster));
 
-    assert!(cluster.run_until(Duration::from_secs(30), |cluster| !pending(cluster)).is_some());
+    assert!(
+        cluster
+            .run_until(Duration::from_secs(30), |cluster| !pending(cluster))
+            .is_some()
+    );
     cluster.leave(7);
     assert!(pending(&cluster));
 }

@@ -12,7 +12,12 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 #[test]
 fn the_limit_holds_under_a_flood_without_false_deaths() {
     for strategy in [Strategy::PushPull, Strategy::Eager] {
-        let config = Config { datagrams_per_second_max: 12, strategy, fanout: Fanout::Fixed(3), ..Config::lan() };
+        let config = Config {
+            datagrams_per_second_max: 12,
+            strategy,
+            fanout: Fanout::Fixed(3),
+            ..Config::lan()
+        };
         let mut cluster = converged(40, &config, 16);
         cluster.clear_stats();
 
@@ -20,9 +25,23 @@ fn the_limit_holds_under_a_flood_without_false_deaths() {
         cluster.run_for(S(10));
 
         // Each of the 16 nodes may send twelve datagrams per second, plus a burst of three.
-        assert!(cluster.stats().datagrams <= 16 * (12 * 10 + 3), "{} datagrams", cluster.stats().datagrams);
-        assert!(cluster.stats().datagrams > 16 * 100, "the limit is used: {} datagrams", cluster.stats().datagrams);
-        assert!(cluster.up().map(|(_, host)| host.node.counters().calls_rate_limited).sum::<u64>() > 0);
+        assert!(
+            cluster.stats().datagrams <= 16 * (12 * 10 + 3),
+            "{} datagrams",
+            cluster.stats().datagrams
+        );
+        assert!(
+            cluster.stats().datagrams > 16 * 100,
+            "the limit is used: {} datagrams",
+            cluster.stats().datagrams
+        );
+        assert!(
+            cluster
+                .up()
+                .map(|(_, host)| host.node.counters().calls_rate_limited)
+                .sum::<u64>()
+                > 0
+        );
 
         cluster.run_for(S(40));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
@@ -42,7 +61,11 @@ fn a_crash_is_detected_during_a_flood() {
     }
 
     assert!(cluster.is_complete(), "{:?}", cluster.sizes());
-    assert!(cluster.deaths().iter().all(|&(_, of)| of == 5), "{:?}", cluster.deaths());
+    assert!(
+        cluster.deaths().iter().all(|&(_, of)| of == 5),
+        "{:?}",
+        cluster.deaths()
+    );
 }
 
 #[test]
@@ -55,10 +78,17 @@ fn newcomers_find_their_way_into_a_cluster_with_a_low_limit() {
 
             (100..100 + new).for_each(|id| newcomer(&mut cluster, id, &config, &[1 + id % size]));
             let took = cluster.run_until(S(300), Cluster::is_complete);
-            assert!(took.is_some_and(|took| took <= S(30)), "{limit} a second, {new} join {size}: {took:?}");
+            assert!(
+                took.is_some_and(|took| took <= S(30)),
+                "{limit} a second, {new} join {size}: {took:?}"
+            );
 
             cluster.run_for(S(60));
-            assert!(cluster.deaths().is_empty(), "{limit} a second, {new} join {size}: {:?}", cluster.deaths());
+            assert!(
+                cluster.deaths().is_empty(),
+                "{limit} a second, {new} join {size}: {:?}",
+                cluster.deaths()
+            );
         }
     }
 }

@@ -16,7 +16,11 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Starts a node that has `metadata` and joins through node 1.
 fn named(cluster: &mut Cluster, addr: NodeId, metadata: &[u8]) {
-    cluster.start_at(addr, &Config::lan(), &StartOptions { metadata, ..StartOptions::default() });
+    cluster.start_at(
+        addr,
+        &Config::lan(),
+        &StartOptions { metadata, ..StartOptions::default() },
+    );
     cluster.join(addr, &[1]);
 }
 
@@ -25,7 +29,10 @@ fn nodes_that_join_through_one_seed_all_see_each_other() {
     for size in [2, 3, 10, 64] {
         let cluster = converged(size.into(), &Config::lan(), size);
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
-        assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "equal tables have equal digests");
+        assert!(
+            digests.windows(2).all(|pair| pair[0] == pair[1]),
+            "equal tables have equal digests"
+        );
     }
 }
 
@@ -76,7 +83,13 @@ fn a_departure_reaches_all_and_is_no_death() {
     assert_eq!(cluster.node(7).poll_timeout(), None, "a node that left is silent");
 
     cluster.run_for(S(61));
-    assert!(cluster.up().filter(|(addr, _)| *addr != 7).all(|(_, host)| host.node.member(&7).is_none()), "forgotten");
+    assert!(
+        cluster
+            .up()
+            .filter(|(addr, _)| *addr != 7)
+            .all(|(_, host)| host.node.member(&7).is_none()),
+        "forgotten"
+    );
     assert!(cluster.deaths().is_empty());
 }
 
@@ -87,15 +100,30 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     let remove = |cluster: &mut Cluster, member| cluster.command(1, Command::Remove { member });
     let refused = Err(InputError::Command(CommandError::NotDead));
 
-    assert_eq!([7, 1, 99].map(|member| remove(&mut cluster, member)), [refused; 3], "alive, itself, unknown");
+    assert_eq!(
+        [7, 1, 99].map(|member| remove(&mut cluster, member)),
+        [refused; 3],
+        "alive, itself, unknown"
+    );
 
     cluster.crash(7);
-    let is_dead = |cluster: &Cluster| cluster.up().all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Dead));
+    let is_dead = |cluster: &Cluster| {
+        cluster
+            .up()
+            .all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Dead))
+    };
     assert!(cluster.run_until(S(30), is_dead).is_some());
 
     remove(&mut cluster, 7).unwrap();
-    assert_eq!((state(&cluster, 1, 7), remove(&mut cluster, 7)), (Some(MemberState::Left), refused));
-    let is_removed = |cluster: &Cluster| cluster.up().all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Left));
+    assert_eq!(
+        (state(&cluster, 1, 7), remove(&mut cluster, 7)),
+        (Some(MemberState::Left), refused)
+    );
+    let is_removed = |cluster: &Cluster| {
+        cluster
+            .up()
+            .all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Left))
+    };
     assert!(cluster.run_until(S(3), is_removed).is_some(), "all learn it");
 
     // A node that considers a member alive treats its removal like a reported death. It suspects the member, which then
@@ -105,11 +133,19 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     _ = cluster.inject(2, 3, &bytes);
     assert_eq!(state(&cluster, 2, 5), Some(MemberState::Suspect));
     cluster.run_for(S(10));
-    assert!(cluster.up().all(|(at, _)| state(&cluster, at, 5) == Some(MemberState::Alive)));
+    assert!(
+        cluster
+            .up()
+            .all(|(at, _)| state(&cluster, at, 5) == Some(MemberState::Alive))
+    );
 
     cluster.restart(7, &Restart::Fresh).unwrap();
     cluster.join(7, &[1]);
-    assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "it returns as any other: {:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(5), Cluster::is_complete).is_some(),
+        "it returns as any other: {:?}",
+        cluster.sizes()
+    );
 }
 
 #[test]
@@ -118,7 +154,11 @@ fn a_node_that_left_may_join_again() {
     cluster.leave(3);
     cluster.run_for(S(2));
     cluster.join(3, &[1]);
-    assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(5), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
 }
 
 #[test]
@@ -129,11 +169,19 @@ fn a_restarted_node_raises_its_incarnation_and_its_events_are_new() {
 
     cluster.crash(3);
     cluster.run_for(S(30));
-    assert!(cluster.is_complete(), "all know the restarted node: {:?}", cluster.sizes());
+    assert!(
+        cluster.is_complete(),
+        "all know the restarted node: {:?}",
+        cluster.sizes()
+    );
 
     cluster.restart(3, &Restart::Fresh).unwrap();
     cluster.join(3, &[1]);
-    assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(5), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     assert!(cluster.node(1).member(&3).unwrap().incarnation > 0);
 
     let after = cluster.start_event(3, b"second life");
@@ -162,21 +210,41 @@ fn metadata_and_their_changes_reach_all_members() {
     }
 
     let all_know = |cluster: &Cluster, addr, metadata: &[u8]| {
-        cluster.up().all(|(_, host)| host.node.member(&addr).is_some_and(|member| member.metadata == metadata))
+        cluster.up().all(|(_, host)| {
+            host.node
+                .member(&addr)
+                .is_some_and(|member| member.metadata == metadata)
+        })
     };
     let done = |cluster: &Cluster| (1..=12).all(|addr| all_know(cluster, addr, format!("node {addr}").as_bytes()));
     assert!(cluster.run_until(S(10), done).is_some());
 
-    cluster.command(4, Command::SetMetadata { metadata: Bytes::from_static(b"renamed") }).unwrap();
-    assert!(cluster.run_until(S(5), |cluster| all_know(cluster, 4, b"renamed")).is_some());
-    cluster.command(4, Command::SetMetadata { metadata: Bytes::from_static(b"") }).unwrap();
+    cluster
+        .command(4, Command::SetMetadata { metadata: Bytes::from_static(b"renamed") })
+        .unwrap();
+    assert!(
+        cluster
+            .run_until(S(5), |cluster| all_know(cluster, 4, b"renamed"))
+            .is_some()
+    );
+    cluster
+        .command(4, Command::SetMetadata { metadata: Bytes::from_static(b"") })
+        .unwrap();
     assert!(cluster.run_until(S(5), |cluster| all_know(cluster, 4, b"")).is_some());
 
-    assert!(cluster.command(4, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[0; 257]) }).is_err());
+    assert!(
+        cluster
+            .command(4, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[0; 257]) })
+            .is_err()
+    );
 
     for (_, host) in cluster.up() {
         let member = host.node.member(&4).unwrap();
-        assert_eq!((member.metadata_version, member.incarnation), (3, 0), "metadata do not change the incarnation");
+        assert_eq!(
+            (member.metadata_version, member.incarnation),
+            (3, 0),
+            "metadata do not change the incarnation"
+        );
     }
 }
 
@@ -207,8 +275,15 @@ fn metadata_of_a_suspect_can_change_and_outlive_its_death() {
     _ = cluster.inject(2, 3, &bytes);
 
     assert_eq!(at(&cluster, 2), (MemberState::Suspect, b"new".to_vec()));
-    assert!(cluster.run_until(S(3), |cluster| at(cluster, 6).1 == b"new").is_some(), "anti-entropy spreads it");
-    assert!(cluster.run_until(S(30), |cluster| at(cluster, 2).0 == MemberState::Dead).is_some());
+    assert!(
+        cluster.run_until(S(3), |cluster| at(cluster, 6).1 == b"new").is_some(),
+        "anti-entropy spreads it"
+    );
+    assert!(
+        cluster
+            .run_until(S(30), |cluster| at(cluster, 2).0 == MemberState::Dead)
+            .is_some()
+    );
     assert_eq!(at(&cluster, 2).1, b"new");
 }
 
@@ -223,7 +298,10 @@ fn clusters_with_different_names_do_not_merge() {
     cluster.run_for(S(5));
     assert_eq!(cluster.sizes(), [2, 2, 2, 2]);
     for addr in [1, 2] {
-        assert!(cluster.node(addr).counters().datagrams_other_cluster > 0, "{addr} received calls of the others");
+        assert!(
+            cluster.node(addr).counters().datagrams_other_cluster > 0,
+            "{addr} received calls of the others"
+        );
     }
     assert!(cluster.stats().refused > 0);
 }
@@ -237,7 +315,9 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
         named(&mut cluster, 8, b"first life");
         for change in 0..5 {
             cluster.run_for(S(1));
-            cluster.command(8, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[change]) }).unwrap();
+            cluster
+                .command(8, Command::SetMetadata { metadata: Bytes::copy_from_slice(&[change]) })
+                .unwrap();
         }
         cluster.run_for(S(5));
 
@@ -248,7 +328,11 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
 
         for (addr, host) in cluster.up() {
             let member = host.node.member(&8).expect("a member");
-            assert_eq!((member.metadata, member.metadata_version), (metadata, version), "at {addr}");
+            assert_eq!(
+                (member.metadata, member.metadata_version),
+                (metadata, version),
+                "at {addr}"
+            );
         }
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{digests:?}");
@@ -261,7 +345,9 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
     cluster.block(&[2], &[3]);
     cluster.disconnect(3, S(3));
     let suspects = |cluster: &Cluster| {
-        cluster.up().any(|(addr, host)| addr == 1 && host.node.members().any(|m| m.state == MemberState::Suspect))
+        cluster
+            .up()
+            .any(|(addr, host)| addr == 1 && host.node.members().any(|m| m.state == MemberState::Suspect))
     };
     assert!(cluster.run_until(S(20), suspects).is_some(), "node 1 suspects node 3");
 
@@ -270,7 +356,11 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
     cluster.run_for(S(50));
 
     cluster.join(1, &[2]);
-    assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(10), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
 }
 
@@ -294,8 +384,16 @@ fn preloaded_nodes_are_a_cluster_at_once() {
     cluster.run_for(S(2));
     cluster.crash(8);
 
-    assert!(cluster.run_until(S(60), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
-    assert!(cluster.deaths().iter().all(|&(_, of)| of == 7), "{:?}", cluster.deaths());
+    assert!(
+        cluster.run_until(S(60), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
+    assert!(
+        cluster.deaths().iter().all(|&(_, of)| of == 7),
+        "{:?}",
+        cluster.deaths()
+    );
     // These are the 50 original nodes and the 10 newcomers, without nodes 7 and 8.
     assert_eq!(cluster.informed(id), 58);
 
@@ -306,9 +404,16 @@ fn preloaded_nodes_are_a_cluster_at_once() {
         cluster.join(addr, &[60]);
     }
 
-    assert!(cluster.run_until(S(10), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(10), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
-    assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "equal tables have equal digests");
+    assert!(
+        digests.windows(2).all(|pair| pair[0] == pair[1]),
+        "equal tables have equal digests"
+    );
 }
 
 /// The sketch with which anti-entropy finds the differences takes eight datagrams. They are sent at once, and arrive in
@@ -338,7 +443,9 @@ fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
             // The two nodes exchange application messages, because their gossip calls mostly go to other members, which
             // do not exist.
             for (from, to) in [(0, 1), (1, 0)] {
-                cluster.command(from, Command::Send { to, payload: Bytes::from_static(b"x") }).unwrap();
+                cluster
+                    .command(from, Command::Send { to, payload: Bytes::from_static(b"x") })
+                    .unwrap();
             }
             cluster.run_for(MS(100));
         }

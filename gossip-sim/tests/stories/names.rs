@@ -16,7 +16,11 @@ fn cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for id in 1..=6 {
         let metadata = with_name(&if id == 6 { "web".to_owned() } else { format!("n{id}") }, b"").unwrap();
-        cluster.start_at(id, &Config::lan(), &StartOptions { metadata: &metadata, ..StartOptions::default() });
+        cluster.start_at(
+            id,
+            &Config::lan(),
+            &StartOptions { metadata: &metadata, ..StartOptions::default() },
+        );
         cluster.join(id, &[1]);
     }
     cluster.run_for(S(5));
@@ -26,7 +30,13 @@ fn cluster(seed: u64) -> Cluster {
 /// Restarts node 6 with the name `name`, and lets it join through the node `seed`.
 fn restart_as(cluster: &mut Cluster, name: &str, seed: NodeId) {
     let metadata = with_name(name, b"").unwrap();
-    cluster.restart_with(6, &Config::lan(), &StartOptions { metadata: &metadata, ..StartOptions::default() }).unwrap();
+    cluster
+        .restart_with(
+            6,
+            &Config::lan(),
+            &StartOptions { metadata: &metadata, ..StartOptions::default() },
+        )
+        .unwrap();
     cluster.join(6, &[seed]);
 }
 
@@ -41,7 +51,9 @@ fn no_member_holds_the_former_name_alive_again() {
         restart_as(&mut cluster, "db", 1);
 
         let has_all = |cluster: &Cluster| {
-            let live = (1..=5).filter_map(|id| cluster.node(id).member(&6)).filter(|member| member.state.is_live());
+            let live = (1..=5)
+                .filter_map(|id| cluster.node(id).member(&6))
+                .filter(|member| member.state.is_live());
             let names: Vec<_> = live.map(|member| member.name()).collect();
             assert!(!names.contains(&Some("web")), "seed {seed}");
             names == [Some("db"); 5]
@@ -59,8 +71,16 @@ fn a_restart_with_the_same_metadata_changes_none() {
     cluster.run_for(S(5));
 
     for id in 1..=5 {
-        let events = cluster.journal(id).events.iter().filter(|event| !matches!(event, Event::Rtt { .. }));
-        assert_eq!(events.collect::<Vec<_>>(), [&Event::MemberRestarted { addr: 6 }], "node {id}");
+        let events = cluster
+            .journal(id)
+            .events
+            .iter()
+            .filter(|event| !matches!(event, Event::Rtt { .. }));
+        assert_eq!(
+            events.collect::<Vec<_>>(),
+            [&Event::MemberRestarted { addr: 6 }],
+            "node {id}"
+        );
     }
 }
 
@@ -86,6 +106,9 @@ fn a_takeover_that_nobody_notices_as_a_restart_is_no_renaming() {
         assert!(cluster.run_until(S(30), has_all).is_some(), "{name} after {away} s");
 
         let member = cluster.node(1).member(&6).unwrap();
-        assert!(member.life() == u32::from(away > 0) && !is_same_process(1, member.metadata_version), "{member:?}");
+        assert!(
+            member.life() == u32::from(away > 0) && !is_same_process(1, member.metadata_version),
+            "{member:?}"
+        );
     }
 }

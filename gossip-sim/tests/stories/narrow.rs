@@ -24,7 +24,9 @@ fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
 
         assert!(
             // Nodes 1 to 40 have each started one of the 40 events, and do not receive their own.
-            cluster.up().all(|(id, host)| host.node.counters().events_received == 40 - u64::from(id <= 40)),
+            cluster
+                .up()
+                .all(|(id, host)| host.node.counters().events_received == 40 - u64::from(id <= 40)),
             "{mtu} bytes"
         );
         assert!(cluster.deaths().is_empty(), "{mtu} bytes: {:?}", cluster.deaths());
@@ -42,6 +44,9 @@ fn steady_events_do_not_look_like_lost_long_datagrams() {
             cluster.start_event(1 + second % 5, b"event");
             cluster.run_for(S(1));
         }
-        assert!(cluster.up().all(|(_, host)| host.node.counters().syncs_shortened == 0), "loss {loss}");
+        assert!(
+            cluster.up().all(|(_, host)| host.node.counters().syncs_shortened == 0),
+            "loss {loss}"
+        );
     }
 }

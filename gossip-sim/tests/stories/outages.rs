@@ -12,7 +12,11 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 
 /// Returns the reported deaths as (reporting node, dead member), without those in which the node `odd` takes part.
 fn deaths_between_others(cluster: &Cluster, odd: NodeId) -> Vec<(NodeId, NodeId)> {
-    cluster.deaths().into_iter().filter(|&(by, of)| by != odd && of != odd).collect()
+    cluster
+        .deaths()
+        .into_iter()
+        .filter(|&(by, of)| by != odd && of != odd)
+        .collect()
 }
 
 #[test]
@@ -27,8 +31,15 @@ fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
                 cluster.run_for(S(away + 60));
 
                 let wrong = deaths_between_others(&cluster, size);
-                assert!(wrong.is_empty(), "{size} nodes, {away} s, seed {seed}: (by, of) {wrong:?}");
-                assert!(cluster.is_complete(), "{size} nodes, {away} s, seed {seed}: {:?}", cluster.sizes());
+                assert!(
+                    wrong.is_empty(),
+                    "{size} nodes, {away} s, seed {seed}: (by, of) {wrong:?}"
+                );
+                assert!(
+                    cluster.is_complete(),
+                    "{size} nodes, {away} s, seed {seed}: {:?}",
+                    cluster.sizes()
+                );
             }
         }
     }
@@ -72,7 +83,11 @@ fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
     cluster.run_for(S(400));
 
     for id in [1, 2, 4, 6, 7, 8] {
-        let deaths = cluster.journal(id).changes.iter().filter(|change| change.1 == 3 && change.2 == MemberState::Dead);
+        let deaths = cluster
+            .journal(id)
+            .changes
+            .iter()
+            .filter(|change| change.1 == 3 && change.2 == MemberState::Dead);
         assert_eq!(deaths.count(), 1, "at node {id}");
     }
 }
@@ -99,10 +114,16 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
         cluster.run_for(S(300));
 
         let per_node = (suspicions(&cluster) - before) / u64::from(size);
-        assert!(per_node <= 70, "{group} and {group} of {size}: {per_node} suspicions per node");
+        assert!(
+            per_node <= 70,
+            "{group} and {group} of {size}: {per_node} suspicions per node"
+        );
         let wrong: Vec<_> = cluster.deaths().into_iter().filter(|&(_, of)| of > 2 * group).collect();
         assert!(wrong.is_empty(), "{group} and {group} of {size}: (by, of) {wrong:?}");
-        println!("{group} and {group} of {size}: {per_node} suspicions per node, {} deaths", cluster.deaths().len());
+        println!(
+            "{group} and {group} of {size}: {per_node} suspicions per node, {} deaths",
+            cluster.deaths().len()
+        );
     }
 }
 
@@ -119,5 +140,9 @@ fn members_that_the_other_side_of_a_partition_removed_do_not_seem_to_leave() {
     cluster.run_for(S(60));
 
     assert!(cluster.is_complete());
-    assert!((4..=6).flat_map(|id| &cluster.journal(id).changes).all(|change| change.2 != MemberState::Left));
+    assert!(
+        (4..=6)
+            .flat_map(|id| &cluster.journal(id).changes)
+            .all(|change| change.2 != MemberState::Left)
+    );
 }

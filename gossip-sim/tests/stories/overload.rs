@@ -38,9 +38,17 @@ pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, coun
 /// that it delivered none twice.
 pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
     let journal = cluster.journal(node);
-    let ids: Vec<_> =
-        journal.delivered.iter().map(|delivery| delivery.id).filter(|id| id.origin == from as u16).collect();
-    assert_eq!(ids.iter().collect::<BTreeSet<_>>().len(), ids.len(), "duplicates at node {node}");
+    let ids: Vec<_> = journal
+        .delivered
+        .iter()
+        .map(|delivery| delivery.id)
+        .filter(|id| id.origin == from as u16)
+        .collect();
+    assert_eq!(
+        ids.iter().collect::<BTreeSet<_>>().len(),
+        ids.len(),
+        "duplicates at node {node}"
+    );
 
     let missed = journal.events.iter().map(|event| match *event {
         Event::EventsMissed { origin, count, .. } if origin == from as u16 => count,
@@ -71,7 +79,15 @@ fn a_burst_is_paced_to_one_store_per_round_and_arrives_whole() {
 
 #[test]
 fn many_origins_lose_nothing_although_the_store_forgets_identities() {
-    let mut cluster = converged(2, &Config { events_max: 128, event_ids_max: 512, ..Config::lan() }, 20);
+    let mut cluster = converged(
+        2,
+        &Config {
+            events_max: 128,
+            event_ids_max: 512,
+            ..Config::lan()
+        },
+        20,
+    );
     flood(&mut cluster, 1..=20, 300, 100);
     cluster.run_for(S(100));
     assert_all_delivered(&cluster, 1..=20, 300);
@@ -82,7 +98,10 @@ fn a_burst_arrives_whole_on_bad_networks() {
     for network in [
         Network { loss: 0.3, ..Network::default() },
         Network { mtu: 600, ..Network::default() },
-        Network { duplicate: 0.3, ..Network::with_latency(Latency::Uniform { min: MS(80), max: MS(140) }) },
+        Network {
+            duplicate: 0.3,
+            ..Network::with_latency(Latency::Uniform { min: MS(80), max: MS(140) })
+        },
     ] {
         let mut cluster = converged(3, &Config::lan(), 6);
         cluster.set_network(network);
@@ -101,7 +120,11 @@ fn repairs_back_off_on_a_path_that_drops_them_and_resume_when_it_is_mended() {
     flood(&mut cluster, 1..=1, 1_000, 1_000);
     cluster.run_for(S(20));
 
-    assert_eq!(cluster.node(1).counters().events_resent, 458, "soon each repair has one datagram, not 48");
+    assert_eq!(
+        cluster.node(1).counters().events_resent,
+        458,
+        "soon each repair has one datagram, not 48"
+    );
     assert!(cluster.node(1).members_unconfirmed().eq([2]));
 
     cluster.set_network(Network::default());
@@ -128,7 +151,11 @@ fn events_after_a_flood_are_prompt_and_confirmed() {
     cluster.run_for(S(1));
 
     let event = cluster.start_event(1, b"after");
-    assert!(cluster.run_until(MS(500), |cluster| cluster.informed(event) == 10).is_some());
+    assert!(
+        cluster
+            .run_until(MS(500), |cluster| cluster.informed(event) == 10)
+            .is_some()
+    );
 
     cluster.run_for(S(3));
     assert_eq!(cluster.node(1).events_unconfirmed(), 0);
@@ -140,8 +167,15 @@ fn a_full_window_refuses_events_but_not_more_urgent_ones() {
     // The window of unconfirmed events has room for 1,024.
     (0..1_024).for_each(|_| _ = cluster.start_event(1, b"event"));
 
-    assert_eq!(cluster.command(1, Command::event(b"event")), Err(CommandError::NoRoom.into()));
-    cluster.start_event_with(1, b"urgent", EventOptions { priority: Priority::Urgent, lifetime: None });
+    assert_eq!(
+        cluster.command(1, Command::event(b"event")),
+        Err(CommandError::NoRoom.into())
+    );
+    cluster.start_event_with(
+        1,
+        b"urgent",
+        EventOptions { priority: Priority::Urgent, lifetime: None },
+    );
     cluster.run_for(S(1));
     assert_all_delivered(&cluster, 1..=1, 1_025);
 }
@@ -170,15 +204,22 @@ fn an_absent_member_reports_exactly_what_it_missed() {
         for number in 0..1_500 {
             cluster.start_event(1, b"event");
             if number < 10 {
-                let query =
-                    Command::StartQuery { payload: Bytes::new(), deadline: S(1), options: QueryOptions::default() };
+                let query = Command::StartQuery {
+                    payload: Bytes::new(),
+                    deadline: S(1),
+                    options: QueryOptions::default(),
+                };
                 cluster.command(1, query).unwrap();
             }
             cluster.run_for(MS(20));
         }
         cluster.run_for(S(absence));
 
-        assert_eq!((account(&cluster, 4, 1), account(&cluster, 5, 1)), ((1_500, 0), expected), "after {absence} s");
+        assert_eq!(
+            (account(&cluster, 4, 1), account(&cluster, 5, 1)),
+            ((1_500, 0), expected),
+            "after {absence} s"
+        );
         assert_eq!(cluster.node(5).counters().events_missed, expected.1);
     }
 }
@@ -196,7 +237,10 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
     cluster.run_for(S(200));
 
     for (node, origin) in [(4, 1), (4, 2), (5, 1), (5, 2)] {
-        assert!(matches!(account(&cluster, node, origin), (2_000.., 0)), "from {origin} at {node}");
+        assert!(
+            matches!(account(&cluster, node, origin), (2_000.., 0)),
+            "from {origin} at {node}"
+        );
     }
 }
 
@@ -227,7 +271,10 @@ fn members_of_wire_version_1_receive_a_whole_burst() {
         flood(&mut cluster, 1..=2, 3_000, 100);
         cluster.run_for(S(10));
         assert_all_delivered(&cluster, 1..=2, 3_000);
-        assert_eq!([3, 4].map(|member| cluster.node(1).lacks_extensions(&member)), [false, true]);
+        assert_eq!(
+            [3, 4].map(|member| cluster.node(1).lacks_extensions(&member)),
+            [false, true]
+        );
     }
 }
 
@@ -242,9 +289,17 @@ fn after_a_flush_all_members_have_the_events_with_their_stamps() {
     }
 
     cluster.request(1, Request::Flush).unwrap();
-    assert!(cluster.run_until(MS(100), |cluster| cluster.node(1).events_unconfirmed() == 0).is_some());
+    assert!(
+        cluster
+            .run_until(MS(100), |cluster| cluster.node(1).events_unconfirmed() == 0)
+            .is_some()
+    );
 
     assert_all_delivered(&cluster, 1..=1, 200);
-    let stamps = cluster.journal(8).events.iter().filter(|event| matches!(event, Event::Stamp { stamp: u64::MAX, .. }));
+    let stamps = cluster
+        .journal(8)
+        .events
+        .iter()
+        .filter(|event| matches!(event, Event::Stamp { stamp: u64::MAX, .. }));
     assert_eq!(stamps.count(), 200);
 }

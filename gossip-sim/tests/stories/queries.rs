@@ -26,7 +26,14 @@ const RECEIPTS: QueryOptions = QueryOptions { receipts: true, ..PLAIN };
 /// Starts a query at node `addr`, and returns its id.
 fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOptions) -> EventId<u16> {
     match cluster
-        .command(addr, Command::StartQuery { payload: Bytes::from_static(b"who?"), deadline, options })
+        .command(
+            addr,
+            Command::StartQuery {
+                payload: Bytes::from_static(b"who?"),
+                deadline,
+                options,
+            },
+        )
         .unwrap()
     {
         Outcome::Started(id) => id,
@@ -43,7 +50,12 @@ fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
         }
         _ => None,
     };
-    let ends: Vec<_> = cluster.journal(id.origin.into()).events.iter().filter_map(end).collect();
+    let ends: Vec<_> = cluster
+        .journal(id.origin.into())
+        .events
+        .iter()
+        .filter_map(end)
+        .collect();
     assert!(ends.len() <= 1, "{ends:?}");
     ends.first().copied()
 }
@@ -51,7 +63,8 @@ fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
 /// Makes every node answer queries with `I, ` and its number.
 fn everybody_answers(cluster: &mut Cluster) {
     let ids: Vec<NodeId> = cluster.ids().collect();
-    ids.into_iter().for_each(|id| cluster.set_answer(id, Some(format!("I, {id}").as_bytes())));
+    ids.into_iter()
+        .for_each(|id| cluster.set_answer(id, Some(format!("I, {id}").as_bytes())));
 }
 
 /// Returns the senders of all answers to a query that its origin has reported.
@@ -73,7 +86,15 @@ fn count(cluster: &Cluster, of: fn(&Counters) -> u64) -> u64 {
 #[test]
 fn every_member_is_asked_once_and_answers_once() {
     for strategy in [Strategy::PushPull, Strategy::Eager] {
-        let mut cluster = converged(50, &Config { strategy, fanout: Fanout::Fixed(3), ..Config::lan() }, 16);
+        let mut cluster = converged(
+            50,
+            &Config {
+                strategy,
+                fanout: Fanout::Fixed(3),
+                ..Config::lan()
+            },
+            16,
+        );
         everybody_answers(&mut cluster);
 
         let id = ask(&mut cluster, 3, S(5), PLAIN);
@@ -87,10 +108,22 @@ fn every_member_is_asked_once_and_answers_once() {
         from.sort_unstable();
         assert_eq!(from, (1..=16).filter(|&addr| addr != 3).collect::<Vec<_>>());
         assert!(
-            cluster.journal(3).answers.iter().all(|(.., from, answer)| *answer == format!("I, {from}").into_bytes())
+            cluster
+                .journal(3)
+                .answers
+                .iter()
+                .all(|(.., from, answer)| *answer == format!("I, {from}").into_bytes())
         );
-        assert!(cluster.up().all(|(addr, host)| host.journal.asked.len() == usize::from(addr != 3)));
-        assert_eq!(count(&cluster, |counters| counters.responses_repeated), 0, "nothing was lost");
+        assert!(
+            cluster
+                .up()
+                .all(|(addr, host)| host.journal.asked.len() == usize::from(addr != 3))
+        );
+        assert_eq!(
+            count(&cluster, |counters| counters.responses_repeated),
+            0,
+            "nothing was lost"
+        );
     }
 }
 
@@ -98,7 +131,12 @@ fn every_member_is_asked_once_and_answers_once() {
 fn loss_duplicates_and_disorder_change_no_answer_and_no_count() {
     for (seed, options) in [PLAIN, RECEIPTS].into_iter().enumerate() {
         let mut cluster = converged(51 + seed as u64, &Config::lan(), 32);
-        cluster.set_network(Network { loss: 0.2, duplicate: 0.2, reorder: MS(80), ..Network::default() });
+        cluster.set_network(Network {
+            loss: 0.2,
+            duplicate: 0.2,
+            reorder: MS(80),
+            ..Network::default()
+        });
         everybody_answers(&mut cluster);
 
         let ids: Vec<_> = (1..=5).map(|addr| ask(&mut cluster, addr, S(15), options)).collect();
@@ -110,8 +148,14 @@ fn loss_duplicates_and_disorder_change_no_answer_and_no_count() {
             assert_eq!((from.len(), from.iter().collect::<BTreeSet<_>>().len()), (31, 31));
         }
 
-        assert!(count(&cluster, |counters| counters.responses_repeated) > 20, "some acknowledgements were lost");
-        assert!(count(&cluster, |counters| counters.answers_duplicate) > 20, "some answers were duplicated");
+        assert!(
+            count(&cluster, |counters| counters.responses_repeated) > 20,
+            "some acknowledgements were lost"
+        );
+        assert!(
+            count(&cluster, |counters| counters.answers_duplicate) > 20,
+            "some answers were duplicated"
+        );
         // All answers arrived. A node gives up only if eight attempts in a row get no acknowledgement, which happens to
         // three answers in ten thousand.
         assert!(count(&cluster, |counters| counters.responses_given_up) <= 3);
@@ -131,8 +175,16 @@ fn receipts_do_not_need_the_application() {
     let plain = ask(&mut cluster, 9, S(15), PLAIN);
     cluster.run_for(S(15));
 
-    assert_eq!(closed(&cluster, id), Some((18, 5, 19)), "the crashed node still counted as a member");
-    assert_eq!(closed(&cluster, plain), Some((5, 5, 19)), "without receipts only answers count");
+    assert_eq!(
+        closed(&cluster, id),
+        Some((18, 5, 19)),
+        "the crashed node still counted as a member"
+    );
+    assert_eq!(
+        closed(&cluster, plain),
+        Some((5, 5, 19)),
+        "without receipts only answers count"
+    );
 }
 
 #[test]
@@ -141,7 +193,10 @@ fn an_answer_is_accepted_until_the_deadline() {
     let id = ask(&mut cluster, 1, S(4), PLAIN);
     cluster.run_for(S(3));
 
-    assert_eq!(cluster.command(2, Command::Respond { id, payload: Bytes::from_static(b"late") }), Ok(Outcome::Done));
+    assert_eq!(
+        cluster.command(2, Command::Respond { id, payload: Bytes::from_static(b"late") }),
+        Ok(Outcome::Done)
+    );
     let again = cluster.command(2, Command::Respond { id, payload: Bytes::from_static(b"again") });
     assert_eq!(again, Err(InputError::Command(CommandError::NoSuchQuery)));
 
@@ -153,8 +208,15 @@ fn an_answer_is_accepted_until_the_deadline() {
 
 #[test]
 fn answers_to_a_crashed_node_are_given_up() {
-    let mut cluster =
-        converged(55, &Config { strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() }, 8);
+    let mut cluster = converged(
+        55,
+        &Config {
+            strategy: Strategy::Eager,
+            fanout: Fanout::Fixed(4),
+            ..Config::lan()
+        },
+        8,
+    );
     everybody_answers(&mut cluster);
 
     ask(&mut cluster, 2, S(50), RECEIPTS);
@@ -164,7 +226,11 @@ fn answers_to_a_crashed_node_are_given_up() {
     for (addr, host) in cluster.up() {
         let counters = host.node.counters();
         assert_eq!(host.journal.asked.len(), 1, "{addr}");
-        assert!((1..=7).contains(&counters.responses_repeated), "{addr}: {}", counters.responses_repeated);
+        assert!(
+            (1..=7).contains(&counters.responses_repeated),
+            "{addr}: {}",
+            counters.responses_repeated
+        );
         assert_eq!(counters.responses_given_up, 1, "{addr}");
     }
 }
@@ -183,8 +249,12 @@ fn a_leaving_node_closes_its_queries() {
 
 #[test]
 fn answers_are_spread_over_time() {
-    let config =
-        Config { answers_per_second_max: 50, strategy: Strategy::Eager, fanout: Fanout::Fixed(4), ..Config::lan() };
+    let config = Config {
+        answers_per_second_max: 50,
+        strategy: Strategy::Eager,
+        fanout: Fanout::Fixed(4),
+        ..Config::lan()
+    };
     let mut cluster = converged(57, &config, 150);
     everybody_answers(&mut cluster);
 
@@ -219,12 +289,20 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
     assert_eq!(cluster.command(1, query(&long, S(1))), refused(too_long));
     assert!(too_long.to_string().contains(&max.to_string()));
     for deadline in [Duration::ZERO, S(61)] {
-        assert_eq!(cluster.command(1, query(b"", deadline)), refused(CommandError::Lifetime { max: S(60) }));
+        assert_eq!(
+            cluster.command(1, query(b"", deadline)),
+            refused(CommandError::Lifetime { max: S(60) })
+        );
     }
 
-    let Ok(Outcome::Started(id)) = cluster.command(1, query(&long[1..], S(3))) else { panic!("it fits") };
+    let Ok(Outcome::Started(id)) = cluster.command(1, query(&long[1..], S(3))) else {
+        panic!("it fits")
+    };
     cluster.run_for(S(1));
-    assert_eq!(cluster.command(2, Command::Respond { id, payload: Bytes::copy_from_slice(&long) }), refused(too_long));
+    assert_eq!(
+        cluster.command(2, Command::Respond { id, payload: Bytes::copy_from_slice(&long) }),
+        refused(too_long)
+    );
     assert_eq!(
         cluster.command(2, Command::Respond { id, payload: Bytes::copy_from_slice(&long[1..]) }),
         Ok(Outcome::Done)
@@ -233,10 +311,21 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
     for _ in 0..2 {
         ask(&mut cluster, 1, S(1), PLAIN);
     }
-    assert_eq!(cluster.command(1, query(b"", S(1))), refused(CommandError::TooManyQueries { max: 3 }));
+    assert_eq!(
+        cluster.command(1, query(b"", S(1))),
+        refused(CommandError::TooManyQueries { max: 3 })
+    );
 
     cluster.run_for(S(3));
-    assert_eq!(cluster.journal(1).answers.iter().map(|(.., answer)| answer.len()).collect::<Vec<_>>(), [max]);
+    assert_eq!(
+        cluster
+            .journal(1)
+            .answers
+            .iter()
+            .map(|(.., answer)| answer.len())
+            .collect::<Vec<_>>(),
+        [max]
+    );
     assert!(cluster.stats().largest <= 1400, "{} bytes", cluster.stats().largest);
     ask(&mut cluster, 1, S(1), PLAIN);
 }
@@ -280,9 +369,19 @@ fn a_forged_query_causes_no_datagrams_to_non_members() {
     everybody_answers(&mut cluster);
 
     let query = |origin, sequence, lifetime_ms| {
-        let attributes =
-            RumorAttributes { lifetime_ms, kind: RumorKind::Query { receipts: true }, ..RumorAttributes::default() };
-        Item::Rumor(Rumor { origin, sequence, age_ms: 0, hops: 1, attributes, payload: b"?" })
+        let attributes = RumorAttributes {
+            lifetime_ms,
+            kind: RumorKind::Query { receipts: true },
+            ..RumorAttributes::default()
+        };
+        Item::Rumor(Rumor {
+            origin,
+            sequence,
+            age_ms: 0,
+            hops: 1,
+            attributes,
+            payload: b"?",
+        })
     };
     let mut items: Vec<_> = (0..30).map(|sequence| query(99, sequence, Some(u32::MAX))).collect();
     items.push(query(99, u64::MAX, None));
@@ -298,6 +397,10 @@ fn a_forged_query_causes_no_datagrams_to_non_members() {
     assert!(sent.iter().all(|it| it.to != 99), "it is no member");
     let counters = cluster.node(2).counters();
     // Of the 31 queries from address 99, the node has room for 8 and drops 23.
-    assert_eq!(counters.queries_dropped, 23 + 1, "eight are kept, and none with itself as origin");
+    assert_eq!(
+        counters.queries_dropped,
+        23 + 1,
+        "eight are kept, and none with itself as origin"
+    );
     assert_eq!(counters.responses_given_up, 8);
 }

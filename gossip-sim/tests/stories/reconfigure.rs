@@ -10,7 +10,9 @@ use crate::{Cluster, converged};
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 fn reconfigure(cluster: &mut Cluster, addr: NodeId, config: &Config) {
-    cluster.command(addr, Command::Reconfigure { config: Box::new(config.clone()) }).unwrap();
+    cluster
+        .command(addr, Command::Reconfigure { config: Box::new(config.clone()) })
+        .unwrap();
 }
 
 #[test]
@@ -29,13 +31,22 @@ fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
     }
 
     cluster.run_for(S(20));
-    assert!(cluster.is_complete() && cluster.deaths().is_empty(), "{:?}", cluster.deaths());
+    assert!(
+        cluster.is_complete() && cluster.deaths().is_empty(),
+        "{:?}",
+        cluster.deaths()
+    );
     ids.into_iter().for_each(|id| cluster.assert_delivered_once(id));
 }
 
 #[test]
 fn nodes_keep_their_phases_when_the_interval_changes() {
-    let idle = Config { idle_calls: true, strategy: Strategy::PushPull, fanout: Fanout::Fixed(1), ..Config::wan() };
+    let idle = Config {
+        idle_calls: true,
+        strategy: Strategy::PushPull,
+        fanout: Fanout::Fixed(1),
+        ..Config::wan()
+    };
     let mut cluster = converged(2, &idle, 40);
     let faster = Config { gossip_interval: Duration::from_secs(10), ..idle };
     (1..=40).for_each(|addr| reconfigure(&mut cluster, addr, &faster));

@@ -24,26 +24,43 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 fn encrypt(cluster: &mut Cluster, plain: impl Fn(NodeId) -> Plain) {
     for id in cluster.ids().collect::<Vec<_>>() {
         let keyring = Keyring::new(&[Key::new(1, [1; 32])]).unwrap().with_plain(plain(id));
-        cluster.command(id, Command::SetKeyring { keyring: Some(keyring) }).unwrap();
+        cluster
+            .command(id, Command::SetKeyring { keyring: Some(keyring) })
+            .unwrap();
     }
 }
 
 /// Makes all nodes answer queries, and starts a query at node `from`. It goes to `members`, or to all if that is
 /// `None`.
 fn ask(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<u16> {
-    cluster.ids().collect::<Vec<_>>().into_iter().for_each(|id| cluster.set_answer(id, Some(b"here")));
+    cluster
+        .ids()
+        .collect::<Vec<_>>()
+        .into_iter()
+        .for_each(|id| cluster.set_answer(id, Some(b"here")));
     if let Some(members) = members {
-        cluster.request(from, Request::Address { members: members.to_vec() }).unwrap();
+        cluster
+            .request(from, Request::Address { members: members.to_vec() })
+            .unwrap();
     }
 
-    let query = Command::StartQuery { payload: "who?".into(), deadline: S(5), options: QueryOptions::default() };
-    let Ok(Outcome::Started(id)) = cluster.command(from, query) else { panic!("a query starts") };
+    let query = Command::StartQuery {
+        payload: "who?".into(),
+        deadline: S(5),
+        options: QueryOptions::default(),
+    };
+    let Ok(Outcome::Started(id)) = cluster.command(from, query) else {
+        panic!("a query starts")
+    };
     id
 }
 
 /// Returns the number of datagrams that all running nodes have relayed.
 fn relayed(cluster: &Cluster) -> u64 {
-    cluster.up().map(|(_, host)| host.node.counters().datagrams_relayed).sum()
+    cluster
+        .up()
+        .map(|(_, host)| host.node.counters().datagrams_relayed)
+        .sum()
 }
 
 #[test]
@@ -52,7 +69,13 @@ fn a_burst_crosses_a_broken_link() {
     let largest = test_support::size(7, 12);
 
     // `cut` says how the link between nodes 2 and 3 is broken: 0 in both directions, 1 from 2 to 3, and 2 from 3 to 2.
-    for (size, cut, len) in [(5, 0, 100), (5, 1, 100), (5, 2, 100), (3, 0, longest), (largest, 0, 100)] {
+    for (size, cut, len) in [
+        (5, 0, 100),
+        (5, 1, 100),
+        (5, 2, 100),
+        (3, 0, longest),
+        (largest, 0, 100),
+    ] {
         // Only the case with three nodes, which has the longest payload, is also run with encryption.
         for is_encrypted in [false, true].into_iter().take(if size == 3 { 2 } else { 1 }) {
             let mut cluster = converged(1, &Config::lan(), size);
@@ -97,7 +120,9 @@ fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
         cluster.run_for(S(70));
 
         for _ in 0..30 {
-            cluster.request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") }).unwrap();
+            cluster
+                .request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") })
+                .unwrap();
             cluster.run_for(MS(10));
         }
 
@@ -142,7 +167,13 @@ fn queries_and_responses_cross_a_broken_link() {
         assert_eq!(cluster.journal(2).answers.len(), count);
 
         cluster.run_for(S(5));
-        assert_eq!((cluster.journal(3).asked.len(), cluster.node(3).counters().responses_given_up), (1, 0));
+        assert_eq!(
+            (
+                cluster.journal(3).asked.len(),
+                cluster.node(3).counters().responses_given_up
+            ),
+            (1, 0)
+        );
     }
 }
 
@@ -156,7 +187,9 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
     });
 
     let is_probe = |bytes: &[u8]| {
-        let message = gossip_core::wire::decode::<u16>(bytes, Config::lan().cluster).unwrap().message;
+        let message = gossip_core::wire::decode::<u16>(bytes, Config::lan().cluster)
+            .unwrap()
+            .message;
         matches!(message, Message::Ping { .. } | Message::Ack { .. })
     };
 
@@ -167,7 +200,10 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
     assert!(cluster.journal(2).events.iter().any(closed));
 
     let all = Request::Address { members: (1..=17).collect() };
-    assert_eq!(cluster.request(2, all), Err(CommandError::TooManyAddressees { max: 16 }));
+    assert_eq!(
+        cluster.request(2, all),
+        Err(CommandError::TooManyAddressees { max: 16 })
+    );
 }
 
 #[test]
@@ -185,12 +221,23 @@ fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
 
     // Old members spread the query like any other, so all 19 other nodes get it. For this case, the payload of an
     // agent's query names its addressees.
-    assert_eq!((cluster.journal(2).answers.len(), cluster.node(2).counters().queries_dropped), (19 * 50, 0));
+    assert_eq!(
+        (
+            cluster.journal(2).answers.len(),
+            cluster.node(2).counters().queries_dropped
+        ),
+        (19 * 50, 0)
+    );
 }
 
 /// Returns the number of service messages, that is calls and their responses, that node `id` has received.
 fn calls(cluster: &Cluster, id: NodeId) -> usize {
-    cluster.journal(id).events.iter().filter(|event| matches!(event, Event::ServiceMessage { .. })).count()
+    cluster
+        .journal(id)
+        .events
+        .iter()
+        .filter(|event| matches!(event, Event::ServiceMessage { .. }))
+        .count()
 }
 
 #[test]
@@ -200,9 +247,13 @@ fn a_repeated_call_and_its_response_pass_a_helper_unless_that_mixes_encrypted_an
         encrypt(&mut cluster, |id| if id == 1 { plain } else { Plain::Refused });
         cluster.block(&[2], &[3]);
 
-        cluster.request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") }).unwrap();
+        cluster
+            .request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") })
+            .unwrap();
         cluster.run_for(MS(5));
-        cluster.request(3, Request::SendService { to: 2, payload: Bytes::from("response") }).unwrap();
+        cluster
+            .request(3, Request::SendService { to: 2, payload: Bytes::from("response") })
+            .unwrap();
         cluster.run_for(MS(5));
 
         assert_eq!([1, 2, 3].map(|id| calls(&cluster, id)), [0, expected, expected]);
@@ -240,11 +291,17 @@ fn only_live_members_send_relay_and_receive() {
 
         // The body has a byte of flags, the peer's address in two bytes, and the inner datagram.
         let body = [&[0, 0, peer], inner].concat();
-        cluster.inject(1, from, &forge(&Message::Extension { kind, body: &body }, &[])).unwrap();
+        cluster
+            .inject(1, from, &forge(&Message::Extension { kind, body: &body }, &[]))
+            .unwrap();
         cluster.run_for(MS(5));
 
         let delivered: usize = (1..=4).map(|id| calls(&cluster, id)).sum();
-        assert_eq!((relayed(&cluster), delivered), expected, "{from} sends {kind} about {peer}");
+        assert_eq!(
+            (relayed(&cluster), delivered),
+            expected,
+            "{from} sends {kind} about {peer}"
+        );
     }
 }
 
@@ -260,7 +317,10 @@ fn an_event_that_only_its_origin_can_send_reaches_all_members() {
         cluster.start_event(1, &[7; 1200]);
         for time in [MS(500), S(100)] {
             cluster.run_for(time);
-            assert!((2..=size).all(|id| account(&cluster, id, 1) == (1, 0)), "{size} nodes after {time:?}");
+            assert!(
+                (2..=size).all(|id| account(&cluster, id, 1) == (1, 0)),
+                "{size} nodes after {time:?}"
+            );
         }
         assert_eq!(cluster.node(2).counters().events_too_long, 1);
     }

@@ -15,12 +15,19 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 /// even to join.
 fn restore(cluster: &mut Cluster, addr: NodeId, bytes: &Arc<[u8]>, taken_ago: Duration) {
     cluster.clear_journal(addr);
-    cluster.restart(addr, &Restart::From { bytes: bytes.clone(), taken_ago }).expect("its own snapshot");
+    cluster
+        .restart(addr, &Restart::From { bytes: bytes.clone(), taken_ago })
+        .expect("its own snapshot");
 }
 
 /// Returns the ids of the events that a node has delivered since its journal was last cleared.
 fn deliveries(cluster: &Cluster, addr: NodeId) -> Vec<EventId<u16>> {
-    cluster.journal(addr).delivered.iter().map(|delivery| delivery.id).collect()
+    cluster
+        .journal(addr)
+        .delivered
+        .iter()
+        .map(|delivery| delivery.id)
+        .collect()
 }
 
 #[test]
@@ -59,7 +66,10 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
         cluster.assert_delivered_once(own);
         assert!(cluster.informed(others) == 32 && cluster.deaths().is_empty());
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
-        assert!(digests.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}: {digests:?}");
+        assert!(
+            digests.windows(2).all(|pair| pair[0] == pair[1]),
+            "seed {seed}: {digests:?}"
+        );
     }
 }
 
@@ -72,8 +82,16 @@ fn a_restored_node_refutes_its_death_at_once() {
     assert_eq!(cluster.node(1).member(&3).unwrap().state, MemberState::Dead);
 
     restore(&mut cluster, 3, &bytes, S(30));
-    assert!(cluster.run_until(S(1), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
-    assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, 256, "it began another life");
+    assert!(
+        cluster.run_until(S(1), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
+    assert_eq!(
+        cluster.node(1).member(&3).unwrap().incarnation,
+        256,
+        "it began another life"
+    );
 }
 
 #[test]
@@ -90,22 +108,33 @@ fn a_node_restored_from_an_old_snapshot_catches_up() {
         cluster.run_for(S(3));
         cluster.join(3, &[1]);
         cluster.run_for(S(3));
-        cluster.command(3, Command::SetMetadata { metadata: Bytes::from_static(b"since") }).unwrap();
+        cluster
+            .command(3, Command::SetMetadata { metadata: Bytes::from_static(b"since") })
+            .unwrap();
         cluster.start_event(3, b"since");
     }
     cluster.run_for(S(5));
 
     cluster.crash(3);
     let snapshot = Some((&*bytes, S(20)));
-    cluster.restart_with(3, &Config::lan(), &StartOptions { snapshot, ..StartOptions::default() }).unwrap();
+    cluster
+        .restart_with(3, &Config::lan(), &StartOptions { snapshot, ..StartOptions::default() })
+        .unwrap();
     let new = cluster.start_event(3, b"new");
 
-    assert!(cluster.run_until(S(3), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(3), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     cluster.run_for(S(5));
     cluster.assert_delivered_once(new);
     for (addr, host) in cluster.up() {
         let member = host.node.member(&3).unwrap();
-        assert!(member.incarnation >= 2 && member.metadata.is_empty(), "at {addr}: {member:?}");
+        assert!(
+            member.incarnation >= 2 && member.metadata.is_empty(),
+            "at {addr}: {member:?}"
+        );
     }
 }
 
@@ -126,7 +155,11 @@ fn a_snapshot_of_hours_ago_leads_to_the_last_remaining_member() {
     assert!(cluster.is_complete());
 
     restore(&mut cluster, 5, &bytes, S(4 * 3600));
-    assert!(cluster.run_until(S(5), Cluster::is_complete).is_some(), "{:?}", cluster.sizes());
+    assert!(
+        cluster.run_until(S(5), Cluster::is_complete).is_some(),
+        "{:?}",
+        cluster.sizes()
+    );
     assert_eq!(deliveries(&cluster, 5), []);
 
     let new = cluster.start_event(30, b"new");
@@ -161,7 +194,9 @@ fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
     let short = Config { event_lifetime: S(30), ..Config::lan() };
     for (seed, taken_after, cut_off) in [(10, 50, 0), (11, 5, 45)] {
         let mut cluster = converged(seed, &Config::lan(), 8);
-        cluster.command(5, Command::Reconfigure { config: Box::new(short.clone()) }).unwrap();
+        cluster
+            .command(5, Command::Reconfigure { config: Box::new(short.clone()) })
+            .unwrap();
         let id = cluster.start_event(1, b"once");
         cluster.run_for(S(taken_after));
         assert_eq!(deliveries(&cluster, 5), [id]);
@@ -191,7 +226,9 @@ fn a_restored_node_does_not_take_an_old_event_of_a_suspended_machine_for_new() {
         let bytes = cluster.snapshot(3);
         cluster.run_for(S(200 - taken_after));
 
-        cluster.restart(3, &Restart::From { bytes, taken_ago: S(200 - taken_after) }).unwrap();
+        cluster
+            .restart(3, &Restart::From { bytes, taken_ago: S(200 - taken_after) })
+            .unwrap();
         cluster.run_for(S(150));
         assert!(cluster.is_complete(), "{:?}", cluster.sizes());
         cluster.assert_delivered_once(id);

@@ -38,7 +38,10 @@ fn the_first_node_is_found_again_after_it_left_or_crashed_and_started_without_se
             cluster.join(1, &[]);
 
             let took = cluster.run_until(S(300), |cluster| cluster.sizes() == [3, 3, 3]);
-            assert!(took.is_some_and(|took| took <= S(12)), "leaves: {leaves}, gone for {gone} s: {took:?}");
+            assert!(
+                took.is_some_and(|took| took <= S(12)),
+                "leaves: {leaves}, gone for {gone} s: {took:?}"
+            );
         }
     }
 }
@@ -90,7 +93,11 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
 
         cluster.unblock_all();
         let took = cluster.run_until(S(600), Cluster::is_complete);
-        assert!(took.is_some_and(|took| took <= S(60)), "{size} nodes: {took:?}, {:?}", cluster.sizes());
+        assert!(
+            took.is_some_and(|took| took <= S(60)),
+            "{size} nodes: {took:?}, {:?}",
+            cluster.sizes()
+        );
     }
 }
 
@@ -110,7 +117,10 @@ fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for
         cluster.run_for(S(200));
         cluster.unblock_all();
         let met = cluster.run_until(S(900), Cluster::is_complete);
-        assert!(met.is_some_and(|took| took <= S(60)), "{workers} workers: the sides met after {met:?}");
+        assert!(
+            met.is_some_and(|took| took <= S(60)),
+            "{workers} workers: the sides met after {met:?}"
+        );
 
         for (how, most) in [(Restart::Fresh, 60), (Restart::FromSnapshot, 20)] {
             cluster.crash(4);
@@ -118,7 +128,10 @@ fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for
             cluster.restart(4, &how).unwrap();
             cluster.join(4, &[]);
             let back = cluster.run_until(S(900), Cluster::is_complete);
-            assert!(back.is_some_and(|took| took <= S(most)), "{workers} workers, {how:?}: back after {back:?}");
+            assert!(
+                back.is_some_and(|took| took <= S(most)),
+                "{workers} workers, {how:?}: back after {back:?}"
+            );
         }
     }
 }
@@ -152,7 +165,10 @@ fn a_member_whose_last_life_was_too_short_for_a_probe_is_found_again() {
             cluster.restart(2, &Restart::Fresh).unwrap();
             cluster.join(2, seeds);
             let took = cluster.run_until(S(60), Cluster::is_complete);
-            assert!(took.is_some_and(|took| took <= S(10)), "seed {seed}, {seeds:?}: {took:?}");
+            assert!(
+                took.is_some_and(|took| took <= S(10)),
+                "seed {seed}, {seeds:?}: {took:?}"
+            );
         }
     }
 }
@@ -169,8 +185,13 @@ fn a_member_that_left_stays_gone_although_a_machine_was_suspended_meanwhile() {
     cluster.run_for(S(200));
 
     for id in [1, 2] {
-        let changes: Vec<_> =
-            cluster.journal(id).changes.iter().filter(|change| change.1 == 3).map(|change| change.2).collect();
+        let changes: Vec<_> = cluster
+            .journal(id)
+            .changes
+            .iter()
+            .filter(|change| change.1 == 3)
+            .map(|change| change.2)
+            .collect();
         assert_eq!(changes, [MemberState::Alive, MemberState::Left], "at node {id}");
     }
 }
@@ -188,7 +209,11 @@ fn a_restart_that_is_quicker_than_failure_detection_is_reported() {
         assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, 256 * restarts);
         for id in [1, 2] {
             let told = |event: &&Event<u16>| matches!(event, Event::MemberRestarted { addr: 3 });
-            assert_eq!(cluster.journal(id).events.iter().filter(told).count(), restarts as usize, "at node {id}");
+            assert_eq!(
+                cluster.journal(id).events.iter().filter(told).count(),
+                restarts as usize,
+                "at node {id}"
+            );
         }
     }
 
@@ -261,7 +286,10 @@ fn the_restart_of_a_dead_member_without_seeds_is_reported() {
     cluster.run_for(S(10));
 
     for id in [1, 3, 4, 5] {
-        assert!(cluster.journal(id).events.contains(&Event::MemberRestarted { addr: 2 }), "at node {id}");
+        assert!(
+            cluster.journal(id).events.contains(&Event::MemberRestarted { addr: 2 }),
+            "at node {id}"
+        );
     }
 }
 
@@ -277,7 +305,10 @@ fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
         newcomer(&mut cluster, 7, &Config::lan(), &[1]);
         cluster.run_for(S(300));
 
-        assert!(cluster.journal(7).changes.iter().all(|change| change.1 != 5), "seed {seed}");
+        assert!(
+            cluster.journal(7).changes.iter().all(|change| change.1 != 5),
+            "seed {seed}"
+        );
     }
 }
 
@@ -310,7 +341,10 @@ fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
         cluster.join(3, &[5]);
         cluster.run_for(S(30));
 
-        assert!(cluster.journal(5).changes.iter().all(|change| change.2.is_live()), "seed {seed}");
+        assert!(
+            cluster.journal(5).changes.iter().all(|change| change.2.is_live()),
+            "seed {seed}"
+        );
     }
 }
 
@@ -353,7 +387,11 @@ fn a_member_that_left_and_is_no_seed_is_found_again_within_the_hour() {
     cluster.run_for(S(3_400));
     cluster.restart(3, &Restart::Fresh).unwrap();
     cluster.join(3, &[]);
-    assert!(cluster.run_until(S(12), |cluster| cluster.sizes() == [3, 3, 3]).is_some());
+    assert!(
+        cluster
+            .run_until(S(12), |cluster| cluster.sizes() == [3, 3, 3])
+            .is_some()
+    );
 }
 
 #[test]

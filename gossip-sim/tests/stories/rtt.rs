@@ -57,7 +57,10 @@ fn helpers_are_asked_earlier_about_a_near_member_and_the_probe_ends_at_the_same_
     // The round trip takes 2 ms, and the least margin is a quarter of 100 ms. The answer is therefore overdue after 27
     // ms, and helpers are asked after four times that time.
     let (asked, failed) = reaction(&Config::lan());
-    assert!((MS(107)..=MS(110)).contains(&asked) && failed == S(1), "{asked:?} {failed:?}");
+    assert!(
+        (MS(107)..=MS(110)).contains(&asked) && failed == S(1),
+        "{asked:?} {failed:?}"
+    );
 }
 
 #[test]
@@ -68,7 +71,12 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
         cluster.set_latency(Latency::Between(far));
         cluster.run_for(S(60));
 
-        let count = |cluster: &Cluster| cluster.up().map(|(_, host)| host.node.counters().probes_retried).sum::<u64>();
+        let count = |cluster: &Cluster| {
+            cluster
+                .up()
+                .map(|(_, host)| host.node.counters().probes_retried)
+                .sum::<u64>()
+        };
         let before = count(&cluster);
         cluster.run_for(S(70));
         assert!(cluster.deaths().is_empty());
@@ -85,7 +93,10 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
 
     let (adaptive, smoothed) = retried(Config::lan());
     assert_eq!(adaptive, 0);
-    assert!(smoothed.is_some_and(|smoothed| smoothed.abs_diff(MS(300)) < MS(19)), "{smoothed:?}");
+    assert!(
+        smoothed.is_some_and(|smoothed| smoothed.abs_diff(MS(300)) < MS(19)),
+        "{smoothed:?}"
+    );
 }
 
 #[test]
@@ -101,7 +112,10 @@ fn a_member_whose_latency_grows_is_not_suspected() {
     cluster.set_latency(Latency::Constant(MS(1)));
     cluster.run_for(S(240));
     let smoothed = cluster.node(1).round_trip(&8);
-    assert!(smoothed.is_some_and(|smoothed| smoothed < MS(20)), "short again: {smoothed:?}");
+    assert!(
+        smoothed.is_some_and(|smoothed| smoothed < MS(20)),
+        "short again: {smoothed:?}"
+    );
 }
 
 #[test]
@@ -140,7 +154,13 @@ fn events_report_the_accusers_of_a_dead_member() {
                     assert!(nacks <= helpers && helpers == 3);
                     failed = true;
                 }
-                Event::MemberChanged { addr: 2, state: MemberState::Suspect, reported_by, accuser, .. } => {
+                Event::MemberChanged {
+                    addr: 2,
+                    state: MemberState::Suspect,
+                    reported_by,
+                    accuser,
+                    ..
+                } => {
                     let accuser = accuser.expect("somebody accuses");
                     assert_eq!(reported_by.is_none(), accuser == addr, "it detected that itself");
                     assert!(accuser != addr || failed, "node {addr} has a reason");
@@ -152,7 +172,13 @@ fn events_report_the_accusers_of_a_dead_member() {
                     accusers.push(accuser);
                     assert_eq!(usize::from(confirmations), accusers.len() - 1);
                 }
-                Event::MemberChanged { addr: 2, state: MemberState::Dead, accuser, confirmations, .. } => {
+                Event::MemberChanged {
+                    addr: 2,
+                    state: MemberState::Dead,
+                    accuser,
+                    confirmations,
+                    ..
+                } => {
                     assert_eq!(accuser, accusers.first().copied(), "at {addr}");
                     assert_eq!(usize::from(confirmations), accusers.len() - 1, "at {addr}");
                     confirmed += usize::from(confirmations);
@@ -162,5 +188,8 @@ fn events_report_the_accusers_of_a_dead_member() {
         }
     }
 
-    assert!(own >= 1 && confirmed >= 15, "{own} suspected it first, {confirmed} confirmations");
+    assert!(
+        own >= 1 && confirmed >= 15,
+        "{own} suspected it first, {confirmed} confirmations"
+    );
 }

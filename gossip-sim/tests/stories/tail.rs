@@ -31,7 +31,10 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
 
         let mut started = std::collections::BTreeMap::new();
         for turn in 0..40 {
-            started.insert(cluster.start_event(1 + turn * 7 % size, &[7; 64]), (cluster.now(), Duration::ZERO));
+            started.insert(
+                cluster.start_event(1 + turn * 7 % size, &[7; 64]),
+                (cluster.now(), Duration::ZERO),
+            );
             cluster.run_for(S(2));
         }
 
@@ -47,7 +50,11 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
     }
 
     times.sort_unstable();
-    (times[times.len() * 99 / 100 - 1], times[times.len() - 1], bytes / u64::from(size) / times.len() as u64)
+    (
+        times[times.len() * 99 / 100 - 1],
+        times[times.len() - 1],
+        bytes / u64::from(size) / times.len() as u64,
+    )
 }
 
 /// Returns whether the result `new` of `spread` is fast enough, and costs at most 10 % more bytes than `old`.
@@ -82,7 +89,11 @@ fn a_slow_path_costs_one_repetition_once_it_is_measured() {
             cluster.start_event(1, b"event");
             cluster.run_for(S(2));
         }
-        cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum::<u64>() - before
+        cluster
+            .up()
+            .map(|(_, host)| host.node.counters().events_repeated)
+            .sum::<u64>()
+            - before
     };
 
     assert!(repeated(3) > 3 * 50);

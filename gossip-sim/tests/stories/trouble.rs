@@ -15,7 +15,11 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 fn busiest(cluster: &mut Cluster, span: Duration) -> f64 {
     cluster.observer_mut().clear_bytes();
     cluster.run_for(span);
-    let most = cluster.ids().map(|id| cluster.journal(id).bytes).max().unwrap_or_default();
+    let most = cluster
+        .ids()
+        .map(|id| cluster.journal(id).bytes)
+        .max()
+        .unwrap_or_default();
     most as f64 / span.as_secs_f64()
 }
 
@@ -73,9 +77,16 @@ fn a_node_paused_for_hours_finds_the_remaining_members() {
     println!("complete after {took:?}");
     assert!(took.is_some(), "{:?}", cluster.sizes());
 
-    let accused: Vec<_> = cluster.deaths().into_iter().filter(|&(by, of)| by == 5 && of > 8).collect();
+    let accused: Vec<_> = cluster
+        .deaths()
+        .into_iter()
+        .filter(|&(by, of)| by == 5 && of > 8)
+        .collect();
     assert!(accused.is_empty(), "{accused:?}");
-    assert!(!cluster.deaths().iter().any(|&(by, of)| by > 8 && of > 8), "no other false deaths");
+    assert!(
+        !cluster.deaths().iter().any(|&(by, of)| by > 8 && of > 8),
+        "no other false deaths"
+    );
 }
 
 #[test]
@@ -87,7 +98,11 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         cluster.join(20, &[1]);
         cluster.run_for(S(10));
 
-        cluster.start_at(1020, &Config::lan(), &StartOptions { twin_of: Some(20), ..named(theirs) });
+        cluster.start_at(
+            1020,
+            &Config::lan(),
+            &StartOptions { twin_of: Some(20), ..named(theirs) },
+        );
         cluster.join(1020, &[2]);
 
         let first = busiest(&mut cluster, S(120));
@@ -118,7 +133,11 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         assert!(late <= 40, "{late}");
         assert_eq!(deferred > 0, ours != theirs, "counted");
         assert!(later < 400.0, "{later} B/s");
-        assert!(cluster.deaths().iter().all(|&(_, of)| of == 20), "{:?}", cluster.deaths());
+        assert!(
+            cluster.deaths().iter().all(|&(_, of)| of == 20),
+            "{:?}",
+            cluster.deaths()
+        );
     }
 }
 
@@ -168,7 +187,10 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     }
     let took = cluster.run_until(S(60), Cluster::is_complete);
 
-    let most = cluster.ids().map(|id| (id, cluster.journal(id).bytes)).max_by_key(|&(_, bytes)| bytes);
+    let most = cluster
+        .ids()
+        .map(|id| (id, cluster.journal(id).bytes))
+        .max_by_key(|&(_, bytes)| bytes);
     let mean = cluster.stats().bytes / 257;
     let seed = cluster.journal(1).bytes;
     println!(
@@ -178,19 +200,28 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     );
 
     assert!(took.is_some_and(|took| took < S(20)), "{took:?} {:?}", cluster.sizes());
-    assert!(cluster.stats().dropped_by(Cause::InboxFull) > 0, "the seed was overloaded");
+    assert!(
+        cluster.stats().dropped_by(Cause::InboxFull) > 0,
+        "the seed was overloaded"
+    );
     assert!(mean < 60_000 && seed < 2_000_000, "{mean} {seed}");
 
     cluster.run_for(S(30));
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
-    let suspected =
-        cluster.up().flat_map(|(_, host)| &host.journal.changes).filter(|change| change.2 == MemberState::Suspect);
+    let suspected = cluster
+        .up()
+        .flat_map(|(_, host)| &host.journal.changes)
+        .filter(|change| change.2 == MemberState::Suspect);
     assert_eq!(suspected.count(), 0);
 }
 
 #[test]
 fn anti_entropy_works_with_buffers_shorter_than_the_configured_datagrams() {
-    let config = Config { probe_interval: S(30), probe_timeout: S(20), ..Config::lan() };
+    let config = Config {
+        probe_interval: S(30),
+        probe_timeout: S(20),
+        ..Config::lan()
+    };
     let mut cluster = converged(70, &config, 2);
     cluster.set_buffer(512);
     cluster.block(&[1], &[2]);

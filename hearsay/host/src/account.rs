@@ -29,7 +29,9 @@ impl Account {
         let own = geteuid();
         if !own.is_root() && own.as_raw() != account.uid() {
             let own = user_name(own.as_raw());
-            return Err(format!("cannot run as {user}: the agent runs as {own}. Start it as root, or name no user"));
+            return Err(format!(
+                "cannot run as {user}: the agent runs as {own}. Start it as root, or name no user"
+            ));
         }
 
         Ok(account)
@@ -45,7 +47,11 @@ impl Account {
 
     /// Returns the environment variables that describe the user.
     pub(super) fn variables(&self) -> [(&str, &OsStr); 3] {
-        [("HOME", self.0.dir.as_ref()), ("USER", self.name().as_ref()), ("LOGNAME", self.name().as_ref())]
+        [
+            ("HOME", self.0.dir.as_ref()),
+            ("USER", self.name().as_ref()),
+            ("LOGNAME", self.name().as_ref()),
+        ]
     }
 
     /// Calls a function with the user's identity and groups, which the processes that it starts inherit.
@@ -101,12 +107,18 @@ impl Owner {
 
 /// Returns the name of a user, or the number if it has no name.
 pub(super) fn user_name(uid: u32) -> String {
-    User::from_uid(uid.into()).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name)
+    User::from_uid(uid.into())
+        .ok()
+        .flatten()
+        .map_or_else(|| uid.to_string(), |user| user.name)
 }
 
 /// Returns the name of a group, or the number if it has no name.
 pub(super) fn group_name(gid: u32) -> String {
-    Group::from_gid(gid.into()).ok().flatten().map_or_else(|| gid.to_string(), |group| group.name)
+    Group::from_gid(gid.into())
+        .ok()
+        .flatten()
+        .map_or_else(|| gid.to_string(), |group| group.name)
 }
 
 /// Parses a user or group id. `u32::MAX` is refused, because to the kernel it means "no change".

@@ -73,7 +73,10 @@ struct Running {
 
 impl Launch<'_> {
     pub(super) fn new(words: &[impl AsRef<OsStr>]) -> Self {
-        Self { words: words.iter().map(OsString::from).collect(), ..Self::default() }
+        Self {
+            words: words.iter().map(OsString::from).collect(),
+            ..Self::default()
+        }
     }
 
     /// Runs the command and returns its exit code. Fails if it cannot start, is killed by a signal, is cancelled, or
@@ -93,7 +96,11 @@ impl Launch<'_> {
                 }
 
                 let signal = status.signal().unwrap_or_default();
-                let how = if self.step.is_some() { "interrupted" } else { "the command was ended" };
+                let how = if self.step.is_some() {
+                    "interrupted"
+                } else {
+                    "the command was ended"
+                };
                 return status.code().ok_or_else(|| format!("{how} by signal {signal}").into());
             }
 
@@ -103,7 +110,10 @@ impl Launch<'_> {
                 break stop;
             }
             if task.time_left().is_zero() {
-                let name = self.step.as_ref().map_or_else(|| "the command".to_owned(), Step::to_string);
+                let name = self
+                    .step
+                    .as_ref()
+                    .map_or_else(|| "the command".to_owned(), Step::to_string);
                 break format!("{name} took longer than {} s", task.order.timeout_seconds).into();
             }
         };
@@ -138,7 +148,13 @@ impl Launch<'_> {
         };
 
         processes::note(pid, task.folder.path());
-        Ok(Running { pipes, pid, exit: processes::watch_exit(pid).ok(), status: None, has_children: true })
+        Ok(Running {
+            pipes,
+            pid,
+            exit: processes::watch_exit(pid).ok(),
+            status: None,
+            has_children: true,
+        })
     }
 
     /// Fails if the working directory cannot be entered. This is checked separately, because the error of a failed
@@ -165,7 +181,11 @@ impl Launch<'_> {
     fn spawn(&self, mut command: Command, has_errors_apart: bool) -> io::Result<(Pipes, Pid)> {
         set_child_subreaper(Some(getpid()))?;
 
-        let input = self.stdin.map(in_memory).transpose()?.map_or_else(Stdio::null, Stdio::from);
+        let input = self
+            .stdin
+            .map(in_memory)
+            .transpose()?
+            .map_or_else(Stdio::null, Stdio::from);
         let (pipe, output) = io::pipe()?;
         let (error_pipe, errors) = has_errors_apart.then(io::pipe).transpose()?.unzip();
         let errors = errors.map_or_else(|| output.try_clone(), Ok)?;
@@ -178,7 +198,10 @@ impl Launch<'_> {
 /// Returns the environment variables with which every command starts.
 pub(super) fn environment() -> [(&'static str, OsString); 3] {
     [
-        ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into()),
+        (
+            "PATH",
+            "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into(),
+        ),
         ("LANG", "C.UTF-8".into()),
         ("HOME", std::env::home_dir().unwrap_or_else(|| "/".into()).into()),
     ]
@@ -231,7 +254,10 @@ impl Running {
     /// the pipes open for ever.
     fn read_rest(&mut self, task: &mut Task<'_>) {
         for index in 0..self.pipes.len() {
-            let left = self.pipes[index].as_ref().and_then(|pipe| ioctl_fionread(pipe).ok()).unwrap_or(0);
+            let left = self.pipes[index]
+                .as_ref()
+                .and_then(|pipe| ioctl_fionread(pipe).ok())
+                .unwrap_or(0);
             if left > 0 {
                 self.read(index, usize::try_from(left).unwrap_or(0), task);
             }

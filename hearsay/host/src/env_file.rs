@@ -74,14 +74,20 @@ impl EnvFile {
         // A line such as `export A B` is skipped like a comment, if all its variables are set already.
         let is_set = |name: &str| self.variables.iter().any(|(known, _)| known == name);
         let only_exports = || {
-            let mut names = first.split_whitespace().take_while(|word| !word.starts_with('#')).peekable();
+            let mut names = first
+                .split_whitespace()
+                .take_while(|word| !word.starts_with('#'))
+                .peekable();
             exported.is_some() && names.peek().is_some() && names.all(|name| is_name(name) && is_set(name))
         };
         if text.starts_with('#') || only_exports() {
             return Ok(&entry[first.len()..]);
         }
 
-        let (name, _) = first.split_once('=').filter(|(name, _)| is_name(name)).ok_or(NO_ASSIGNMENT)?;
+        let (name, _) = first
+            .split_once('=')
+            .filter(|(name, _)| is_name(name))
+            .ok_or(NO_ASSIGNMENT)?;
         let rest = &entry[name.len() + 1..];
         let value = read_value(rest)?;
         self.variables.push((name.to_owned(), value.text));
@@ -99,19 +105,28 @@ fn decode(bytes: &[u8]) -> Result<String, Note> {
 /// Reads the value at the start of a text.
 fn read_value(text: &str) -> Result<Value, &'static str> {
     let line = first_line(text);
-    let literal = |value: &str, warning| Value { text: value.to_owned(), length: line.len(), warning };
+    let literal = |value: &str, warning| Value {
+        text: value.to_owned(),
+        length: line.len(),
+        warning,
+    };
     let trimmed = line.trim_end();
     let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
-        return Ok(literal(trimmed, (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH)));
+        return Ok(literal(
+            trimmed,
+            (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH),
+        ));
     };
 
     // Release 0.1.1 took everything between the outer quotes of a line. That is the fallback if sh cannot read the
     // value, so that lines such as `A='it's'` still work.
     let enclosed = trimmed[1..].strip_suffix(quote);
     match read_word(text) {
-        Ok((text, length)) => {
-            Ok(Value { text, length, warning: (enclosed.is_some() && length > line.len()).then_some(SPANS) })
-        }
+        Ok((text, length)) => Ok(Value {
+            text,
+            length,
+            warning: (enclosed.is_some() && length > line.len()).then_some(SPANS),
+        }),
         Err(problem) => enclosed.map(|value| literal(value, Some(INNER_QUOTES))).ok_or(problem),
     }
 }
@@ -131,7 +146,11 @@ fn read_word(text: &str) -> Result<(String, usize), &'static str> {
             _ => {
                 let tail = first_line(rest);
                 let is_comment = tail.trim_start().chars().next().is_none_or(|first| first == '#');
-                return if is_comment { Ok((value, text.len() - rest.len() + tail.len())) } else { Err(TRAILING) };
+                return if is_comment {
+                    Ok((value, text.len() - rest.len() + tail.len()))
+                } else {
+                    Err(TRAILING)
+                };
             }
         }
     }

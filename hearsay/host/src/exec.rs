@@ -50,9 +50,11 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
 
     let mut end = launch(exec, None, options, task);
     if options.stdout_only && matches!(end, Ok(0)) && task.has_masked() {
-        end = Err("the command succeeded, but masking a secret has changed its output: use --env for that"
-            .to_owned()
-            .into());
+        end = Err(
+            "the command succeeded, but masking a secret has changed its output: use --env for that"
+                .to_owned()
+                .into(),
+        );
     }
 
     if !matches!(end, Ok(0)) {
@@ -75,11 +77,15 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
     if let Some(path) = &exec.env_file {
         launch.variables = read_secrets(path, task)?;
     }
-    launch.variables.extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
+    launch
+        .variables
+        .extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
 
     // With a script, the command's first word is the script's name. The interpreter and the saved file replace that
     // word.
-    let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else { return launch.run(task) };
+    let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else {
+        return launch.run(task);
+    };
     let script = Script::save(name, text, launch.user, task.folder.path())?;
     launch.words.splice(..1, script.words.iter().cloned());
     launch.run(task)
@@ -89,7 +95,9 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
 fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     // Only a regular file is read, because a named pipe without a writer would block for ever.
     if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > SECRETS_MAX) {
-        return Err(format!("{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
+        return Err(format!(
+            "{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"
+        ));
     }
 
     let bytes = fs::read(path).map_err(|error| format!("cannot read the secrets in {path}: {error}"))?;
@@ -100,6 +108,8 @@ fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>
 pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     let locate = |Note { line, text }| format!("{path}:{line}: {text}");
     let file = env_file::parse(bytes).map_err(locate)?;
-    file.warnings.into_iter().for_each(|warning| task.warn(&locate(warning)));
+    file.warnings
+        .into_iter()
+        .for_each(|warning| task.warn(&locate(warning)));
     Ok(file.variables)
 }

@@ -108,13 +108,21 @@ impl Identity {
         let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
         let text = if token == "-" { read_line().await? } else { token };
         let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
-        let data = config.data.clone().ok_or_else(|| usage("the orders need a folder: name one with --data"))?;
-        let name = config.name.clone().ok_or_else(|| usage("this host needs a name: set one with --name"))?;
+        let data = config
+            .data
+            .clone()
+            .ok_or_else(|| usage("the orders need a folder: name one with --data"))?;
+        let name = config
+            .name
+            .clone()
+            .ok_or_else(|| usage("this host needs a name: set one with --name"))?;
 
         let failed = |error: io::Error| Error::Failed(format!("cannot use the folder {}: {error}", data.display()));
         // The path must be absolute, because commands have another working directory and find their task's folder by
         // its path.
-        let data = fs::create_dir_all(&data).and_then(|()| fs::canonicalize(&data)).map_err(failed)?;
+        let data = fs::create_dir_all(&data)
+            .and_then(|()| fs::canonicalize(&data))
+            .map_err(failed)?;
         let lock = lock(&data)?;
 
         let file = data.join("server");
@@ -137,7 +145,12 @@ impl Identity {
                 None => Saved { token: token.to_string(), key: draw()? },
             },
         };
-        let identity = Self { data: data.clone(), token, key: saved.key.clone(), _lock: lock };
+        let identity = Self {
+            data: data.clone(),
+            token,
+            key: saved.key.clone(),
+            _lock: lock,
+        };
 
         if !is_enrolled {
             check_keyring(&data.join("keyring"))?;
@@ -150,7 +163,10 @@ impl Identity {
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
 
             let keyring = data.join("keyring");
-            if stored::read_edited(&keyring).map_err(failed)?.is_some_and(|former| former != gossip_key) {
+            if stored::read_edited(&keyring)
+                .map_err(failed)?
+                .is_some_and(|former| former != gossip_key)
+            {
                 warn!(
                     "the former gossip keys are now in {}",
                     gossip_node::keep_replaced(&keyring).map_err(failed)?.display()
@@ -170,8 +186,16 @@ impl Identity {
     /// file if the address is still that of the enrolment.
     fn note_address(&self, saved: &Saved) -> io::Result<()> {
         let file = self.data.join("address");
-        if saved.token.parse().is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server) {
-            return if stored::is_missing(&file) { Ok(()) } else { fs::remove_file(file) };
+        if saved
+            .token
+            .parse()
+            .is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server)
+        {
+            return if stored::is_missing(&file) {
+                Ok(())
+            } else {
+                fs::remove_file(file)
+            };
         }
         write(&file, self.token.server.as_bytes())
     }
@@ -206,7 +230,11 @@ impl Identity {
                     | Code::ResourceExhausted
             );
             if !passes {
-                return Err(Error::Failed(format!("{} refuses this host: {}", self.token.server, status.message())));
+                return Err(Error::Failed(format!(
+                    "{} refuses this host: {}",
+                    self.token.server,
+                    status.message()
+                )));
             }
 
             warn!(server = self.token.server, "cannot enrol yet: {}", status.message());
@@ -244,11 +272,20 @@ pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
 /// `token` is the join token from the setting `server`, which has the server's current address.
 pub fn join_network(token: &str, config: &mut Config) {
     let Some(data) = &config.data else { return };
-    let Ok(Some(saved)) = Saved::read(&data.join("server")) else { return };
+    let Ok(Some(saved)) = Saved::read(&data.join("server")) else {
+        return;
+    };
 
     if config.join.is_empty() {
-        let given = PIPED.get().filter(|_| token == "-").map_or(token, String::as_str).parse().ok();
-        let token = given.and_then(|given| saved.continued_by(&given)).or_else(|| saved.token.parse().ok());
+        let given = PIPED
+            .get()
+            .filter(|_| token == "-")
+            .map_or(token, String::as_str)
+            .parse()
+            .ok();
+        let token = given
+            .and_then(|given| saved.continued_by(&given))
+            .or_else(|| saved.token.parse().ok());
         config.join.extend(token.and_then(|token| token.gossip_address()));
     }
 
@@ -262,7 +299,10 @@ pub fn join_network(token: &str, config: &mut Config) {
 
 /// Fails if the gossip keyring that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
-    if stored::read_edited(file).map_err(|error| unreadable(file, &error))?.is_some() {
+    if stored::read_edited(file)
+        .map_err(|error| unreadable(file, &error))?
+        .is_some()
+    {
         keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
     }
     Ok(())
@@ -277,7 +317,13 @@ fn unreadable(file: &Path, error: &io::Error) -> Error {
 fn lock(data: &Path) -> Result<File, Error> {
     let path = data.join("lock");
     let mut open = File::options();
-    let mut file = open.read(true).write(true).create(true).truncate(false).open(&path).map_err(Error::failed)?;
+    let mut file = open
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(&path)
+        .map_err(Error::failed)?;
 
     if file.try_lock().is_err() {
         let mut pid = String::new();
@@ -289,7 +335,9 @@ fn lock(data: &Path) -> Result<File, Error> {
         )));
     }
 
-    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(Error::failed)?;
+    file.set_len(0)
+        .and_then(|()| writeln!(file, "{}", std::process::id()))
+        .map_err(Error::failed)?;
     Ok(file)
 }
 
@@ -322,6 +370,9 @@ async fn read_line() -> Result<&'static str, Error> {
         let mut line = String::new();
         io::stdin().lock().take(LINE_MAX).read_line(&mut line).map(|_| line)
     };
-    let line = tokio::task::spawn_blocking(read).await.map_err(Error::failed)?.map_err(Error::failed)?;
+    let line = tokio::task::spawn_blocking(read)
+        .await
+        .map_err(Error::failed)?
+        .map_err(Error::failed)?;
     Ok(PIPED.get_or_init(|| line))
 }

@@ -131,7 +131,9 @@ impl Tasks {
     pub async fn prepare(token: &str, config: &Config) -> Result<Self, Error> {
         if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_by_ssh(data)) {
             let data = data.display();
-            return Err(Error::Usage(format!("{data} is the folder of a host by SSH: add --ssh, or name another one")));
+            return Err(Error::Usage(format!(
+                "{data} is the folder of a host by SSH: add --ssh, or name another one"
+            )));
         }
 
         let machine = async |_: &Path| Ok(std::fs::read_to_string("/etc/machine-id").unwrap_or_default());
@@ -140,7 +142,10 @@ impl Tasks {
 
     fn open(identity: Identity, config: &Config) -> Result<Self, Error> {
         let host = Host::open(Machine, identity.data()).map_err(|error| {
-            Error::Failed(format!("cannot read the orders in {}: {error}", identity.data().display()))
+            Error::Failed(format!(
+                "cannot read the orders in {}: {error}",
+                identity.data().display()
+            ))
         })?;
         let components = Components::new(identity.data(), config.name.clone().unwrap_or_default());
         Ok(Self { identity, host, components })
@@ -167,7 +172,9 @@ impl Tasks {
 /// The loop of the order thread. It drives the host's state machine and the health checks of installed software, until
 /// the channel of inputs is closed.
 fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receiver<Input>, proxy: Option<&Proxy>) {
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+        return;
+    };
     let _context = runtime.enter();
 
     let mut watches = Watches::default();
@@ -201,7 +208,10 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
         // Wait for an input (`Ok`). A runner's output or exit, a finished health check and the timeout all give
         // `Err(())`, which only starts the next round.
         let time = watches.update(host.running()).unwrap_or(host::FACTS);
-        let time = components.patience(begin.elapsed()).filter(|_| is_tracking).map_or(time, |due| due.min(time));
+        let time = components
+            .patience(begin.elapsed())
+            .filter(|_| is_tracking)
+            .map_or(time, |due| due.min(time));
         let woken = poll_fn(|context| match inputs.poll_recv(context) {
             Poll::Pending if is_tracking && components.poll(context).is_ready() => Poll::Ready(Err(())),
             Poll::Pending => watches.poll(context).map(Err),

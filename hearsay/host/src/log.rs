@@ -31,7 +31,12 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(folder: &Path) -> Self {
-        Self { folder: folder.to_owned(), length: 0, pieces: Vec::new(), file: None }
+        Self {
+            folder: folder.to_owned(),
+            length: 0,
+            pieces: Vec::new(),
+            file: None,
+        }
     }
 
     pub(super) fn length(&self) -> u64 {
@@ -96,10 +101,15 @@ pub(super) fn length(folder: &Path) -> io::Result<u64> {
 /// Returns the offsets of all pieces, in ascending order.
 fn find_pieces(folder: &Path) -> io::Result<Vec<u64>> {
     let begin = |entry: io::Result<fs::DirEntry>| {
-        Ok(entry?.file_name().to_str().and_then(|name| name.strip_prefix("log.")?.parse().ok()))
+        Ok(entry?
+            .file_name()
+            .to_str()
+            .and_then(|name| name.strip_prefix("log.")?.parse().ok()))
     };
-    let mut pieces: Vec<u64> =
-        fs::read_dir(folder)?.map(begin).filter_map(io::Result::transpose).collect::<io::Result<_>>()?;
+    let mut pieces: Vec<u64> = fs::read_dir(folder)?
+        .map(begin)
+        .filter_map(io::Result::transpose)
+        .collect::<io::Result<_>>()?;
     pieces.sort_unstable();
     Ok(pieces)
 }

@@ -29,7 +29,9 @@ impl System for Machine {
     type Runner = Child;
 
     fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
-        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+        fs::read_dir(folder)?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -107,7 +109,12 @@ impl System for Machine {
         // The runner's standard output is a pipe that wakes the agent. Without that pipe, the agent polls.
         let output = wake::create_for_agent(folder).map_or_else(|_| Stdio::null(), Stdio::from);
         command.env_clear().envs(step_settings());
-        command.current_dir("/").stdin(order).stdout(output).stderr(Stdio::null()).spawn()
+        command
+            .current_dir("/")
+            .stdin(order)
+            .stdout(output)
+            .stderr(Stdio::null())
+            .spawn()
     }
 
     fn wake_runner(&self, folder: &Path) {

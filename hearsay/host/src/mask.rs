@@ -43,8 +43,13 @@ impl Mask {
             return None;
         }
 
-        let secrets = NFA::builder().prefilter(false).build(lines).expect("an order is far below the library's limits");
-        let start = secrets.start_state(Anchored::No).expect("this kind of automaton has both starts");
+        let secrets = NFA::builder()
+            .prefilter(false)
+            .build(lines)
+            .expect("an order is far below the library's limits");
+        let start = secrets
+            .start_state(Anchored::No)
+            .expect("this kind of automaton has both starts");
         Some(Self {
             secrets,
             start,
@@ -132,7 +137,11 @@ mod tests {
     /// Masks a text that arrives in writes of `size` bytes.
     fn mask(secrets: &[&str], text: &str, size: usize) -> String {
         let mut mask = Mask::new(&secrets.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
-        let mut output: Vec<u8> = text.as_bytes().chunks(size).flat_map(|chunk| mask.push(chunk)).collect();
+        let mut output: Vec<u8> = text
+            .as_bytes()
+            .chunks(size)
+            .flat_map(|chunk| mask.push(chunk))
+            .collect();
         output.extend(mask.finish());
         String::from_utf8(output).unwrap()
     }
@@ -142,7 +151,9 @@ mod tests {
         let secrets = ["aba", "bb", "abaab"];
         // Try every text of seven characters from `a`, `b` and `-`, and compare the result with a naive search.
         for number in 0..3_usize.pow(7) {
-            let text: String = (0..7).map(|place| ['a', 'b', '-'][number / 3_usize.pow(place) % 3]).collect();
+            let text: String = (0..7)
+                .map(|place| ['a', 'b', '-'][number / 3_usize.pow(place) % 3])
+                .collect();
 
             let covers = |at: usize, secret: &&str| {
                 (at.saturating_sub(secret.len() - 1)..=at).any(|start| text[start..].starts_with(*secret))
@@ -163,8 +174,14 @@ mod tests {
 
     #[test]
     fn lines_are_secrets_and_complete_lines_are_not_held() {
-        assert_eq!(mask(&["{\n key-1\n key-2\n}\n"], "{\r\n\tkey-1\r\n\tkey-2\r\n}", 2), "{\r\n\t***\r\n\t***\r\n}");
-        assert_eq!(Mask::new(&["pass".to_owned()]).unwrap().push(b"pa pass\npas"), b"pa ***\n");
+        assert_eq!(
+            mask(&["{\n key-1\n key-2\n}\n"], "{\r\n\tkey-1\r\n\tkey-2\r\n}", 2),
+            "{\r\n\t***\r\n\t***\r\n}"
+        );
+        assert_eq!(
+            Mask::new(&["pass".to_owned()]).unwrap().push(b"pa pass\npas"),
+            b"pa ***\n"
+        );
         assert!(Mask::new(&[String::new(), " ".to_owned()]).is_none());
     }
 }

@@ -49,7 +49,12 @@ impl Process {
         // Field 20 is the number of threads, and field 22 the start time. The state `Z` alone is not enough, because
         // the main thread may be a zombie while other threads still hold files and ports.
         let is_zombie = fields.nth(15)?.parse::<u32>().ok()? <= 1 && state == "Z";
-        Some(Self { pid, parent, started: fields.nth(1)?.parse().ok()?, is_zombie })
+        Some(Self {
+            pid,
+            parent,
+            started: fields.nth(1)?.parse().ok()?,
+            is_zombie,
+        })
     }
 
     pub(super) fn pid(self) -> i32 {
@@ -73,7 +78,9 @@ impl Process {
         let Some(pid) = Pid::from_raw(self.pid) else { return };
         let pidfd = pidfd_open(pid, PidfdFlags::empty());
         if Self::read(self.pid).is_some_and(|process| process.started == self.started)
-            && pidfd.and_then(|pidfd| pidfd_send_signal(pidfd, signal)).is_err_and(|error| error != Errno::SRCH)
+            && pidfd
+                .and_then(|pidfd| pidfd_send_signal(pidfd, signal))
+                .is_err_and(|error| error != Errno::SRCH)
         {
             let _ = kill_process(pid, signal);
         }
@@ -132,7 +139,10 @@ pub(super) fn left(folder: &Path) -> io::Result<Vec<Process>> {
     let machine = machine_start().unwrap_or_default();
     let is_command = |process: &Process| command == process.describe(&machine);
 
-    let marked = all.iter().copied().filter(|process| is_command(process) || process.has_mark(|it| it == mark));
+    let marked = all
+        .iter()
+        .copied()
+        .filter(|process| is_command(process) || process.has_mark(|it| it == mark));
     let marked: Vec<Process> = marked.collect();
     let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
@@ -149,7 +159,10 @@ pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
     }
 
     let mark = format!("{STEP_MARK}={mark}");
-    let marked = all.iter().copied().filter(|process| process.has_mark(|it| it.starts_with(mark.as_bytes())));
+    let marked = all
+        .iter()
+        .copied()
+        .filter(|process| process.has_mark(|it| it.starts_with(mark.as_bytes())));
     let marked: Vec<Process> = marked.collect();
     let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
@@ -157,7 +170,9 @@ pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
 
 fn all() -> io::Result<Vec<Process>> {
     let pid = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok();
-    Ok(fs::read_dir("/proc")?.filter_map(|entry| Process::read(pid(entry.ok()?)?)).collect())
+    Ok(fs::read_dir("/proc")?
+        .filter_map(|entry| Process::read(pid(entry.ok()?)?))
+        .collect())
 }
 
 /// Returns the descendants of `parents`, without the parents themselves.

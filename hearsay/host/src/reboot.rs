@@ -30,13 +30,19 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
         task.check_cancel("cancelled after `reboot`")?;
         task.wait(task.time_left(), []);
     }
-    Err(format!("`reboot` succeeded, but the machine still runs after {} s", task.order.timeout_seconds).into())
+    Err(format!(
+        "`reboot` succeeded, but the machine still runs after {} s",
+        task.order.timeout_seconds
+    )
+    .into())
 }
 
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
 /// file `machine`, which differs from the real machine id in the argument `machine`.
 pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), String> {
-    let Some(data) = folder.path().parent().and_then(Path::parent) else { return Ok(()) };
+    let Some(data) = folder.path().parent().and_then(Path::parent) else {
+        return Ok(());
+    };
     let own = data.join("machine");
     let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
 
@@ -45,7 +51,10 @@ pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), St
     if agent.is_empty() || machine.is_empty() || agent == machine {
         return Ok(());
     }
-    Err(format!("this agent shares its machine with others, says {}: restart the machine by hand", own.display()))
+    Err(format!(
+        "this agent shares its machine with others, says {}: restart the machine by hand",
+        own.display()
+    ))
 }
 
 /// Saves the id of the current boot durably in the task's folder.

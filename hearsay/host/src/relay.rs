@@ -56,16 +56,31 @@ async fn update(
     let body = String::from_utf8(body.into()).map_err(|error| Problem::new(400, "not valid", error))?;
 
     let UpdateReply { status, body } = relay(&data, UpdateRequest { token, body, idempotency_key, dry_run }).await?;
-    let status = u16::try_from(status).ok().and_then(|status| StatusCode::from_u16(status).ok());
+    let status = u16::try_from(status)
+        .ok()
+        .and_then(|status| StatusCode::from_u16(status).ok());
     let status = status.unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
-    let kind = if status.is_success() { "application/json" } else { "application/problem+json" };
+    let kind = if status.is_success() {
+        "application/json"
+    } else {
+        "application/problem+json"
+    };
     Ok((status, [(header::CONTENT_TYPE, kind)], body).into_response())
 }
 
 /// Returns the value of a header, or `None` if it is absent. Fails if it is empty or not printable ASCII.
 fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<String>, Problem> {
-    let wrong = || Problem::new(400, "not valid", "it is empty, or has characters other than printable ASCII").at(name);
-    let value = headers.get(name).map(|value| value.to_str().ok().filter(|text| !text.is_empty()).ok_or_else(wrong));
+    let wrong = || {
+        Problem::new(
+            400,
+            "not valid",
+            "it is empty, or has characters other than printable ASCII",
+        )
+        .at(name)
+    };
+    let value = headers
+        .get(name)
+        .map(|value| value.to_str().ok().filter(|text| !text.is_empty()).ok_or_else(wrong));
     Ok(value.transpose()?.map(str::to_owned))
 }
 
@@ -77,12 +92,14 @@ async fn relay(data: &Path, request: UpdateRequest) -> Result<UpdateReply, Probl
 
     let reply = timeout(RESPONSE_TIMEOUT, client.update(request)).await;
     let reply = reply.unwrap_or_else(|_| Err(Status::deadline_exceeded("the server does not respond")));
-    reply.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-        Code::Unimplemented => unavailable("the server is too old for updates: upgrade it".to_owned()),
-        Code::Unauthenticated | Code::PermissionDenied => unavailable(status.message().to_owned()),
-        _ => unavailable(format!(
-            "{}. The update may have started: with an Idempotency-Key a repetition starts it once",
-            status.message()
-        )),
-    })
+    reply
+        .map(tonic::Response::into_inner)
+        .map_err(|status| match status.code() {
+            Code::Unimplemented => unavailable("the server is too old for updates: upgrade it".to_owned()),
+            Code::Unauthenticated | Code::PermissionDenied => unavailable(status.message().to_owned()),
+            _ => unavailable(format!(
+                "{}. The update may have started: with an Idempotency-Key a repetition starts it once",
+                status.message()
+            )),
+        })
 }

@@ -27,8 +27,11 @@ pub fn from_agent() -> Option<Result<(), Error>> {
 
 /// Reads an order from standard input, runs it, and writes its result into `folder`.
 pub fn run_order(folder: PathBuf) -> Result<(), Error> {
-    let order: Order = serde_json::from_reader(io::stdin().lock())
-        .map_err(|error| Error::Usage(format!("standard input is no order: {error}. Only an agent starts a runner")))?;
+    let order: Order = serde_json::from_reader(io::stdin().lock()).map_err(|error| {
+        Error::Usage(format!(
+            "standard input is no order: {error}. Only an agent starts a runner"
+        ))
+    })?;
 
     // Start a new session, so that Ctrl-C in the agent's terminal does not reach the runner.
     let _ = setsid();
@@ -56,7 +59,11 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
         #[cfg(feature = "ssh")]
         return super::ssh::actions::run(data, &work, task);
         #[cfg(not(feature = "ssh"))]
-        return Err(format!("{} is a host by SSH: build this program with the feature `ssh`", data.display()).into());
+        return Err(format!(
+            "{} is a host by SSH: build this program with the feature `ssh`",
+            data.display()
+        )
+        .into());
     }
 
     let Work { action, options, .. } = work;
@@ -87,8 +94,12 @@ pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
         return Ok(());
     }
 
-    let order = folder.read_order().map_err(|error| format!("cannot read the order to undo it: {error}"))?;
-    let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else { return Ok(()) };
+    let order = folder
+        .read_order()
+        .map_err(|error| format!("cannot read the order to undo it: {error}"))?;
+    let Ok(Work { action, options, .. }) = Work::from_json(&order.action) else {
+        return Ok(());
+    };
     match action.view() {
         ActionView::Step(Step::Put(put), _) => file::recover_put(&put, folder.path()),
         ActionView::File(file) if !file.dry_run => file::recover(file, folder.path()),

@@ -45,7 +45,11 @@ impl Script {
             let folder = Path::new(place).join(prefix(order) + &names::random()?);
             DirBuilder::new().mode(0o700).create(&folder)?;
             let path = folder.join(file);
-            let words = interpreter.iter().map(OsString::from).chain([path.clone().into()]).collect();
+            let words = interpreter
+                .iter()
+                .map(OsString::from)
+                .chain([path.clone().into()])
+                .collect();
             // The value is created before the file, so that the folder is removed if writing fails.
             let script = Self { folder, words };
 
@@ -76,23 +80,39 @@ pub(super) fn remove_left(order: &Path) -> Result<(), String> {
     let prefix = prefix(order);
     let is_left = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with(&prefix)
-            && entry.metadata().is_ok_and(|folder| folder.is_dir() && folder.uid() == geteuid().as_raw())
+            && entry
+                .metadata()
+                .is_ok_and(|folder| folder.is_dir() && folder.uid() == geteuid().as_raw())
     };
 
-    let entries = PLACES.iter().filter_map(|place| fs::read_dir(place).ok()).flatten().flatten();
-    entries.filter(is_left).map(|entry| entry.path()).try_for_each(|folder| {
-        fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
-    })
+    let entries = PLACES
+        .iter()
+        .filter_map(|place| fs::read_dir(place).ok())
+        .flatten()
+        .flatten();
+    entries
+        .filter(is_left)
+        .map(|entry| entry.path())
+        .try_for_each(|folder| {
+            fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
+        })
 }
 
 /// Returns the last component of a script's name, or `script` if that is not usable as a file name.
 pub(super) fn file_name(name: &str) -> &str {
-    Path::new(name).file_name().and_then(|name| name.to_str()).filter(|name| name.len() <= NAME_MAX).unwrap_or("script")
+    Path::new(name)
+        .file_name()
+        .and_then(|name| name.to_str())
+        .filter(|name| name.len() <= NAME_MAX)
+        .unwrap_or("script")
 }
 
 /// Returns the prefix of the name of a task's script folder, by which `remove_left` finds it again.
 fn prefix(order: &Path) -> String {
-    format!("hearsay-script-{}-", names::digest(order.as_os_str().as_encoded_bytes()))
+    format!(
+        "hearsay-script-{}-",
+        names::digest(order.as_os_str().as_encoded_bytes())
+    )
 }
 
 /// Returns the interpreter of a script, and its argument if it has one. The default is `/bin/sh`.
@@ -101,12 +121,18 @@ fn prefix(order: &Path) -> String {
 /// finds `#!` after blank lines and indentation, because `#!/bin/bash -e` would otherwise be ignored silently.
 pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
-    let first = text.trim_start_matches([' ', '\t', '\n']).split('\n').next().unwrap_or_default();
+    let first = text
+        .trim_start_matches([' ', '\t', '\n'])
+        .split('\n')
+        .next()
+        .unwrap_or_default();
     if first.contains('\r') {
         return Err("the line has a carriage return: save the script with Unix line ends");
     }
 
-    let Some(line) = first.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else { return Ok(vec!["/bin/sh"]) };
+    let Some(line) = first.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else {
+        return Ok(vec!["/bin/sh"]);
+    };
     match line.split_once(BLANKS) {
         Some((program, argument)) => Ok(vec![program, argument.trim_start_matches(BLANKS)]),
         None if line.is_empty() => Err("`#!` names no interpreter: write one, such as #!/bin/sh"),
@@ -124,7 +150,10 @@ mod tests {
         assert_eq!(interpreter("true\n#!/bin/bash"), Ok(vec!["/bin/sh"]));
         assert_eq!(interpreter("\n  #!/bin/bash -e\n  false"), Ok(vec!["/bin/bash", "-e"]));
         assert_eq!(interpreter("#! /bin/bash \ntrue"), Ok(vec!["/bin/bash"]));
-        assert_eq!(interpreter("#!/usr/bin/env \t-S perl -w \n"), Ok(vec!["/usr/bin/env", "-S perl -w"]));
+        assert_eq!(
+            interpreter("#!/usr/bin/env \t-S perl -w \n"),
+            Ok(vec!["/usr/bin/env", "-S perl -w"])
+        );
 
         assert!(interpreter("#!\n").is_err_and(|error| error.contains("no interpreter")));
         assert!(interpreter("#!/bin/sh\r\n").is_err_and(|error| error.contains("Unix line ends")));

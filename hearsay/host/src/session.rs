@@ -76,24 +76,36 @@ pub(super) async fn run(identity: &Identity, address: String, host: &Sender<Inpu
 async fn open(identity: &Identity, address: String, host: &Sender<Input>, trouble: &mut String) -> Result<(), Status> {
     let mut client = connect(identity.token()).await?;
     let (messages, receiver) = unbounded_channel();
-    host.send(Input::Connected(messages, address)).await.map_err(|_| Status::cancelled("the agent ends"))?;
+    host.send(Input::Connected(messages, address))
+        .await
+        .map_err(|_| Status::cancelled("the agent ends"))?;
 
     let messages = stream::unfold(receiver, |mut receiver| async {
-        receiver.recv().await.map(|message| (proto::FromHost::from(message), receiver))
+        receiver
+            .recv()
+            .await
+            .map(|message| (proto::FromHost::from(message), receiver))
     });
     let mut request = Request::new(messages);
-    let key = identity.key().parse().map_err(|_| Status::internal("the agent's key is damaged"))?;
+    let key = identity
+        .key()
+        .parse()
+        .map_err(|_| Status::internal("the agent's key is damaged"))?;
     request.metadata_mut().insert(KEY, key);
     let mut replies = answer(client.session(request)).await?.into_inner();
 
     while let Some(message) = replies.message().await? {
         // A newer server may send messages that this version does not know.
-        let Ok(message) = ToHost::try_from(message) else { continue };
+        let Ok(message) = ToHost::try_from(message) else {
+            continue;
+        };
         if matches!(message, ToHost::Welcome(_)) {
             info!(server = identity.token().server, "connected");
             trouble.clear();
         }
-        host.send(Input::Received(message)).await.map_err(|_| Status::cancelled("the agent ends"))?;
+        host.send(Input::Received(message))
+            .await
+            .map_err(|_| Status::cancelled("the agent ends"))?;
     }
     Ok(())
 }
@@ -105,8 +117,9 @@ pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>,
 
 /// Like [`connect`], but returns a channel that can be used for any of the server's gRPC services.
 pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
-    let tls =
-        ClientTlsConfig::new().ca_certificate(Certificate::from_pem(token.certificate_pem())).domain_name(SERVER_NAME);
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(token.certificate_pem()))
+        .domain_name(SERVER_NAME);
     let endpoint =
         Endpoint::from_shared(format!("https://{}", token.server)).and_then(|endpoint| endpoint.tls_config(tls));
     let endpoint = endpoint
@@ -117,12 +130,23 @@ pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
         .keep_alive_while_idle(true);
 
     // `connect_timeout` covers only TCP, so the whole attempt needs a timeout of its own.
-    answer(async { endpoint.connect().await.map_err(|error| Status::unavailable(explain(&error))) }).await
+    answer(async {
+        endpoint
+            .connect()
+            .await
+            .map_err(|error| Status::unavailable(explain(&error)))
+    })
+    .await
 }
 
 /// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE`.
 pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let silent = |_| Err(Status::unavailable(format!("no answer within {} s", HANDSHAKE.as_secs())));
+    let silent = |_| {
+        Err(Status::unavailable(format!(
+            "no answer within {} s",
+            HANDSHAKE.as_secs()
+        )))
+    };
     timeout(HANDSHAKE, step).await.unwrap_or_else(silent)
 }
 
@@ -130,5 +154,9 @@ pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> 
 fn explain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source()).map(ToString::to_string);
     let causes: Vec<String> = causes.collect();
-    if causes.is_empty() { error.to_string() } else { causes.join(": ") }
+    if causes.is_empty() {
+        error.to_string()
+    } else {
+        causes.join(": ")
+    }
 }

@@ -114,20 +114,32 @@ impl<'a> Task<'a> {
 
     /// Returns the last line of the log.
     pub(super) fn last_line(&self) -> String {
-        String::from_utf8_lossy(&self.tail).lines().next_back().unwrap_or_default().to_owned()
+        String::from_utf8_lossy(&self.tail)
+            .lines()
+            .next_back()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Appends a message to the log, on a line of its own.
     pub(super) fn say(&mut self, line: &str) {
         self.flush();
-        let before = if self.tail.last().is_none_or(|&last| last == b'\n') { "" } else { "\n" };
+        let before = if self.tail.last().is_none_or(|&last| last == b'\n') {
+            ""
+        } else {
+            "\n"
+        };
         self.write(format!("{before}{line}\n").as_bytes());
     }
 
     /// Writes a warning to the log, or adds it to standard error while that is held back.
     pub(super) fn warn(&mut self, warning: &str) {
         let line = format!("hearsay: warning: {warning}");
-        if self.holds_errors() { self.write_error(format!("{line}\n").as_bytes()) } else { self.say(&line) }
+        if self.holds_errors() {
+            self.write_error(format!("{line}\n").as_bytes())
+        } else {
+            self.say(&line)
+        }
     }
 
     /// Holds standard error and warnings back from the log, until `release_errors` is called.
@@ -143,10 +155,18 @@ impl<'a> Task<'a> {
     /// the start of a line if possible.
     pub(super) fn write_error(&mut self, bytes: &[u8]) {
         let Some(errors) = &mut self.errors else { return };
-        errors.extend(self.masks.as_mut().map(|[_, mask]| mask.push(bytes)).as_deref().unwrap_or(bytes));
+        errors.extend(
+            self.masks
+                .as_mut()
+                .map(|[_, mask]| mask.push(bytes))
+                .as_deref()
+                .unwrap_or(bytes),
+        );
 
         if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
-            let line = errors[excess..errors.len() - 1].iter().position(|byte| b"\r\n".contains(byte));
+            let line = errors[excess..errors.len() - 1]
+                .iter()
+                .position(|byte| b"\r\n".contains(byte));
             errors.drain(..excess + line.map_or(0, |end| end + 1));
         }
     }
@@ -168,7 +188,10 @@ impl<'a> Task<'a> {
     /// Fails with this reason if the order is cancelled.
     pub(super) fn check_cancel(&self, reason: &str) -> Result<(), Stop> {
         if self.folder.is_cancelled() {
-            return Err(Stop { outcome: Outcome::Canceled, reason: reason.to_owned() });
+            return Err(Stop {
+                outcome: Outcome::Canceled,
+                reason: reason.to_owned(),
+            });
         }
         Ok(())
     }
@@ -188,10 +211,19 @@ impl<'a> Task<'a> {
     /// It also wakes the agent if the log has new output.
     pub(super) fn wait<const N: usize>(&mut self, time: Duration, sources: [Option<BorrowedFd<'_>>; N]) -> [bool; N] {
         let time = time.min(self.announce());
-        let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
+        let time = Timespec {
+            tv_sec: time.as_secs().cast_signed(),
+            tv_nsec: time.subsec_nanos().into(),
+        };
 
-        let all = sources.iter().copied().chain([self.bell.as_ref().map(File::as_fd)]).flatten();
-        let mut all: Vec<_> = all.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+        let all = sources
+            .iter()
+            .copied()
+            .chain([self.bell.as_ref().map(File::as_fd)])
+            .flatten();
+        let mut all: Vec<_> = all
+            .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
+            .collect();
         let _ = poll(&mut all, Some(&time));
 
         let mut ready = all.iter().map(|source| !source.revents().is_empty());
@@ -223,8 +255,18 @@ impl<'a> Task<'a> {
         let log_bytes = self.log.length();
         match end {
             Ok(exit_code) => {
-                let outcome = if exit_code == 0 { Outcome::Successful } else { Outcome::Failed };
-                TaskResult { order, outcome, exit_code, reason: String::new(), log_bytes }
+                let outcome = if exit_code == 0 {
+                    Outcome::Successful
+                } else {
+                    Outcome::Failed
+                };
+                TaskResult {
+                    order,
+                    outcome,
+                    exit_code,
+                    reason: String::new(),
+                    log_bytes,
+                }
             }
             Err(Stop { outcome, reason }) => without_code(order, outcome, &reason, log_bytes),
         }

@@ -56,7 +56,9 @@ pub(super) fn of_program(program: &str) -> impl Iterator<Item = (&'static str, O
         "apt-get" | "dnf" | "yum" => PROXY,
         _ => &[],
     };
-    names.iter().filter_map(|&name| Some((name, var_os(forwarded_name(name))?)))
+    names
+        .iter()
+        .filter_map(|&name| Some((name, var_os(forwarded_name(name))?)))
 }
 
 fn forwarded_name(name: &str) -> String {

@@ -92,7 +92,12 @@ impl Watches {
 
     /// Returns `Ready` when any runner has written output or has exited.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let woken = self.0.values_mut().map(|watch| watch.poll(context)).filter(Poll::is_ready).count();
+        let woken = self
+            .0
+            .values_mut()
+            .map(|watch| watch.poll(context))
+            .filter(Poll::is_ready)
+            .count();
         if woken > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 }
@@ -144,7 +149,9 @@ mod tests {
 
     /// Waits until a runner wakes the agent. The timeout is so long that only a failing test reaches it.
     async fn woken(watches: &mut Watches) {
-        tokio::time::timeout(Duration::from_secs(60), poll_fn(|context| watches.poll(context))).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(60), poll_fn(|context| watches.poll(context)))
+            .await
+            .unwrap();
     }
 
     #[tokio::test]
@@ -179,7 +186,9 @@ mod tests {
     async fn an_order_without_a_pipe_is_polled() {
         let folder = tempfile::tempdir().unwrap();
         let mut watches = Watches::default();
-        let looks: Vec<_> = (0..9).filter_map(|_| watches.update(once(folder.path().to_owned()))).collect();
+        let looks: Vec<_> = (0..9)
+            .filter_map(|_| watches.update(once(folder.path().to_owned())))
+            .collect();
         assert_eq!(looks, [1, 2, 4, 8, 16, 32, 64, 100, 100].map(Duration::from_millis));
     }
 

@@ -57,7 +57,11 @@ impl Command {
         let path = |name: &str| format!("/api/accounts/{}", encode(name));
         match self {
             Self::Add { name, role, cluster, no_password } => {
-                let password = if no_password { None } else { Some(login::read_new_password(&name)?) };
+                let password = if no_password {
+                    None
+                } else {
+                    Some(login::read_new_password(&name)?)
+                };
                 let body = json!({ "name": name, "password": password, "roles": { cluster: role } });
                 client.send("POST", "/api/accounts", &body.to_string()).await.map(drop)
             }
@@ -66,7 +70,9 @@ impl Command {
 
             Self::Password { name } => {
                 let password = login::read_new_password(&name)?;
-                client.send("PATCH", &path(&name), &json!({ "password": password }).to_string()).await?;
+                client
+                    .send("PATCH", &path(&name), &json!({ "password": password }).to_string())
+                    .await?;
                 // The change has ended all logins with the old password, which may include this user's own.
                 login::renew(&name, &password).await
             }
@@ -74,7 +80,10 @@ impl Command {
             Self::Role { name, role, cluster } => {
                 let role = (role != "none").then_some(role);
                 let roles = BTreeMap::from([(cluster, role)]);
-                client.send("PATCH", &path(&name), &json!({ "roles": roles }).to_string()).await.map(drop)
+                client
+                    .send("PATCH", &path(&name), &json!({ "roles": roles }).to_string())
+                    .await
+                    .map(drop)
             }
 
             Self::Rm { name } => client.send("DELETE", &path(&name), "").await.map(drop),
@@ -94,9 +103,17 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
             ALL => role.name().to_owned(),
             cluster => format!("{} in {cluster}", role.name()),
         });
-        [name, if has_password { "password" } else { "tokens" }.to_owned(), roles.collect::<Vec<_>>().join(", ")]
+        [
+            name,
+            if has_password { "password" } else { "tokens" }.to_owned(),
+            roles.collect::<Vec<_>>().join(", "),
+        ]
     };
 
     let head = ["ACCOUNT", "LOGIN", "ROLES"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(accounts.into_iter().map(row)).collect::<Vec<_>>()))
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(accounts.into_iter().map(row))
+            .collect::<Vec<_>>(),
+    ))
 }

@@ -76,7 +76,9 @@ impl Contents {
                 file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
             }
 
-            let text = opened.peek(Action::BYTES_MAX)?.and_then(|bytes| str::from_utf8(bytes).ok());
+            let text = opened
+                .peek(Action::BYTES_MAX)?
+                .and_then(|bytes| str::from_utf8(bytes).ok());
             text.filter(|text| !text.contains('\0')).map(str::to_owned)
         };
 
@@ -88,12 +90,21 @@ impl Contents {
                     opened.name, file.to
                 )));
             }
-            output::complain(format_args!("warning: {} gave no content, so the file will be empty", opened.name));
+            output::complain(format_args!(
+                "warning: {} gave no content, so the file will be empty",
+                opened.name
+            ));
         }
 
         self.private.extend(PrivateFile::find(stage, path, file, remedy));
         if text.is_none() {
-            self.uploads.push(Upload { stage, path: path.to_owned(), opened, preserve, options });
+            self.uploads.push(Upload {
+                stage,
+                path: path.to_owned(),
+                opened,
+                preserve,
+                options,
+            });
         }
         file.content = Some(text.unwrap_or_default());
         Ok(())
@@ -112,20 +123,29 @@ impl Contents {
             // The job is checked first, so that a mistake in it does not cost the time of an upload.
             submit::check(client, spec).await?;
         }
-        if self.uploads.iter().any(|upload| upload.options != FolderOptions::default()) {
+        if self
+            .uploads
+            .iter()
+            .any(|upload| upload.options != FolderOptions::default())
+        {
             submit::check_knows_folders(client).await?;
         }
 
         for Upload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
             let index = stage as usize - 1;
             let is_folder = opened.metadata.is_dir();
-            let Action::File(file) = &spec.job.stage[index].action else { continue };
+            let Action::File(file) = &spec.job.stage[index].action else {
+                continue;
+            };
 
             let packing = options.clone();
-            let source =
-                Source::prepare(
-                    move || if is_folder { folder::pack(&path, Some(&packing)) } else { Source::of_file(opened) },
-                );
+            let source = Source::prepare(move || {
+                if is_folder {
+                    folder::pack(&path, Some(&packing))
+                } else {
+                    Source::of_file(opened)
+                }
+            });
             let artifact = artifact::send(client, &source.await?).await?;
 
             let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
@@ -145,5 +165,10 @@ impl Contents {
 fn name_in_folder<'a>(path: &'a Path, opened: &Opened) -> Result<&'a str, Error> {
     let is_named = opened.metadata.is_file() && path != "-" && path != "/dev/stdin" && !path.starts_with("/dev/fd");
     let name = path.file_name().and_then(|name| name.to_str()).filter(|_| is_named);
-    name.ok_or_else(|| Error::Usage(format!("{} has no name for the hosts: write the whole path there", opened.name)))
+    name.ok_or_else(|| {
+        Error::Usage(format!(
+            "{} has no name for the hosts: write the whole path there",
+            opened.name
+        ))
+    })
 }

@@ -118,12 +118,25 @@ impl Arguments {
     }
 
     fn prepare(self) -> Result<Prepared, Error> {
-        let Self { command, launch, exclusive, dry_run, target, submit, .. } = self;
+        let Self {
+            command,
+            launch,
+            exclusive,
+            dry_run,
+            target,
+            submit,
+            ..
+        } = self;
         let reads_input = launch.reads_input();
         let (name, exec, options) = launch.read(command)?;
         let mut spec = target.job(&name, Action::Exec(exec), options)?;
         spec.job.exclusive = exclusive.then_some(true);
-        Ok(Prepared { spec, submit, dry_run, has_warned: reads_input || warn_of_input() })
+        Ok(Prepared {
+            spec,
+            submit,
+            dry_run,
+            has_warned: reads_input || warn_of_input(),
+        })
     }
 }
 
@@ -137,7 +150,16 @@ impl Launch {
     ///
     /// It may re-execute this program to hide the values of `--env`, so call it before anything is read or printed.
     pub(super) fn read(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
-        let Self { shell, script, stdin, user, cwd, env, secret_env, env_file } = self;
+        let Self {
+            shell,
+            script,
+            stdin,
+            user,
+            cwd,
+            env,
+            secret_env,
+            env_file,
+        } = self;
         if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
             hide_values();
         }
@@ -148,15 +170,25 @@ impl Launch {
 
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {
-                return Err(Error::Usage("--script and --stdin cannot both read standard input".to_owned()));
+                return Err(Error::Usage(
+                    "--script and --stdin cannot both read standard input".to_owned(),
+                ));
             }
-            options.script = Some(input::script(if is_standard_input(path) { Path::new("/dev/stdin") } else { path })?);
+            options.script = Some(input::script(if is_standard_input(path) {
+                Path::new("/dev/stdin")
+            } else {
+                path
+            })?);
         }
 
         if stdin {
             let name = Path::new("standard input");
             let remedy = "copy it to the hosts with `hearsay put - /PATH`";
-            if options.stdin.insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?).is_empty() {
+            if options
+                .stdin
+                .insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?)
+                .is_empty()
+            {
                 output::complain("warning: standard input is empty");
             }
         }
@@ -190,7 +222,11 @@ fn words(
         let line = match (line, rest.is_empty()) {
             (Some(line), true) => line,
             (None, false) => rest.join(" "),
-            _ => return Err(Error::Usage("--shell needs one line: --shell 'LINE', or --shell -- 'LINE'".to_owned())),
+            _ => {
+                return Err(Error::Usage(
+                    "--shell needs one line: --shell 'LINE', or --shell -- 'LINE'".to_owned(),
+                ));
+            }
         };
         if line.trim().is_empty() {
             return Err(Error::Usage("the line of --shell is empty: write a command".to_owned()));
@@ -198,8 +234,16 @@ fn words(
         return Ok((line.clone(), vec!["sh".to_owned(), "-c".to_owned(), line]));
     }
 
-    let name = script.map(|path| path.file_name().filter(|_| !is_standard_input(path)).unwrap_or("script".as_ref()));
-    let command: Vec<String> = name.map(|name| name.to_string_lossy().into_owned()).into_iter().chain(rest).collect();
+    let name = script.map(|path| {
+        path.file_name()
+            .filter(|_| !is_standard_input(path))
+            .unwrap_or("script".as_ref())
+    });
+    let command: Vec<String> = name
+        .map(|name| name.to_string_lossy().into_owned())
+        .into_iter()
+        .chain(rest)
+        .collect();
 
     if let [program] = &command[..]
         && script.is_none()
@@ -217,9 +261,9 @@ fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>,
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => match std::env::var(format!("{HIDDEN}{flag}")).or_else(|_| std::env::var(flag)) {
             Ok(value) => Ok((flag.clone(), value)),
-            Err(error) => {
-                Err(Error::Usage(format!("{option} {flag}: {error}. Export it, or write {option} {flag}=VALUE")))
-            }
+            Err(error) => Err(Error::Usage(format!(
+                "{option} {flag}: {error}. Export it, or write {option} {flag}=VALUE"
+            ))),
         },
     };
     flags.iter().map(read).collect()
@@ -228,18 +272,24 @@ fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>,
 /// Re-executes this program with the values of `--env` and `--secret-env` moved from its arguments into its
 /// environment, because every user can list the arguments of a process. Returns only if that fails.
 fn hide_values() {
-    let (mut arguments, Ok(program)) = (std::env::args_os(), std::env::current_exe()) else { return };
+    let (mut arguments, Ok(program)) = (std::env::args_os(), std::env::current_exe()) else {
+        return;
+    };
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default());
 
     let mut is_value = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default();
-        let joined = ["--env=", "--secret-env="].into_iter().find_map(|flag| Some((flag, text.strip_prefix(flag)?)));
+        let joined = ["--env=", "--secret-env="]
+            .into_iter()
+            .find_map(|flag| Some((flag, text.strip_prefix(flag)?)));
         let variable = if is_value { Some(("", text)) } else { joined };
         is_value = matches!(text, "--env" | "--secret-env");
         match variable.and_then(|(flag, variable)| Some((flag, variable.split_once('=')?))) {
-            Some((flag, (name, value))) => command.arg(format!("{flag}{name}")).env(format!("{HIDDEN}{name}"), value),
+            Some((flag, (name, value))) => command
+                .arg(format!("{flag}{name}"))
+                .env(format!("{HIDDEN}{name}"), value),
             None if text == "--" => command.arg(text).args(&mut arguments),
             None => command.arg(&argument),
         };

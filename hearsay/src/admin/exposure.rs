@@ -51,7 +51,9 @@ impl PrivateFile {
         let local = self.local.display();
         let mode = self.mode;
         let remedy = &self.remedy;
-        output::complain(format_args!("warning: {local} is private (mode {mode:o}), but {exposure}: {remedy}"));
+        output::complain(format_args!(
+            "warning: {local} is private (mode {mode:o}), but {exposure}: {remedy}"
+        ));
     }
 
     /// Returns whether a host's copy is readable by more users than the local file, judging by the mode in the last
@@ -59,7 +61,9 @@ impl PrivateFile {
     fn is_exposed(&self, outcome: &Outcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
         let last = text.lines().last().unwrap_or_default();
-        let mode = last.rsplit_once("mode ").and_then(|(_, mode)| u32::from_str_radix(mode.strip_suffix(')')?, 8).ok());
+        let mode = last
+            .rsplit_once("mode ")
+            .and_then(|(_, mode)| u32::from_str_radix(mode.strip_suffix(')')?, 8).ok());
 
         match mode {
             Some(_) if last.starts_with("unchanged (") => Some(false),
@@ -79,12 +83,21 @@ pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
             continue;
         };
 
-        let copies = stages.iter().flat_map(|(_, outcomes)| outcomes).filter(|it| it.task.state == State::Successful);
-        for (verdict, verb) in [(Some(true), if file.is_dry_run { "would be" } else { "is" }), (None, "may be")] {
+        let copies = stages
+            .iter()
+            .flat_map(|(_, outcomes)| outcomes)
+            .filter(|it| it.task.state == State::Successful);
+        for (verdict, verb) in [
+            (Some(true), if file.is_dry_run { "would be" } else { "is" }),
+            (None, "may be"),
+        ] {
             let hosts = copies.clone().filter(|outcome| file.is_exposed(outcome) == verdict);
             let hosts: Vec<&str> = hosts.map(|outcome| outcome.task.host.as_str()).collect();
             if !hosts.is_empty() {
-                file.warn(&format!("its copy {verb} readable by other users on {}", list_hosts(&hosts)));
+                file.warn(&format!(
+                    "its copy {verb} readable by other users on {}",
+                    list_hosts(&hosts)
+                ));
             }
         }
     }

@@ -36,13 +36,20 @@ impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let on = self.on.map(|on| read_lists(&on, Path::new(""))).transpose()?;
         let parameters = [("on", &on), ("name", &self.name)];
-        let parameters =
-            parameters.iter().filter_map(|(key, value)| Some(format!("{key}={}", encode(value.as_ref()?))));
-        let text = client.get(&format!("/api/components?{}", parameters.collect::<Vec<_>>().join("&"))).await?;
+        let parameters = parameters
+            .iter()
+            .filter_map(|(key, value)| Some(format!("{key}={}", encode(value.as_ref()?))));
+        let text = client
+            .get(&format!("/api/components?{}", parameters.collect::<Vec<_>>().join("&")))
+            .await?;
 
         let rows: Vec<HostComponent> = parse(&text)?;
         // An error of printing is returned last, so that it cannot hide an unhealthy component.
-        let printed = if json { output::print_json(&text) } else { output::print(table(&rows)) };
+        let printed = if json {
+            output::print_json(&text)
+        } else {
+            output::print(table(&rows))
+        };
 
         if self.strict {
             let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
@@ -56,14 +63,20 @@ impl Arguments {
             }
         }
 
-        match (rows.iter().filter(|row| row.component.state != Health::Healthy).count(), self.name) {
+        match (
+            rows.iter().filter(|row| row.component.state != Health::Healthy).count(),
+            self.name,
+        ) {
             (0, Some(name)) if rows.is_empty() => Err(Error::Failed(format!("no host has the component {name:?}"))),
             (0, None) if rows.is_empty() => {
                 output::complain("there are no components: `hearsay update` installs them");
                 printed
             }
             (0, _) => printed,
-            (count, _) => Err(Error::Failed(format!("not healthy: {count} of {} components", rows.len()))),
+            (count, _) => Err(Error::Failed(format!(
+                "not healthy: {count} of {} components",
+                rows.len()
+            ))),
         }
     }
 }
@@ -73,19 +86,34 @@ impl Arguments {
 fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
     let mut components: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for HostComponent { host, component, .. } in rows.iter().filter(|row| row.component.name != patch::NAME) {
-        components.entry(&component.name).or_default().insert(host, &component.version);
+        components
+            .entry(&component.name)
+            .or_default()
+            .insert(host, &component.version);
     }
 
     let mut differences = Vec::new();
     for (name, installed) in components {
         let mut versions: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
-        hosts.iter().for_each(|it| versions.entry(installed.get(&*it.name).copied()).or_default().push(&it.name));
+        hosts.iter().for_each(|it| {
+            versions
+                .entry(installed.get(&*it.name).copied())
+                .or_default()
+                .push(&it.name)
+        });
 
         let part = |(version, hosts): (&Option<&str>, &Vec<&str>)| {
-            format!("{} on {}", version.map_or_else(|| "missing".to_owned(), escape), some(hosts))
+            format!(
+                "{} on {}",
+                version.map_or_else(|| "missing".to_owned(), escape),
+                some(hosts)
+            )
         };
         if versions.len() > 1 {
-            differences.push(format!("{name} is {}", Vec::from_iter(versions.iter().map(part)).join(", and ")));
+            differences.push(format!(
+                "{name} is {}",
+                Vec::from_iter(versions.iter().map(part)).join(", and ")
+            ));
         }
     }
     differences
@@ -95,7 +123,13 @@ fn table(rows: &[HostComponent]) -> String {
     let row = |HostComponent { host, component, .. }: &HostComponent| {
         let version = escape(&component.version);
         let reason = escape(component.reason.as_deref().unwrap_or_default());
-        [host.clone(), component.name.clone(), version, component.state.name().to_owned(), reason]
+        [
+            host.clone(),
+            component.name.clone(),
+            version,
+            component.state.name().to_owned(),
+            reason,
+        ]
     };
     let head = ["HOST", "NAME", "VERSION", "STATE", "REASON"].map(String::from);
     output::table(&std::iter::once(head).chain(rows.iter().map(row)).collect::<Vec<_>>())

@@ -37,13 +37,23 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let host = self.host.map(|host| format!("host={}&", encode(&host))).unwrap_or_default();
+        let host = self
+            .host
+            .map(|host| format!("host={}&", encode(&host)))
+            .unwrap_or_default();
         let job = self.job.map(|job| format!("job={job}&")).unwrap_or_default();
         let who = self.who.map(|who| format!("who={}&", encode(&who))).unwrap_or_default();
-        let since = self.since.map(|since| format!("since={}&", since.0)).unwrap_or_default();
+        let since = self
+            .since
+            .map(|since| format!("since={}&", since.0))
+            .unwrap_or_default();
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
 
-        let limit = self.limit.unwrap_or(if self.job.is_some() || self.since.is_some() { 0 } else { pages::LIMIT });
+        let limit = self.limit.unwrap_or(if self.job.is_some() || self.since.is_some() {
+            0
+        } else {
+            pages::LIMIT
+        });
         let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
 
         let mut last = 0;
@@ -80,7 +90,10 @@ fn since(text: &str) -> Result<Time, String> {
 async fn follow(client: &Client, path: &str, mut last: u64, json: bool) -> Result<(), Error> {
     let mut connected_at = Instant::now();
     loop {
-        match client.lines(&format!("{path}follow=true&heartbeat=true&after={last}")).await {
+        match client
+            .lines(&format!("{path}follow=true&heartbeat=true&after={last}"))
+            .await
+        {
             Ok(mut lines) => {
                 while let Ok(Ok(line)) = timeout(READ_TIMEOUT, lines.bytes()).await
                     && line.ends_with(b"\n")
@@ -113,7 +126,11 @@ fn print(event: &Event) -> Result<(), Error> {
         event.host.clone(),
         job,
     ];
-    let parts = parts.into_iter().flatten().chain([output::escape(&event.detail)]).collect::<Vec<_>>();
+    let parts = parts
+        .into_iter()
+        .flatten()
+        .chain([output::escape(&event.detail)])
+        .collect::<Vec<_>>();
     output::print(parts.join("  ").trim_end())
 }
 
@@ -132,6 +149,10 @@ mod tests {
             assert_eq!(since(text).unwrap().to_string(), expected);
         }
         assert!(since("2h").unwrap() < since("1h").unwrap());
-        assert!(["yesterday", "2026-13-01", "2026-12-18T10:42:07+02:00", ""].iter().all(|text| since(text).is_err()));
+        assert!(
+            ["yesterday", "2026-13-01", "2026-12-18T10:42:07+02:00", ""]
+                .iter()
+                .all(|text| since(text).is_err())
+        );
     }
 }

@@ -101,8 +101,9 @@ impl Command {
                 //
                 // The name is set explicitly, because the machine may call itself otherwise, such as h4.example.org. It
                 // needs no escaping, because the server has checked it.
-                let variable =
-                    name.as_ref().map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
+                let variable = name
+                    .as_ref()
+                    .map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
                 let flag = name.map(|name| format!(" --name {name}"));
                 let variable = variable.unwrap_or_default();
                 let flag = flag.unwrap_or_default();
@@ -120,7 +121,9 @@ impl Command {
 
             Self::Move { name, cluster } => {
                 let path = format!("/api/hosts/{}/move", encode(&name));
-                let text = client.send("POST", &path, &json!({ "cluster": cluster }).to_string()).await?;
+                let text = client
+                    .send("POST", &path, &json!({ "cluster": cluster }).to_string())
+                    .await?;
                 if json {
                     output::print_json(&text)
                 } else {
@@ -131,7 +134,9 @@ impl Command {
             Self::Import(arguments) => arguments.run(client, json).await,
 
             Self::Rm { name } => {
-                client.send("DELETE", &format!("/api/hosts/{}", encode(&name)), "").await?;
+                client
+                    .send("DELETE", &format!("/api/hosts/{}", encode(&name)), "")
+                    .await?;
                 super::service::warn_of_members(client, &name).await;
                 Ok(())
             }
@@ -155,8 +160,11 @@ fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> 
 
 /// Runs `hearsay host ls`. An empty `on` lists all hosts.
 async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
-    let filter =
-        if on.is_empty() { String::new() } else { format!("?on={}", encode(&target::read_lists(on, Path::new(""))?)) };
+    let filter = if on.is_empty() {
+        String::new()
+    } else {
+        format!("?on={}", encode(&target::read_lists(on, Path::new(""))?))
+    };
     let text = client.get(&format!("/api/hosts{filter}")).await?;
     if json {
         return output::print_json(&text);
@@ -180,7 +188,11 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
             }
         };
 
-        let labels: Vec<_> = host.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        let labels: Vec<_> = host
+            .labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
         let system = host.facts["system"].as_str().unwrap_or_default();
         let version = match host.facts["agent"].as_str() {
             // All releases before 0.1.4 report this number.
@@ -188,9 +200,21 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
             reported => output::escape(reported.unwrap_or_default()),
         };
         let labels = output::escape(&labels.join(","));
-        [host.name, host.cluster, gossip.to_owned(), session, output::escape(system), version, labels]
+        [
+            host.name,
+            host.cluster,
+            gossip.to_owned(),
+            session,
+            output::escape(system),
+            version,
+            labels,
+        ]
     };
 
     let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(hosts.into_iter().map(row)).collect::<Vec<_>>()))
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(hosts.into_iter().map(row))
+            .collect::<Vec<_>>(),
+    ))
 }

@@ -19,7 +19,10 @@ pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remed
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(max as u64 + 1).read_to_end(&mut bytes));
     match read.map_err(|error| Error::Usage(format!("cannot read {}: {error}", name.display())))? {
-        length if length > max => Err(Error::Usage(format!("{} has more than {max} bytes: {remedy}", name.display()))),
+        length if length > max => Err(Error::Usage(format!(
+            "{} has more than {max} bytes: {remedy}",
+            name.display()
+        ))),
         _ => Ok(bytes),
     }
 }
@@ -34,7 +37,10 @@ pub(super) fn text(path: &Path, max: usize) -> Result<String, Error> {
 pub(super) fn script(path: &Path) -> Result<String, Error> {
     let text = text(path, Action::BYTES_MAX)?;
     if text.trim().is_empty() {
-        return Err(Error::Usage(format!("{} is empty: name a file with a script", path.display())));
+        return Err(Error::Usage(format!(
+            "{} is empty: name a file with a script",
+            path.display()
+        )));
     }
     Ok(text)
 }

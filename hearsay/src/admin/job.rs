@@ -83,7 +83,10 @@ impl Command {
             Self::Show { id } => job_show::print(&Job::read(client, id).await?),
             Self::Log(arguments) => arguments.run(client, json).await,
             Self::Follow { id, style } => follow::run(client, &Job::read(client, id).await?, style, json, None).await,
-            Self::Cancel { id } => client.send("POST", &format!("/api/jobs/{id}/cancel"), "").await.map(drop),
+            Self::Cancel { id } => client
+                .send("POST", &format!("/api/jobs/{id}/cancel"), "")
+                .await
+                .map(drop),
             Self::Rm { ids } => {
                 for id in ids {
                     remove(client, id, json).await?;
@@ -130,7 +133,10 @@ impl Command {
                     )));
                 }
 
-                contents.private.iter().for_each(super::exposure::PrivateFile::warn_in_advance);
+                contents
+                    .private
+                    .iter()
+                    .for_each(super::exposure::PrivateFile::warn_in_advance);
                 submit.run_via(&via, &spec, json).await
             }
             Self::Log(arguments) => arguments.run_via(json).await,

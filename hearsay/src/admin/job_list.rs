@@ -22,35 +22,58 @@ pub(crate) struct Arguments {
 /// Parses the value of `--state`, in any letter case and with either spelling of "cancelled", into the API's name.
 fn state(text: &str) -> Result<&'static str, &'static str> {
     let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
-    let state = ["PENDING", "RUNNING", "SUCCESSFUL", "FAILED", "CANCELED"].into_iter().find(|&state| state == name);
+    let state = ["PENDING", "RUNNING", "SUCCESSFUL", "FAILED", "CANCELED"]
+        .into_iter()
+        .find(|&state| state == name);
     state.ok_or("write pending, running, successful, failed or canceled")
 }
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let state = self.state.map(|state| format!("state={state}&")).unwrap_or_default();
-        let host = self.host.as_ref().map(|host| format!("host={}&", encode(host))).unwrap_or_default();
+        let host = self
+            .host
+            .as_ref()
+            .map(|host| format!("host={}&", encode(host)))
+            .unwrap_or_default();
         let (jobs, has_more) = pages::newest(client, &format!("/api/jobs?{state}{host}"), "after", self.limit).await?;
 
         if json {
             jobs.iter().try_for_each(output::print)?;
         } else {
-            let state = self.host.map_or_else(|| "STATE".to_owned(), |host| format!("STATE (ON {host})"));
+            let state = self
+                .host
+                .map_or_else(|| "STATE".to_owned(), |host| format!("STATE (ON {host})"));
             let head = ["JOB", &state, "BY", "SUBMITTED (UTC)", "TOOK", "NAME"].map(str::to_owned);
             let rows = jobs.iter().map(|job| parse(job.get()).map(row));
-            output::print(output::table(&std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?))?;
+            output::print(output::table(
+                &std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?,
+            ))?;
         }
 
         if has_more {
-            output::complain(format_args!("these are the newest {} jobs: --limit 0 lists all", jobs.len()));
+            output::complain(format_args!(
+                "these are the newest {} jobs: --limit 0 lists all",
+                jobs.len()
+            ));
         }
         Ok(())
     }
 }
 
 fn row(job: Job) -> [String; 6] {
-    let own = job.host_state.map(|state| format!(" ({})", state.name())).unwrap_or_default();
+    let own = job
+        .host_state
+        .map(|state| format!(" ({})", state.name()))
+        .unwrap_or_default();
     let submitted = job.created_at.to_string().replace(" UTC", "");
     let took = job.took().unwrap_or_else(|| "-".to_owned());
-    [job.id.to_string(), job.state.name().to_owned() + &own, job.author, submitted, took, output::escape(&job.name)]
+    [
+        job.id.to_string(),
+        job.state.name().to_owned() + &own,
+        job.author,
+        submitted,
+        took,
+        output::escape(&job.name),
+    ]
 }

@@ -37,7 +37,8 @@ impl Arguments {
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, json: bool) -> Result<(), Error> {
         let Self { id, host, stage, follow, via, .. } = self;
-        via.log(id, Filter { host, stage, follow, without_output: false }, json).await
+        via.log(id, Filter { host, stage, follow, without_output: false }, json)
+            .await
     }
 
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
@@ -93,12 +94,20 @@ async fn read(
 /// Returns the number of the last stage that has started on a host, or of its first stage if none has started. Prints a
 /// hint if earlier stages also have output.
 fn last_stage(job: &Job, host: Option<&str>) -> Option<u32> {
-    let tasks: Vec<_> = job.tasks().filter(|(_, task)| host.is_none_or(|host| task.host == host)).collect();
-    let index = tasks.iter().rposition(|(_, task)| task.started_at.is_some()).unwrap_or(0);
+    let tasks: Vec<_> = job
+        .tasks()
+        .filter(|(_, task)| host.is_none_or(|host| task.host == host))
+        .collect();
+    let index = tasks
+        .iter()
+        .rposition(|(_, task)| task.started_at.is_some())
+        .unwrap_or(0);
     let number = tasks.get(index)?.0.number;
 
     if tasks[..index].iter().any(|(_, task)| task.log_bytes > 0) {
-        output::complain(format_args!("this is stage {number}. --stage NUMBER prints the output of an earlier one"));
+        output::complain(format_args!(
+            "this is stage {number}. --stage NUMBER prints the output of an earlier one"
+        ));
     }
     Some(number)
 }

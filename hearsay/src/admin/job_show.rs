@@ -8,15 +8,32 @@ use crate::error::Error;
 use crate::output::{self, escape};
 
 pub(super) fn print(job: &Job) -> Result<(), Error> {
-    let reason = job.reason.as_ref().map(|reason| format!(": {}", escape(reason))).unwrap_or_default();
-    output::print(format_args!("job {} {:?} {} by {}{reason}", job.id, job.name, job.state.name(), job.author))?;
+    let reason = job
+        .reason
+        .as_ref()
+        .map(|reason| format!(": {}", escape(reason)))
+        .unwrap_or_default();
+    output::print(format_args!(
+        "job {} {:?} {} by {}{reason}",
+        job.id,
+        job.name,
+        job.state.name(),
+        job.author
+    ))?;
 
     let row = |(stage, task): (&Stage, &Task)| {
         let name = format!("{} {}", stage.number, escape(stage.kind()));
-        [name, task.host.clone(), format!("{} B", task.log_bytes), escape(&stage.describe(task))]
+        [
+            name,
+            task.host.clone(),
+            format!("{} B", task.log_bytes),
+            escape(&stage.describe(task)),
+        ]
     };
     let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(job.tasks().map(row)).collect::<Vec<_>>()))?;
+    output::print(output::table(
+        &std::iter::once(head).chain(job.tasks().map(row)).collect::<Vec<_>>(),
+    ))?;
 
     let facts = [
         Some(format!("submitted {}", job.created_at)),
@@ -24,21 +41,36 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
         job.retry_of.map(|id| format!("retry of job {id}")),
         job.keep_going.then(|| "keeps going after failures".to_owned()),
     ];
-    output::print(format_args!("\n{}", facts.into_iter().flatten().collect::<Vec<_>>().join(", ")))?;
+    output::print(format_args!(
+        "\n{}",
+        facts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    ))?;
 
     job.stages.iter().try_for_each(print_stage)
 }
 
 /// Prints a stage's heading, and each of its settings that has a value.
 pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
-    let Options { user, cwd, owner, env_names, stdin_bytes, script_bytes, script, parents } = &stage.options;
+    let Options {
+        user,
+        cwd,
+        owner,
+        env_names,
+        stdin_bytes,
+        script_bytes,
+        script,
+        parents,
+    } = &stage.options;
     let view = stage.action.view();
     let (env_file, put) = match &view {
         ActionView::Step(Step::Put(put), _) => (None, Some(put)),
         ActionView::Command(exec) | ActionView::Step(_, exec) => (exec.env_file.clone(), None),
         ActionView::File(_) | ActionView::Reboot => (None, None),
     };
-    let (mode, check) = view.file().map(|file| (file.mode.clone(), file.check.clone())).unwrap_or_default();
+    let (mode, check) = view
+        .file()
+        .map(|file| (file.mode.clone(), file.check.clone()))
+        .unwrap_or_default();
 
     let count = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
@@ -59,7 +91,11 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ("script", script.clone().or_else(|| hidden(script_bytes))),
     ];
 
-    let name = stage.name.as_ref().map(|name| format!(": {}", escape(name))).unwrap_or_default();
+    let name = stage
+        .name
+        .as_ref()
+        .map(|name| format!(": {}", escape(name)))
+        .unwrap_or_default();
     output::print(format_args!("stage {}{name}", stage.number))?;
     for (label, value) in settings {
         for (index, line) in value.iter().flat_map(|value| value.lines()).enumerate() {

@@ -41,7 +41,9 @@ impl Arguments {
     pub(super) async fn run(self, client: &Client) -> Result<(), Error> {
         let Self { name, labels, add, remove } = self;
         let pair = |label: &String| {
-            let pair = label.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let pair = label
+                .split_once('=')
+                .map(|(key, value)| (key.to_owned(), value.to_owned()));
             pair.ok_or_else(|| Error::Usage(format!("{label:?} is not KEY=VALUE")))
         };
         let new: Labels = labels.iter().chain(&add).map(pair).collect::<Result<_, _>>()?;
@@ -61,7 +63,9 @@ impl Arguments {
             }
 
             let Host { labels: old, .. } = client.read(&path).await?;
-            client.send("PATCH", &path, &json!({ "labels": new }).to_string()).await?;
+            client
+                .send("PATCH", &path, &json!({ "labels": new }).to_string())
+                .await?;
 
             let dropped = old.iter().filter(|(key, _)| !new.contains_key(*key));
             let dropped: Vec<String> = dropped.map(|(key, value)| format!("{key}={value}")).collect();
@@ -74,15 +78,24 @@ impl Arguments {
             return Ok(());
         }
 
-        let hosts = if is_choice { choose(client, &name).await? } else { vec![client.read(&path).await?] };
-        for label in remove.iter().filter(|label| hosts.iter().all(|host| host.key_of(label).is_none())) {
+        let hosts = if is_choice {
+            choose(client, &name).await?
+        } else {
+            vec![client.read(&path).await?]
+        };
+        for label in remove
+            .iter()
+            .filter(|label| hosts.iter().all(|host| host.key_of(label).is_none()))
+        {
             output::complain(output::escape(&format!("warning: {name} has no label {label}")));
         }
 
         let mut failed = 0;
         for host in &hosts {
             let removed = remove.iter().filter_map(|label| Some((host.key_of(label)?, None)));
-            let changes = removed.chain(new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())))).collect();
+            let changes = removed
+                .chain(new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))))
+                .collect();
             match merge(client, &host.name, &changes).await {
                 Err(error) if is_choice => {
                     failed += 1;
@@ -94,7 +107,11 @@ impl Arguments {
 
         match failed {
             0 => Ok(()),
-            _ => Err(Error::Failed(format!("labelled {} of {} hosts", hosts.len() - failed, hosts.len()))),
+            _ => Err(Error::Failed(format!(
+                "labelled {} of {} hosts",
+                hosts.len() - failed,
+                hosts.len()
+            ))),
         }
     }
 }
@@ -103,19 +120,32 @@ impl Host {
     /// Returns the key of a label that is given as `KEY` or `KEY=VALUE`, or `None` if the host does not have that
     /// label.
     fn key_of<'a>(&self, label: &'a str) -> Option<&'a str> {
-        let (key, value) = label.split_once('=').map_or((label, None), |(key, value)| (key, Some(value)));
-        self.labels.get(key).is_some_and(|own| value.is_none_or(|value| value == own)).then_some(key)
+        let (key, value) = label
+            .split_once('=')
+            .map_or((label, None), |(key, value)| (key, Some(value)));
+        self.labels
+            .get(key)
+            .is_some_and(|own| value.is_none_or(|value| value == own))
+            .then_some(key)
     }
 }
 
 /// Returns the hosts that `on` selects. It has the syntax of `--on`.
 pub(super) async fn choose(client: &Client, on: &str) -> Result<Vec<Host>, Error> {
-    client.read(&format!("/api/hosts?on={}", encode(&target::read_lists(on, Path::new(""))?))).await
+    client
+        .read(&format!(
+            "/api/hosts?on={}",
+            encode(&target::read_lists(on, Path::new(""))?)
+        ))
+        .await
 }
 
 /// Changes the labels of a host: sets those in `changes` that have a value, removes those that have `None`, and keeps
 /// all others.
 pub(super) async fn merge(client: &Client, host: &str, changes: &BTreeMap<&str, Option<&str>>) -> Result<(), Error> {
     let body = json!({ "merge": changes }).to_string();
-    client.send("PATCH", &format!("/api/hosts/{}", encode(host)), &body).await.map(drop)
+    client
+        .send("PATCH", &format!("/api/hosts/{}", encode(host)), &body)
+        .await
+        .map(drop)
 }

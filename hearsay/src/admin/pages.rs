@@ -36,11 +36,16 @@ pub(super) async fn newest(
         // One element beyond the limit is requested, to learn whether there are more.
         let wanted = (limit - elements.len()).saturating_add(1).min(PAGE);
         let page: Vec<Box<RawValue>> = client.read(&format!("{path}limit={wanted}{position}")).await?;
-        let page = page.into_iter().map(|json| Ok((parse::<Element>(json.get())?.id, json)));
+        let page = page
+            .into_iter()
+            .map(|json| Ok((parse::<Element>(json.get())?.id, json)));
         let mut page = page.collect::<Result<Vec<_>, Error>>()?;
         page.sort_by_key(|&(id, _)| std::cmp::Reverse(id));
 
-        let next = page.last().filter(|_| page.len() == wanted).map(|(id, _)| format!("&{older}={id}"));
+        let next = page
+            .last()
+            .filter(|_| page.len() == wanted)
+            .map(|(id, _)| format!("&{older}={id}"));
         elements.extend(page.into_iter().map(|(_, json)| json));
         let has_more = elements.len() > limit;
         elements.truncate(limit);

@@ -47,10 +47,31 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { local, remote: to, check, mode, preserve, owner, parents, dry_run, folder, target, submit } = self;
-        let mut file = File { to, content: None, from: None, mode, check, dry_run };
+        let Self {
+            local,
+            remote: to,
+            check,
+            mode,
+            preserve,
+            owner,
+            parents,
+            dry_run,
+            folder,
+            target,
+            submit,
+        } = self;
+        let mut file = File {
+            to,
+            content: None,
+            from: None,
+            mode,
+            check,
+            dry_run,
+        };
         let mut contents = Contents::default();
-        contents.add(1, &local, &mut file, preserve, folder, |_| "--preserve keeps its mode".to_owned())?;
+        contents.add(1, &local, &mut file, preserve, folder, |_| {
+            "--preserve keeps its mode".to_owned()
+        })?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
             output::complain("warning: --check is empty, so nothing is checked");
         }

@@ -21,7 +21,9 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let spec = self.target.job("reboot", Action::Reboot(Reboot {}), HostOptions::default())?;
+        let spec = self
+            .target
+            .job("reboot", Action::Reboot(Reboot {}), HostOptions::default())?;
         if self.dry_run {
             submit::plan(client, &spec, json).await
         } else {

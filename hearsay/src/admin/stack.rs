@@ -80,7 +80,11 @@ impl Command {
         match self {
             Self::Ls => {
                 let text = client.get("/api/stacks").await?;
-                if json { output::print_json(&text) } else { output::print(table(&parse::<Vec<Stack>>(&text)?)) }
+                if json {
+                    output::print_json(&text)
+                } else {
+                    output::print(table(&parse::<Vec<Stack>>(&text)?))
+                }
             }
 
             Self::Show { name } => {
@@ -88,11 +92,17 @@ impl Command {
                 for value in client.read::<Vec<Value>>("/api/stacks").await? {
                     let stack = parse(&value.to_string())?;
                     if fits(&stack) {
-                        return if json { output::print(value) } else { output::print(describe(&stack)) };
+                        return if json {
+                            output::print(value)
+                        } else {
+                            output::print(describe(&stack))
+                        };
                     }
                 }
 
-                Err(Error::Failed(format!("there is no stack {name:?}: `hearsay stack ls` lists the stacks")))
+                Err(Error::Failed(format!(
+                    "there is no stack {name:?}: `hearsay stack ls` lists the stacks"
+                )))
             }
 
             Self::Add { folder } => {
@@ -100,14 +110,24 @@ impl Command {
                 let text = client.send("POST", "/api/stacks", &body).await?;
 
                 let Stack { name, version, warnings, .. } = parse(&text)?;
-                warnings.iter().for_each(|warning| output::complain(format_args!("warning: {}", escape(warning))));
-                if json { output::print(text) } else { output::print(format_args!("stack {name} {version}")) }
+                warnings
+                    .iter()
+                    .for_each(|warning| output::complain(format_args!("warning: {}", escape(warning))));
+                if json {
+                    output::print(text)
+                } else {
+                    output::print(format_args!("stack {name} {version}"))
+                }
             }
 
             Self::Export { name, folder } => {
                 let folder = folder.unwrap_or_else(|| name.split('=').next().unwrap_or_default().into());
                 export(client, &name, &folder).await?;
-                if json { output::print(json!({ "folder": folder })) } else { output::print(folder.display()) }
+                if json {
+                    output::print(json!({ "folder": folder }))
+                } else {
+                    output::print(folder.display())
+                }
             }
         }
     }
@@ -117,13 +137,17 @@ impl Command {
 async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error> {
     let shown = folder.display();
     if std::fs::read_dir(folder).map_or(folder.exists(), |mut entries| entries.next().is_some()) {
-        return Err(Error::Usage(format!("{shown} exists and is no empty folder: name another one")));
+        return Err(Error::Usage(format!(
+            "{shown} exists and is no empty folder: name another one"
+        )));
     }
 
     let bytes = client.bytes(&format!("/api/stacks/{}/archive", encode(name))).await?;
     let mut archive = tar::Archive::new(bytes.as_slice());
     archive.set_preserve_mtime(false);
-    archive.unpack(folder).map_err(|error| Error::Failed(format!("cannot write {shown}: {error}")))
+    archive
+        .unpack(folder)
+        .map_err(|error| Error::Failed(format!("cannot write {shown}: {error}")))
 }
 
 /// Uploads a stack's folder or archive to the server, and returns the digest of the stored archive.
@@ -135,7 +159,10 @@ async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::
     // Check before packing, because a folder that was named by mistake may be huge and must not reach the server.
     let mut entries = std::fs::read_dir(path).map_err(Error::failed)?.flatten();
     if !entries.any(|entry| entry.file_name().eq_ignore_ascii_case("stack.toml")) {
-        return Err(Error::Usage(format!("{} has no stack.toml: name the folder that has it", path.display())));
+        return Err(Error::Usage(format!(
+            "{} has no stack.toml: name the folder that has it",
+            path.display()
+        )));
     }
 
     let path = path.to_owned();
@@ -152,13 +179,23 @@ fn notes(stack: &Stack) -> String {
         (!stack.needs.is_empty(), &needs),
         (!stack.latest, "superseded"),
     ];
-    notes.iter().filter(|(applies, _)| *applies).map(|(_, note)| *note).collect::<Vec<_>>().join(", ")
+    notes
+        .iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, note)| *note)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn table(stacks: &[Stack]) -> String {
     let row = |stack: &Stack| {
         let roles: Vec<&str> = stack.role.iter().map(|role| role.name.as_str()).collect();
-        [stack.name.clone(), stack.version.clone(), roles.join(", "), notes(stack)]
+        [
+            stack.name.clone(),
+            stack.version.clone(),
+            roles.join(", "),
+            notes(stack),
+        ]
     };
     let head = ["STACK", "VERSION", "ROLES", "NOTES"].map(String::from);
     output::table(&std::iter::once(head).chain(stacks.iter().map(row)).collect::<Vec<_>>())
@@ -173,16 +210,41 @@ fn describe(stack: &Stack) -> String {
             None => format!("{min} or more"),
         };
         let abilities = [(grow, ", can grow"), (shrink, ", can shrink")].map(|(can, it)| if *can { it } else { "" });
-        let successor = successor.as_ref().map(|role| format!(", a {role} can be promoted")).unwrap_or_default();
+        let successor = successor
+            .as_ref()
+            .map(|role| format!(", a {role} can be promoted"))
+            .unwrap_or_default();
         [name.clone(), format!("{hosts}{}{successor}", abilities.concat())]
     };
-    let roles: Vec<_> = [["ROLE", "HOSTS"].map(String::from)].into_iter().chain(stack.role.iter().map(role)).collect();
+    let roles: Vec<_> = [["ROLE", "HOSTS"].map(String::from)]
+        .into_iter()
+        .chain(stack.role.iter().map(role))
+        .collect();
 
-    let settings = stack.settings.iter().map(|(name, value)| [name.clone(), escape(&value.to_string())]);
-    let conf = stack.conf.as_ref().map(|_| ["conf.NAME", "passed to the software as it is"].map(String::from));
-    let settings: Vec<_> = [["SETTING", "DEFAULT"].map(String::from)].into_iter().chain(settings).chain(conf).collect();
+    let settings = stack
+        .settings
+        .iter()
+        .map(|(name, value)| [name.clone(), escape(&value.to_string())]);
+    let conf = stack
+        .conf
+        .as_ref()
+        .map(|_| ["conf.NAME", "passed to the software as it is"].map(String::from));
+    let settings: Vec<_> = [["SETTING", "DEFAULT"].map(String::from)]
+        .into_iter()
+        .chain(settings)
+        .chain(conf)
+        .collect();
 
-    let head = [format!("{} {}", stack.name, stack.version), escape(&stack.description), notes(stack)];
+    let head = [
+        format!("{} {}", stack.name, stack.version),
+        escape(&stack.description),
+        notes(stack),
+    ];
     let head: Vec<String> = head.into_iter().filter(|line| !line.is_empty()).collect();
-    format!("{}\n\n{}\n\n{}", head.join("\n"), output::table(&roles), output::table(&settings))
+    format!(
+        "{}\n\n{}\n\n{}",
+        head.join("\n"),
+        output::table(&roles),
+        output::table(&settings)
+    )
 }

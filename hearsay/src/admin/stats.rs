@@ -30,8 +30,16 @@ struct Statistic {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let since = self.since.map(|since| format!("&since={}", encode(&since))).unwrap_or_default();
-        let text = client.get(&format!("/api/statistics?by={}{since}", encode(&self.by.to_lowercase()))).await?;
+        let since = self
+            .since
+            .map(|since| format!("&since={}", encode(&since)))
+            .unwrap_or_default();
+        let text = client
+            .get(&format!(
+                "/api/statistics?by={}{since}",
+                encode(&self.by.to_lowercase())
+            ))
+            .await?;
         if json {
             return output::print_json(&text);
         }
@@ -39,9 +47,23 @@ impl Arguments {
         let rows: Vec<Statistic> = parse(&text)?;
         let row = |Statistic { name, count, failures, median_ms }: Statistic| {
             let median = median_ms.map(|median| format!("{:.1} s", Duration::from_millis(median).as_secs_f64()));
-            [name, count.to_string(), failures.to_string(), median.unwrap_or_default()]
+            [
+                name,
+                count.to_string(),
+                failures.to_string(),
+                median.unwrap_or_default(),
+            ]
         };
-        let head = [self.by.to_uppercase(), "TASKS".to_owned(), "FAILED".to_owned(), "MEDIAN".to_owned()];
-        output::print(output::table(&std::iter::once(head).chain(rows.into_iter().map(row)).collect::<Vec<_>>()))
+        let head = [
+            self.by.to_uppercase(),
+            "TASKS".to_owned(),
+            "FAILED".to_owned(),
+            "MEDIAN".to_owned(),
+        ];
+        output::print(output::table(
+            &std::iter::once(head)
+                .chain(rows.into_iter().map(row))
+                .collect::<Vec<_>>(),
+        ))
     }
 }

@@ -72,7 +72,11 @@ impl Submit {
 
         if interrupts.is_none() {
             private.iter().for_each(PrivateFile::warn_in_advance);
-            return if json { output::print_json(&text) } else { output::print(format_args!("job {}", job.id)) };
+            return if json {
+                output::print_json(&text)
+            } else {
+                output::print(format_args!("job {}", job.id))
+            };
         }
 
         let result = follow::run(client, &job, style, json, interrupts).await;
@@ -88,9 +92,12 @@ impl Submit {
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, via: &follow::via::Via, spec: &JobSpec, json: bool) -> Result<(), Error> {
         if self.cancel_on_close {
-            return Err(Error::Usage("--cancel-on-close needs a login: leave out --via".to_owned()));
+            return Err(Error::Usage(
+                "--cancel-on-close needs a login: leave out --via".to_owned(),
+            ));
         }
-        via.submit(spec, self.key.map_or_else(draw_key, Ok)?, self.detach, json).await
+        via.submit(spec, self.key.map_or_else(draw_key, Ok)?, self.detach, json)
+            .await
     }
 }
 
@@ -103,11 +110,21 @@ fn draw_key() -> Result<String, Error> {
 /// Validates the value of `--key`, the idempotency key of a request.
 pub(super) fn key(text: &str) -> Result<String, &'static str> {
     let is_valid = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
-    if is_valid { Ok(text.to_owned()) } else { Err("a key has printable ASCII characters, and at least one") }
+    if is_valid {
+        Ok(text.to_owned())
+    } else {
+        Err("a key has printable ASCII characters, and at least one")
+    }
 }
 
 pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
-    send(client, "/api/jobs", &serde_json::to_string(spec).map_err(Error::failed)?, key).await
+    send(
+        client,
+        "/api/jobs",
+        &serde_json::to_string(spec).map_err(Error::failed)?,
+        key,
+    )
+    .await
 }
 
 /// Sends a POST request that starts some work, and returns the body of the response.
@@ -137,7 +154,9 @@ pub(super) async fn send_as(
         };
 
         if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
-            output::complain(format_args!("it may have started. With --key '{key}' a repetition starts it once"));
+            output::complain(format_args!(
+                "it may have started. With --key '{key}' a repetition starts it once"
+            ));
             return Err(error);
         }
         sleep(RETRY_PAUSE).await;
@@ -186,7 +205,13 @@ pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> 
 
 /// Submits a job as a dry run, and returns the server's plan as JSON text.
 pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
-    client.send("POST", "/api/jobs?dry_run=true", &serde_json::to_string(spec).map_err(Error::failed)?).await
+    client
+        .send(
+            "POST",
+            "/api/jobs?dry_run=true",
+            &serde_json::to_string(spec).map_err(Error::failed)?,
+        )
+        .await
 }
 
 /// Prints the hosts of each stage, and what the job would wait for.
@@ -205,12 +230,27 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
 
     let Plan { hosts, waits_for } = parse(&text)?;
     for ((index, stage), hosts) in spec.job.stage.iter().enumerate().zip(hosts) {
-        let name = spec.options.stage(index).name.as_ref().map(|name| format!(" ({})", output::escape(name)));
-        let step = stage.action.view().into_step().map(|step| output::escape(&step.to_string()));
+        let name = spec
+            .options
+            .stage(index)
+            .name
+            .as_ref()
+            .map(|name| format!(" ({})", output::escape(name)));
+        let step = stage
+            .action
+            .view()
+            .into_step()
+            .map(|step| output::escape(&step.to_string()));
         let number = index + 1;
         let action = step.as_deref().unwrap_or(stage.action.name());
-        output::print(format_args!("{number} {action}{}  {}", name.unwrap_or_default(), hosts.join(" ")))?;
+        output::print(format_args!(
+            "{number} {action}{}  {}",
+            name.unwrap_or_default(),
+            hosts.join(" ")
+        ))?;
     }
 
-    waits_for.iter().try_for_each(|what| output::print(format_args!("would wait for {what}")))
+    waits_for
+        .iter()
+        .try_for_each(|what| output::print(format_args!("would wait for {what}")))
 }

@@ -59,10 +59,19 @@ impl Target {
         let (parallel, percent) = parallel.split();
         (stage_options.parallel_percent, stage_options.host) = (percent, host);
         (options.keep_going, options.stages) = (keep_going, vec![stage_options]);
-        let stage = NewStage { parallel, tolerate, wait, timeout: timeout.unwrap_or(usual.timeout), ..usual };
+        let stage = NewStage {
+            parallel,
+            tolerate,
+            wait,
+            timeout: timeout.unwrap_or(usual.timeout),
+            ..usual
+        };
 
         let name = name.chars().take(NAME_MAX).collect();
-        Ok(JobSpec::new(NewJob { name, exclusive: None, stage: vec![stage] }, options))
+        Ok(JobSpec::new(
+            NewJob { name, exclusive: None, stage: vec![stage] },
+            options,
+        ))
     }
 }
 
@@ -81,12 +90,18 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
         let path = folder.join(path);
         let listed = read_list(&path)?;
         if !operator.is_empty() && listed.iter().any(|term| term.starts_with(['!', '&'])) {
-            return Err(Error::Usage(format!("{} follows `{operator}`, so it cannot have `!` or `&`", path.display())));
+            return Err(Error::Usage(format!(
+                "{} follows `{operator}`, so it cannot have `!` or `&`",
+                path.display()
+            )));
         }
 
         // A choice that has only `!` and `&` terms starts from all hosts, but an empty list must never select them all.
         if operator != "!" && listed.iter().all(|term| term.starts_with(['!', '&'])) {
-            return Err(Error::Usage(format!("{} names no host: write one on each line", path.display())));
+            return Err(Error::Usage(format!(
+                "{} names no host: write one on each line",
+                path.display()
+            )));
         }
 
         match operator {
@@ -96,7 +111,11 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
     }
 
     // No term is left if the choice only excludes empty lists.
-    Ok(if terms.is_empty() { "all".to_owned() } else { terms.join(",") })
+    Ok(if terms.is_empty() {
+        "all".to_owned()
+    } else {
+        terms.join(",")
+    })
 }
 
 /// Reads the terms in a file. They are separated by line ends, spaces, commas or semicolons, and `#` begins a comment.
@@ -122,19 +141,29 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
         };
 
         let invalid = |detail| Error::Usage(format!("{}:{number}: {detail}", path.display()));
-        for term in line.split(is_separator).map(|term| term.trim_matches('"')).filter(|term| !term.is_empty()) {
+        for term in line
+            .split(is_separator)
+            .map(|term| term.trim_matches('"'))
+            .filter(|term| !term.is_empty())
+        {
             Select::try_from(term.to_owned()).map_err(invalid)?;
             terms.push(term.to_owned());
             // A line that begins with `;` looks like a comment, but its terms count. The first such line gets a
             // warning.
             if commented.is_none() && line.trim_start().starts_with(';') {
-                commented = Some(format!("{}:{number}: `;` separates hosts, so `{term}` counts", path.display()));
+                commented = Some(format!(
+                    "{}:{number}: `;` separates hosts, so `{term}` counts",
+                    path.display()
+                ));
             }
         }
     }
 
     if let Some(warning) = commented {
-        output::complain(format_args!("warning: {}. A comment begins with `#`", output::escape(&warning)));
+        output::complain(format_args!(
+            "warning: {}. A comment begins with `#`",
+            output::escape(&warning)
+        ));
     }
     Ok(terms)
 }
@@ -145,10 +174,15 @@ fn is_of_inventory(line: &str) -> bool {
     let line = line.split('#').next().unwrap_or_default().trim();
     // A line in brackets may also be a range of hosts, such as `[1-3]`.
     let is_section = |name: &str| name.starts_with(char::is_alphabetic) && Select::try_from(line.to_owned()).is_err();
-    let is_variable =
-        |word: &str| ["ansible_host=", "ansible_port=", "ansible_user="].iter().any(|it| word.starts_with(it));
+    let is_variable = |word: &str| {
+        ["ansible_host=", "ansible_port=", "ansible_user="]
+            .iter()
+            .any(|it| word.starts_with(it))
+    };
 
-    line.strip_prefix('[').and_then(|line| line.strip_suffix(']')).is_some_and(is_section)
+    line.strip_prefix('[')
+        .and_then(|line| line.strip_suffix(']'))
+        .is_some_and(is_section)
         || line.split_whitespace().skip(1).any(is_variable)
 }
 
@@ -159,9 +193,11 @@ mod tests {
     #[test]
     fn lists_are_read_and_an_empty_one_never_means_all_hosts() {
         let folder = tempfile::tempdir().unwrap();
-        for (name, text) in
-            [("a", "\u{feff}h1 # first\r\n\r\nh[2,3]; \"h4\",\r\n"), ("none", "# nobody\n"), ("b", "h[\n")]
-        {
+        for (name, text) in [
+            ("a", "\u{feff}h1 # first\r\n\r\nh[2,3]; \"h4\",\r\n"),
+            ("none", "# nobody\n"),
+            ("b", "h[\n"),
+        ] {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
 

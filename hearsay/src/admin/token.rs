@@ -64,8 +64,17 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     let tokens: Vec<Token> = parse(text)?;
     let row = |Token { id, purpose, account, cluster, host, expires_at }: Token| {
         let cluster = cluster.map(|cluster| format!("{} in {cluster}", host.unwrap_or_else(|| "new hosts".to_owned())));
-        [id.to_string(), purpose, account.or(cluster).unwrap_or_default(), expires_at.to_string()]
+        [
+            id.to_string(),
+            purpose,
+            account.or(cluster).unwrap_or_default(),
+            expires_at.to_string(),
+        ]
     };
     let head = ["TOKEN", "PURPOSE", "FOR", "VALID UNTIL"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(tokens.into_iter().map(row)).collect::<Vec<_>>()))
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(tokens.into_iter().map(row))
+            .collect::<Vec<_>>(),
+    ))
 }

@@ -91,7 +91,9 @@ impl Job {
 
     /// Returns all tasks of the job, each with its stage.
     pub(super) fn tasks(&self) -> impl Iterator<Item = (&Stage, &Task)> {
-        self.stages.iter().flat_map(|stage| stage.tasks.iter().map(move |task| (stage, task)))
+        self.stages
+            .iter()
+            .flat_map(|stage| stage.tasks.iter().map(move |task| (stage, task)))
     }
 
     /// Returns the job's duration as text, or `None` unless the job has both started and ended.
@@ -103,9 +105,16 @@ impl Job {
 impl Task {
     /// Returns the task's state and the reason for it, or `None` if the task has succeeded or has not ended.
     pub(super) fn failure(&self) -> Option<String> {
-        let reason = self.reason.clone().or_else(|| self.exit_code.map(|code| format!("exit code {code}")));
+        let reason = self
+            .reason
+            .clone()
+            .or_else(|| self.exit_code.map(|code| format!("exit code {code}")));
         let is_over = !self.state.is_open() && self.state != State::Successful;
-        is_over.then(|| format!("{}  {}", self.state.name(), reason.unwrap_or_default()).trim_end().to_owned())
+        is_over.then(|| {
+            format!("{}  {}", self.state.name(), reason.unwrap_or_default())
+                .trim_end()
+                .to_owned()
+        })
     }
 }
 
@@ -120,7 +129,8 @@ impl Stage {
             _ => String::new(),
         };
 
-        task.failure().unwrap_or_else(|| format!("{}{waits}", task.state.name()))
+        task.failure()
+            .unwrap_or_else(|| format!("{}{waits}", task.state.name()))
     }
 
     /// Returns the kind of the stage's action as one word.
@@ -141,9 +151,18 @@ impl Stage {
 
         match self.action.view() {
             ActionView::Step(step, _) => step.to_string(),
-            ActionView::Command(exec) => exec.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "),
+            ActionView::Command(exec) => exec
+                .command
+                .iter()
+                .map(|word| quote(word))
+                .collect::<Vec<_>>()
+                .join(" "),
             ActionView::File(file) => {
-                format!("put {}{}", quote(&file.to), if file.dry_run { " (dry run)" } else { "" })
+                format!(
+                    "put {}{}",
+                    quote(&file.to),
+                    if file.dry_run { " (dry run)" } else { "" }
+                )
             }
             ActionView::Reboot => "reboot".to_owned(),
         }
@@ -153,7 +172,8 @@ impl Stage {
 /// Returns whether `text` has no character that is special to a shell, so that it stays one word with or without
 /// quotes.
 pub(super) fn is_plain_word(text: &str) -> bool {
-    text.chars().all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
+    text.chars()
+        .all(|character| character.is_alphanumeric() || "_-.,:=@%+/".contains(character))
 }
 
 /// Formats a duration as `1.5s`, `2m05s` or `1h30m`.
@@ -167,5 +187,9 @@ pub(super) fn length_of_time(time: std::time::Duration) -> String {
 
 /// Quotes a word for a shell, unless it needs no quotes.
 pub(super) fn quote(word: &str) -> String {
-    if !word.is_empty() && is_plain_word(word) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    if !word.is_empty() && is_plain_word(word) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }

@@ -15,8 +15,14 @@ use crate::error::Error;
 use crate::output;
 
 /// The kinds of events that a webhook can receive.
-const EVENTS: [&str; 6] =
-    ["job.failed", "batch.failed", "update.rollback", "component.unhealthy", "host.lost", "schedule.skipped"];
+const EVENTS: [&str; 6] = [
+    "job.failed",
+    "batch.failed",
+    "update.rollback",
+    "component.unhealthy",
+    "host.lost",
+    "schedule.skipped",
+];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -90,13 +96,18 @@ impl Settings {
         let url = match url {
             Some(url) if url == "-" => {
                 let name = Path::new("standard input");
-                Some(input::decode(&input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?, name)?)
+                Some(input::decode(
+                    &input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?,
+                    name,
+                )?)
             }
             url => url,
         };
 
         let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
-        let events: Option<Vec<_>> = self.events.map(|events| events.iter().map(|it| it.to_lowercase()).collect());
+        let events: Option<Vec<_>> = self
+            .events
+            .map(|events| events.iter().map(|it| it.to_lowercase()).collect());
         let secret = read(self.secret_file)?;
         let ca = read(self.ca)?;
         Ok(json!({ "url": url, "events": events, "secret": secret, "ca": ca, "text_only": self.text_only }))
@@ -122,17 +133,29 @@ impl Command {
                     "added the webhook {name}: `hearsay webhook test {name}` tries it.{note}"
                 ));
                 // The secret is printed only if the server has generated it.
-                parse::<Webhook>(&text)?.secret.filter(|_| is_drawn).map_or(Ok(()), output::print)
+                parse::<Webhook>(&text)?
+                    .secret
+                    .filter(|_| is_drawn)
+                    .map_or(Ok(()), output::print)
             }
 
             Self::Set { name, url, settings } => {
                 let body = settings.body(url)?;
-                if body.as_object().is_some_and(|fields| fields.values().all(Value::is_null)) {
-                    return Err(Error::Usage("name what to change, such as --url or --events".to_owned()));
+                if body
+                    .as_object()
+                    .is_some_and(|fields| fields.values().all(Value::is_null))
+                {
+                    return Err(Error::Usage(
+                        "name what to change, such as --url or --events".to_owned(),
+                    ));
                 }
 
                 let text = client.send("PATCH", &path(&name), &body.to_string()).await?;
-                if json { output::print_json(&text) } else { output::print(format_args!("changed the webhook {name}")) }
+                if json {
+                    output::print_json(&text)
+                } else {
+                    output::print(format_args!("changed the webhook {name}"))
+                }
             }
 
             Self::Ls => list(&client.get("/api/webhooks").await?, json),
@@ -161,15 +184,26 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
 
     let webhooks: Vec<Webhook> = parse(text)?;
     let row = |Webhook { name, origin, events, state, .. }: &Webhook| {
-        let events = if events.len() == EVENTS.len() { "all".to_owned() } else { events.join(",") };
+        let events = if events.len() == EVENTS.len() {
+            "all".to_owned()
+        } else {
+            events.join(",")
+        };
         [name.clone(), origin.clone(), state.clone(), events]
     };
     let head = ["WEBHOOK", "TO", "STATE", "EVENTS"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(webhooks.iter().map(row)).collect::<Vec<_>>()))?;
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(webhooks.iter().map(row))
+            .collect::<Vec<_>>(),
+    ))?;
 
     for Webhook { name, problem, .. } in &webhooks {
         if let Some(Note { at, detail }) = problem {
-            output::print(format_args!("{name} has been failing since {at}: {}", output::escape(detail)))?;
+            output::print(format_args!(
+                "{name} has been failing since {at}: {}",
+                output::escape(detail)
+            ))?;
         }
     }
     Ok(())

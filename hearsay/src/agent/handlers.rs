@@ -76,7 +76,14 @@ impl Handlers {
             let replay = self.replay.clone().filter(|_| is_agent_new);
             let marker = self.marker.clone();
             let parallel = self.parallel;
-            let start = Start { what: String::new(), with_members: true, is_agent_new, replay, marker, parallel };
+            let start = Start {
+                what: String::new(),
+                with_members: true,
+                is_agent_new,
+                replay,
+                marker,
+                parallel,
+            };
             let client = Client::Agent(self.socket.clone());
             let has_left = self.has_left.subscribe();
             let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;

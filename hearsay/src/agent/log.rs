@@ -54,7 +54,11 @@ impl Log {
     /// Starts the writing thread, and installs the log as the global subscriber of `tracing`.
     pub(crate) fn start(filter: Targets) -> Result<Self, Error> {
         let (orders, receiver) = sync_channel(LINES_MAX);
-        let lines = Lines { orders, lost: Arc::default(), recent: Arc::default() };
+        let lines = Lines {
+            orders,
+            lost: Arc::default(),
+            recent: Arc::default(),
+        };
         let lost = Arc::clone(&lines.lost);
         std::thread::Builder::new()
             .name("log".to_owned())
@@ -97,11 +101,16 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Error> {
     let level = filter.parse::<LevelFilter>();
     let filter = match level {
         Ok(level) => Ok(Targets::new().with_default(level)),
-        Err(_) if filter.contains('=') => filter.parse().map(compat::rename_targets).map_err(|error| error.to_string()),
+        Err(_) if filter.contains('=') => filter
+            .parse()
+            .map(compat::rename_targets)
+            .map_err(|error| error.to_string()),
         Err(_) => Err(format!("{filter:?} is no level")),
     };
     filter.map_err(|reason| {
-        Error::Usage(format!("log: {reason}: take error, warn, info, debug, trace, or a filter as gossip_node=debug"))
+        Error::Usage(format!(
+            "log: {reason}: take error, warn, info, debug, trace, or a filter as gossip_node=debug"
+        ))
     })
 }
 

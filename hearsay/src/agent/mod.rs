@@ -180,7 +180,9 @@ async fn start(
 
 /// Logs an event if it says that a member has joined, failed, left or restarted.
 fn log_membership(event: &Event) {
-    let EventKind::Member { change, address, .. } = &event.what else { return };
+    let EventKind::Member { change, address, .. } = &event.what else {
+        return;
+    };
     let what = match change {
         Change::Alive => "joined",
         Change::Dead => "failed",
@@ -227,10 +229,13 @@ impl Program {
 
         let mut listen = Listen::new(socket);
         (listen.http, listen.token) = (own.http, own.token.clone());
-        let routes = Router::new().route("/api/reload", post(reload)).with_state(self.clone());
+        let routes = Router::new()
+            .route("/api/reload", post(reload))
+            .with_state(self.clone());
         #[cfg(feature = "tasks")]
-        let routes =
-            routes.merge(host::relay::routes(own.server.as_ref().and(self.settings.borrow().config.data.clone())));
+        let routes = routes.merge(host::relay::routes(
+            own.server.as_ref().and(self.settings.borrow().config.data.clone()),
+        ));
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
 
         let mut access = rpc::Access::default();
@@ -292,7 +297,11 @@ impl Program {
     async fn end(&self, leaves: bool) -> Result<(), Error> {
         let agent = self.agent.clone();
         info!(goodbye = leaves, "ending");
-        match if leaves { agent.leave().await } else { agent.stop().await } {
+        match if leaves {
+            agent.leave().await
+        } else {
+            agent.stop().await
+        } {
             // The agent may already have ended by itself.
             Ok(()) | Err(gossip_node::Error::Ended) => Ok(()),
             Err(reason) => {
@@ -311,7 +320,9 @@ impl Program {
 
         // The files are read on another thread, because a slow disk must not delay the agent's responses to other
         // members.
-        let new = tokio::task::spawn_blocking(move || sources.read()).await.map_err(Error::failed)??;
+        let new = tokio::task::spawn_blocking(move || sources.read())
+            .await
+            .map_err(Error::failed)??;
         let filter = log::parse(&new.own.log)?;
 
         let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(explain)?;
@@ -322,26 +333,53 @@ impl Program {
             reloaded.changed.push("tags");
         }
 
-        new.warnings.iter().filter(|warning| !settings.warnings.contains(warning)).for_each(|new| warn!("{new}"));
+        new.warnings
+            .iter()
+            .filter(|warning| !settings.warnings.contains(warning))
+            .for_each(|new| warn!("{new}"));
         let (changed, restart) = new.own.differences(&settings.own);
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
 
         // These settings keep their old values, so that every reload reports them until the agent is restarted.
-        let Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, .. } =
-            settings.own;
-        let own =
-            Own { api, http, serf_rpc, serf_keys, serf_ignore_unknown, parallel_handlers, token, rpc_auth, ..new.own };
+        let Own {
+            api,
+            http,
+            serf_rpc,
+            serf_keys,
+            serf_ignore_unknown,
+            parallel_handlers,
+            token,
+            rpc_auth,
+            ..
+        } = settings.own;
+        let own = Own {
+            api,
+            http,
+            serf_rpc,
+            serf_keys,
+            serf_ignore_unknown,
+            parallel_handlers,
+            token,
+            rpc_auth,
+            ..new.own
+        };
         self.settings.send_replace(Settings { own, ..new });
 
-        info!(changed = reloaded.changed.join(","), restart = reloaded.restart.join(","), "reloaded");
+        info!(
+            changed = reloaded.changed.join(","),
+            restart = reloaded.restart.join(","),
+            "reloaded"
+        );
         Ok(reloaded)
     }
 
     /// Drops tag changes that were made at run time, as Serf does on reload. Returns whether there were any.
     async fn restore_tags(&self, tags: &Tags) -> Result<bool, gossip_node::Error> {
         let members = self.agent.members().await?;
-        let differ = members.iter().any(|member| member.address == self.agent.address() && member.tags != *tags);
+        let differ = members
+            .iter()
+            .any(|member| member.address == self.agent.address() && member.tags != *tags);
 
         if differ {
             self.agent.set_tags(tags.clone()).await?;

@@ -23,18 +23,27 @@ const FILE_MAX: u64 = 1 << 20;
 
 /// The keys that this program has in addition to the keys of `gossip_node::Config`, each with its help text.
 pub(super) const OWN: &[(&str, &str)] = &[
-    ("api", "File of the Unix socket at which commands and programs reach the agent."),
+    (
+        "api",
+        "File of the Unix socket at which commands and programs reach the agent.",
+    ),
     (
         "http",
         "TCP address for the page, the API and metrics, such as 127.0.0.1:7402. Other machines get only the metrics.",
     ),
-    ("serf_rpc", "TCP address for Serf's programs and clients, such as 127.0.0.1:7373."),
+    (
+        "serf_rpc",
+        "TCP address for Serf's programs and clients, such as 127.0.0.1:7373.",
+    ),
     (
         "serf_config",
         "Serf's configuration: a JSON file, or a folder of them. May be repeated. Serf's defaults then apply, and \
          Hearsay's own settings override it.",
     ),
-    ("serf_keys", "If true, \"serf keys\" may change keys and list their secrets without a token. Default: false."),
+    (
+        "serf_keys",
+        "If true, \"serf keys\" may change keys and list their secrets without a token. Default: false.",
+    ),
     (
         "serf_ignore_unknown",
         "If true, \"serf force-leave\" of an unknown name succeeds, as under Serf. Default: false.",
@@ -49,7 +58,10 @@ pub(super) const OWN: &[(&str, &str)] = &[
         "Secret that callers on TCP need. Without one, \"hearsay page\" prints a new one after each start, and Serf's programs \
          need none.",
     ),
-    ("log", "Log level: error, warn, info, debug, trace, or a filter such as gossip_node=debug. Default: info."),
+    (
+        "log",
+        "Log level: error, warn, info, debug, trace, or a filter such as gossip_node=debug. Default: info.",
+    ),
     (
         "leave_on_terminate",
         "If false, SIGTERM ends the agent without a goodbye, for restarts of less than three seconds. Default: true.",
@@ -66,7 +78,10 @@ pub(super) const OWN: &[(&str, &str)] = &[
          server, name and data, and does not gossip.",
     ),
     #[cfg(feature = "ssh")]
-    ("ssh_config", "Configuration of ssh for that machine, in place of the user's and the system's."),
+    (
+        "ssh_config",
+        "Configuration of ssh for that machine, in place of the user's and the system's.",
+    ),
 ];
 
 /// Settings of an agent.
@@ -132,7 +147,10 @@ struct Value {
 
 /// Returns the key and the help text of every setting.
 pub(super) fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    Config::KEYS.iter().map(|key| (key.name, key.about)).chain(OWN.iter().copied())
+    Config::KEYS
+        .iter()
+        .map(|key| (key.name, key.about))
+        .chain(OWN.iter().copied())
 }
 
 /// Returns the name of a setting's flag, without the leading dashes.
@@ -147,18 +165,27 @@ fn variable(key: &str) -> String {
 
 /// Returns a warning for an environment variable that is one typo away from a setting.
 fn misspelled(name: &str) -> Option<String> {
-    let meant = keys().map(|(key, _)| variable(key)).find(|known| strsim::osa_distance(known, name) == 1)?;
+    let meant = keys()
+        .map(|(key, _)| variable(key))
+        .find(|known| strsim::osa_distance(known, name) == 1)?;
     Some(format!("{} has no effect: the setting is {meant}", name.escape_debug()))
 }
 
 impl clap::Args for Sources {
     fn augment_args(command: Command) -> Command {
-        let file = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
+        let file = Arg::new("config")
+            .long("config")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf));
         let file = file.help("File with settings (TOML). Its keys are the names of these flags, with _ for -.");
 
         // `--api` is left out here, because it is a global flag of all commands.
         let keys = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
-            let value = Arg::new(key).long(flag(key)).env(variable(key)).value_name("VALUE").hide_env_values(true);
+            let value = Arg::new(key)
+                .long(flag(key))
+                .env(variable(key))
+                .value_name("VALUE")
+                .hide_env_values(true);
             let value = value.help(about);
             match key {
                 "join" | "initial_state" => value.action(ArgAction::Append),
@@ -185,7 +212,11 @@ impl FromArgMatches for Sources {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let value = |key: &'static str| {
             let texts = matches.try_get_many::<String>(key).ok().flatten()?.cloned().collect();
-            Some(Value { key, texts, is_flag: matches.value_source(key) == Some(ValueSource::CommandLine) })
+            Some(Value {
+                key,
+                texts,
+                is_flag: matches.value_source(key) == Some(ValueSource::CommandLine),
+            })
         };
 
         Ok(Self {
@@ -203,7 +234,10 @@ impl FromArgMatches for Sources {
 impl Sources {
     /// Reads the settings from all sources, and merges them.
     pub(crate) fn read(&self) -> Result<Settings, Error> {
-        let mut settings = self.file.as_deref().map_or_else(|| Ok(Settings::default()), settings_file::read)?;
+        let mut settings = self
+            .file
+            .as_deref()
+            .map_or_else(|| Ok(Settings::default()), settings_file::read)?;
 
         for value in &self.values {
             settings.given.insert(value.key);
@@ -212,17 +246,28 @@ impl Sources {
                 continue;
             }
             settings.set(value.key, &value.texts.join(",")).map_err(|reason| {
-                let place = if value.is_flag { format!("--{}", flag(value.key)) } else { variable(value.key) };
+                let place = if value.is_flag {
+                    format!("--{}", flag(value.key))
+                } else {
+                    variable(value.key)
+                };
                 Error::Usage(format!("{place}: {reason}"))
             })?;
         }
 
-        settings.warnings.extend(std::env::vars_os().filter_map(|(name, _)| misspelled(name.to_str()?)));
+        settings
+            .warnings
+            .extend(std::env::vars_os().filter_map(|(name, _)| misspelled(name.to_str()?)));
         if !settings.own.serf_config.is_empty() {
             serf::import(&mut settings)?;
         }
 
-        let seeds = settings.config.join.iter().flat_map(|seeds| seeds.split(',')).flat_map(str::split_whitespace);
+        let seeds = settings
+            .config
+            .join
+            .iter()
+            .flat_map(|seeds| seeds.split(','))
+            .flat_map(str::split_whitespace);
         settings.config.join = seeds.map(str::to_owned).collect();
 
         if settings.config.name.is_none() {
@@ -283,8 +328,9 @@ impl Settings {
             "serf_keys" => self.own.serf_keys = switch(text)?,
             "serf_ignore_unknown" => self.own.serf_ignore_unknown = switch(text)?,
             "parallel_handlers" => {
-                self.own.parallel_handlers =
-                    text.parse().map_err(|_| format!("{text:?} is not a number from 1 to 255"))?;
+                self.own.parallel_handlers = text
+                    .parse()
+                    .map_err(|_| format!("{text:?} is not a number from 1 to 255"))?;
             }
             "leave_on_terminate" => self.own.leave_on_terminate = switch(text)?,
             "protocol" if text.starts_with('{') => {
@@ -320,14 +366,24 @@ impl Own {
     /// that need a restart.
     pub(crate) fn differences(&self, other: &Self) -> (Vec<&'static str>, Vec<&'static str>) {
         let names = |differences: &[(&'static str, bool)]| {
-            differences.iter().filter(|(_, differs)| *differs).map(|(key, _)| *key).collect()
+            differences
+                .iter()
+                .filter(|(_, differs)| *differs)
+                .map(|(key, _)| *key)
+                .collect()
         };
 
         (
             names(&[
                 ("log", self.log != other.log),
-                ("leave_on_terminate", self.leave_on_terminate != other.leave_on_terminate),
-                ("skip_leave_on_interrupt", self.skip_leave_on_interrupt != other.skip_leave_on_interrupt),
+                (
+                    "leave_on_terminate",
+                    self.leave_on_terminate != other.leave_on_terminate,
+                ),
+                (
+                    "skip_leave_on_interrupt",
+                    self.skip_leave_on_interrupt != other.skip_leave_on_interrupt,
+                ),
                 ("event_handlers", self.event_handlers != other.event_handlers),
             ]),
             names(&[
@@ -337,7 +393,10 @@ impl Own {
                 ("token", self.token != other.token),
                 ("rpc_auth", self.rpc_auth != other.rpc_auth),
                 ("serf_keys", self.serf_keys != other.serf_keys),
-                ("serf_ignore_unknown", self.serf_ignore_unknown != other.serf_ignore_unknown),
+                (
+                    "serf_ignore_unknown",
+                    self.serf_ignore_unknown != other.serf_ignore_unknown,
+                ),
                 ("parallel_handlers", self.parallel_handlers != other.parallel_handlers),
                 #[cfg(feature = "tasks")]
                 ("server", self.server != other.server),
@@ -361,7 +420,10 @@ mod tests {
     #[test]
     fn a_tcp_address_may_omit_its_ip() {
         let read = |text| address(text).ok().map(|address| address.to_string());
-        assert_eq!([":7", "localhost:7"].map(read).map(Option::unwrap), ["0.0.0.0:7", "127.0.0.1:7"]);
+        assert_eq!(
+            [":7", "localhost:7"].map(read).map(Option::unwrap),
+            ["0.0.0.0:7", "127.0.0.1:7"]
+        );
         assert_eq!(["7", "::1", "h1:7"].map(read), [None, None, None]);
     }
 

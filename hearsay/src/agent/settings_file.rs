@@ -34,12 +34,16 @@ const OF_SERF: [(&str, &str); 11] = [
 pub(super) fn read(path: &Path) -> Result<Settings, Error> {
     let name = path.display();
     if path.is_dir() {
-        return Err(Error::Usage(format!("{name} is a folder: name a TOML file, or Serf's folder with --serf-config")));
+        return Err(Error::Usage(format!(
+            "{name} is a folder: name a TOML file, or Serf's folder with --serf-config"
+        )));
     }
 
     let text = read_text(path)?;
     if text.trim_start().starts_with('{') {
-        return Err(Error::Usage(format!("{name} is JSON, not TOML: pass Serf's configuration with --serf-config")));
+        return Err(Error::Usage(format!(
+            "{name} is JSON, not TOML: pass Serf's configuration with --serf-config"
+        )));
     }
 
     let locate = |(at, reason): Mistake| {
@@ -103,7 +107,9 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
     };
 
     for (at, name, text) in texts {
-        settings.set(name, &text).map_err(|reason| (at, format!("{name}: {reason}")))?;
+        settings
+            .set(name, &text)
+            .map_err(|reason| (at, format!("{name}: {reason}")))?;
     }
     Ok((settings, doubts))
 }
@@ -111,13 +117,19 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
 /// Adds the likely cause to a syntax error, such as a character from a web page that looks like a space or a quote.
 fn explain((at, reason): Mistake, text: &str) -> Mistake {
     let rest_of_line = at.and_then(|at| text.get(at..)?.lines().next()).unwrap_or_default();
-    match rest_of_line.chars().find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)))
+    match rest_of_line
+        .chars()
+        .find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)))
     {
-        Some(c) => (at, format!("{reason}: replace U+{:04X} with a plain space or quote", u32::from(c))),
+        Some(c) => (
+            at,
+            format!("{reason}: replace U+{:04X} with a plain space or quote", u32::from(c)),
+        ),
         None if reason.contains("leading zero") => (at, format!("{reason}: put the value in quotes")),
-        None if text.lines().any(|line| line.starts_with("```")) => {
-            (at, format!("{reason}: remove the lines with ```, which belong to Markdown"))
-        }
+        None if text.lines().any(|line| line.starts_with("```")) => (
+            at,
+            format!("{reason}: remove the lines with ```, which belong to Markdown"),
+        ),
         None => (at, reason),
     }
 }
@@ -127,16 +139,22 @@ fn explain((at, reason): Mistake, text: &str) -> Mistake {
 fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
-        DeValue::Array(tags) if name == "tags" || name == "initial_state" => {
-            Some(tags.iter().map(|tag| tag.get_ref().as_str()).collect::<Option<Vec<_>>>()?.join(","))
-        }
+        DeValue::Array(tags) if name == "tags" || name == "initial_state" => Some(
+            tags.iter()
+                .map(|tag| tag.get_ref().as_str())
+                .collect::<Option<Vec<_>>>()?
+                .join(","),
+        ),
         _ => None,
     }
 }
 
 /// Replaces a number, Boolean or date by a string with its literal text in the file, so that `1.10` stays `1.10`.
 fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
-    if !matches!(value.get_ref(), DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_)) {
+    if !matches!(
+        value.get_ref(),
+        DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_)
+    ) {
         *value.get_mut() = DeValue::String(text[value.span()].into());
     }
 }
@@ -145,10 +163,16 @@ fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
 ///
 /// This mistake is easy to make, because a line that is appended to a TOML file belongs to the file's last table.
 fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
-    table.keys().filter(|key| meant(key.get_ref()).is_some()).map(move |key| {
-        let reason = format!("`{}` is {role} here: if you mean the setting, move it above all tables", key.get_ref());
-        (Some(key.span().start), reason)
-    })
+    table
+        .keys()
+        .filter(|key| meant(key.get_ref()).is_some())
+        .map(move |key| {
+            let reason = format!(
+                "`{}` is {role} here: if you mean the setting, move it above all tables",
+                key.get_ref()
+            );
+            (Some(key.span().start), reason)
+        })
 }
 
 /// Returns the name of the setting that is spelt exactly as `key`, if there is one.
@@ -178,9 +202,14 @@ mod tests {
     fn a_file_in_utf_16_has_the_same_settings_and_lines() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read_utf_16 = |text: &str| {
-            let bytes: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+            let bytes: Vec<u8> = format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect();
             std::fs::write(&file, bytes).unwrap();
-            read(file.path()).map(|settings| settings.config.name).map_err(|error| error.to_string())
+            read(file.path())
+                .map(|settings| settings.config.name)
+                .map_err(|error| error.to_string())
         };
 
         assert_eq!(read_utf_16("# Küche\r\nname = \"n1\"\r\n"), Ok(Some("n1".to_owned())));

@@ -33,7 +33,14 @@ pub(crate) struct Answer {
 impl Answer {
     pub(super) fn new(response: Response<Incoming>, connection: Option<(Arc<Remote>, Sender)>) -> Self {
         let (head, body) = response.into_parts();
-        Self { headers: head.headers, body, chunk: Bytes::new(), line: Vec::new(), failure: None, connection }
+        Self {
+            headers: head.headers,
+            body,
+            chunk: Bytes::new(),
+            line: Vec::new(),
+            failure: None,
+            connection,
+        }
     }
 
     /// Returns the value of a header.
@@ -42,7 +49,8 @@ impl Answer {
     }
 
     pub(super) fn is_html(&self) -> bool {
-        self.header("content-type").is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
+        self.header("content-type")
+            .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
     }
 
     /// Reads a line without its line ending. Returns `None` at the end of the body. The future is cancel-safe.
@@ -52,9 +60,14 @@ impl Answer {
         let line = self.bytes().await?;
         match line.last() {
             None => Ok(None),
-            Some(b'\n') => Ok(Some(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned())),
+            Some(b'\n') => Ok(Some(
+                String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned(),
+            )),
             Some(_) if line.len() == LINE_MAX => Err(io::Error::new(ErrorKind::InvalidData, "a line exceeds 1 MiB")),
-            Some(_) => Err(io::Error::new(ErrorKind::UnexpectedEof, "the answer ends within a line")),
+            Some(_) => Err(io::Error::new(
+                ErrorKind::UnexpectedEof,
+                "the answer ends within a line",
+            )),
         }
     }
 
@@ -63,7 +76,10 @@ impl Answer {
     pub(crate) async fn bytes(&mut self) -> io::Result<Vec<u8>> {
         while self.line.last() != Some(&b'\n') && self.line.len() < LINE_MAX && self.fill().await? {
             let room = self.chunk.len().min(LINE_MAX - self.line.len());
-            let length = self.chunk[..room].iter().position(|&byte| byte == b'\n').map_or(room, |end| end + 1);
+            let length = self.chunk[..room]
+                .iter()
+                .position(|&byte| byte == b'\n')
+                .map_or(room, |end| end + 1);
             self.line.extend_from_slice(&self.chunk.split_to(length));
         }
         Ok(std::mem::take(&mut self.line))
@@ -80,7 +96,9 @@ impl Answer {
 
     /// Reads the next bytes of a body that does not consist of lines. Returns `None` at the end of the body.
     pub(crate) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
-        Ok(timeout(PATIENCE, self.fill()).await??.then(|| std::mem::take(&mut self.chunk)))
+        Ok(timeout(PATIENCE, self.fill())
+            .await??
+            .then(|| std::mem::take(&mut self.chunk)))
     }
 
     /// Reads the whole body as UTF-8 text.
@@ -101,7 +119,10 @@ impl Answer {
     async fn fill(&mut self) -> io::Result<bool> {
         while self.chunk.is_empty() {
             if let Some(reason) = &self.failure {
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, format!("the answer was cut off: {reason}")));
+                return Err(io::Error::new(
+                    ErrorKind::UnexpectedEof,
+                    format!("the answer was cut off: {reason}"),
+                ));
             }
 
             match self.body.frame().await {

@@ -79,7 +79,9 @@ pub(super) async fn to_agent(socket: &Path) -> Result<Sender, Error> {
         Ok(stream) => begin(stream).await,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             let socket = socket.display();
-            Err(Error::Failed(format!("you may not use {socket}: ask its owner to add you to its group")))
+            Err(Error::Failed(format!(
+                "you may not use {socket}: ask its owner to add you to its group"
+            )))
         }
         Err(_) => Err(Error::NoAgent(socket.to_owned())),
     }
@@ -95,12 +97,17 @@ pub(crate) async fn certificates(url: &Url) -> Result<Chain, Error> {
 
 /// Opens a TCP connection with keepalive probes, before the deadline `until`.
 async fn dial(url: &Url, until: Instant) -> Result<TcpStream, Error> {
-    let stream = timeout_at(until, TcpStream::connect(url.address())).await.unwrap_or_else(|_| Err(too_slow()));
+    let stream = timeout_at(until, TcpStream::connect(url.address()))
+        .await
+        .unwrap_or_else(|_| Err(too_slow()));
     let stream = stream.map_err(|error| Error::NoServer(url.place(), error))?;
 
     // Errors are ignored here. They mean that the connection is already gone, which its first use will report.
     let _ = stream.set_nodelay(true);
-    let probes = TcpKeepalive::new().with_time(PROBE).with_interval(PROBE).with_retries(3);
+    let probes = TcpKeepalive::new()
+        .with_time(PROBE)
+        .with_interval(PROBE)
+        .with_retries(3);
     let _ = SockRef::from(&stream).set_tcp_keepalive(&probes);
     Ok(stream)
 }
@@ -116,19 +123,27 @@ async fn encrypt(
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(match tls::refusal(&error) {
             Some(reason) => Error::Failed(format!("cannot use {url}: {reason}")),
-            None => Error::Lost(format!("no answer from the server at {} to HTTPS: {error}", url.place())),
+            None => Error::Lost(format!(
+                "no answer from the server at {} to HTTPS: {error}",
+                url.place()
+            )),
         }),
         Err(_) => Err(Error::NoServer(url.place(), too_slow())),
     }
 }
 
 fn too_slow() -> io::Error {
-    io::Error::new(ErrorKind::TimedOut, format!("no connection within {} s", CONNECT_MAX.as_secs()))
+    io::Error::new(
+        ErrorKind::TimedOut,
+        format!("no connection within {} s", CONNECT_MAX.as_secs()),
+    )
 }
 
 /// Starts HTTP on a stream. The task that drives the connection ends when the sender and the last response are dropped.
 async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Sender, Error> {
-    let (sender, connection) = http1::handshake(TokioIo::new(Lenient(stream))).await.map_err(Error::failed)?;
+    let (sender, connection) = http1::handshake(TokioIo::new(Lenient(stream)))
+        .await
+        .map_err(Error::failed)?;
     // The task's result is not needed, because the request or its body reports any failure.
     tokio::spawn(connection);
     Ok(sender)
@@ -155,11 +170,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for Lenient<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Lenient<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(context, bytes).map(|result| unless_closed(result, bytes.len()))
+        Pin::new(&mut self.0)
+            .poll_write(context, bytes)
+            .map(|result| unless_closed(result, bytes.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context).map(|result| unless_closed(result, ()))
+        Pin::new(&mut self.0)
+            .poll_flush(context)
+            .map(|result| unless_closed(result, ()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

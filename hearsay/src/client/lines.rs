@@ -29,7 +29,9 @@ impl<'a> Lines<'a> {
     /// else with the next new line.
     pub(crate) async fn open(client: &'a Client, what: &'a str, after: Option<u64>) -> Result<Self, Error> {
         let after_text = after.map(|after| format!("&after={after}")).unwrap_or_default();
-        let stream = client.stream("GET", &format!("/api/events?what={}{after_text}", encode(what)), "").await?;
+        let stream = client
+            .stream("GET", &format!("/api/events?what={}{after_text}", encode(what)), "")
+            .await?;
         Ok(Self { client, what, stream, last: after })
     }
 

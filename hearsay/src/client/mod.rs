@@ -103,7 +103,11 @@ impl Client {
 
     /// Sends a GET request, and returns the body of the response as bytes.
     pub(crate) async fn bytes(&self, path: &str) -> Result<Vec<u8>, Error> {
-        self.lines(path).await?.up_to(usize::MAX).await.map_err(|error| self.lost(&error))
+        self.lines(path)
+            .await?
+            .up_to(usize::MAX)
+            .await
+            .map_err(|error| self.lost(&error))
     }
 
     /// Sends a GET request, and parses the JSON of the response.
@@ -117,7 +121,10 @@ impl Client {
         let mut answer = self.lines(path).await?;
         let text = answer.text().await.map_err(|error| self.lost(&error))?;
         let position = answer.header("last-event-id").and_then(|number| number.parse().ok());
-        Ok((parse(&text)?, position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?))
+        Ok((
+            parse(&text)?,
+            position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?,
+        ))
     }
 
     /// Sends a request, and returns the body of the response.
@@ -127,7 +134,8 @@ impl Client {
 
     /// Sends a POST request that asks for the details of its result. An older agent returns an empty body.
     pub(crate) async fn send_for_details(&self, path: &str, body: &str) -> Result<String, Error> {
-        self.text("POST", path, body, &[JSON, ("prefer", "return=representation")]).await
+        self.text("POST", path, body, &[JSON, ("prefer", "return=representation")])
+            .await
     }
 
     /// Sends a request with an idempotency key. If the request is repeated with the same key, the server does not act
@@ -155,12 +163,18 @@ impl Client {
 
     /// Sends a request with additional headers, and reads the whole body of the response.
     async fn text(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<String, Error> {
-        self.open(method, path, body, headers).await?.text().await.map_err(|error| self.lost(&error))
+        self.open(method, path, body, headers)
+            .await?
+            .text()
+            .await
+            .map_err(|error| self.lost(&error))
     }
 
     /// Works like `open_bytes`, but takes text and omits the status from an error.
     async fn open(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<Answer, Error> {
-        self.open_bytes(method, path, body.to_owned().into(), headers).await.map_err(|failure| failure.error)
+        self.open_bytes(method, path, body.to_owned().into(), headers)
+            .await
+            .map_err(|failure| failure.error)
     }
 
     /// Sends a request, and returns the response with its body unread. A status other than success is an error, and so
@@ -201,9 +215,9 @@ impl Client {
         let mut request = Request::builder().method(method);
         request = match self {
             Self::Agent(_) => request.uri(path).header(HOST, "agent"),
-            Self::Server(remote) => {
-                request.uri(format!("{}{path}", remote.url.path)).header(HOST, remote.url.authority())
-            }
+            Self::Server(remote) => request
+                .uri(format!("{}{path}", remote.url.path))
+                .header(HOST, remote.url.authority()),
         };
 
         if let Some(token) = self.token() {
@@ -221,11 +235,15 @@ impl Client {
         }
 
         request = request.header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
-        request = headers.iter().fold(request, |request, &(name, value)| request.header(name, value));
+        request = headers
+            .iter()
+            .fold(request, |request, &(name, value)| request.header(name, value));
 
         request.body(Full::from(body)).map_err(|error| {
             let path = path.escape_debug();
-            Error::Usage(format!("cannot send {method} {path}: {error}. Check names and keys for odd characters"))
+            Error::Usage(format!(
+                "cannot send {method} {path}: {error}. Check names and keys for odd characters"
+            ))
         })
     }
 
@@ -233,8 +251,12 @@ impl Client {
     /// on.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
         let is_safe = request.method().is_safe();
-        let too_slow =
-            |_| self.lost(&format_args!("it takes too long{}", if is_safe { "" } else { ", and may still act" }));
+        let too_slow = |_| {
+            self.lost(&format_args!(
+                "it takes too long{}",
+                if is_safe { "" } else { ", and may still act" }
+            ))
+        };
 
         // The server accepts a part of a file only at one offset, so such a request can safely be repeated.
         let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
@@ -266,7 +288,10 @@ impl Client {
             Self::Agent(socket) => connection::to_agent(socket).await?,
             Self::Server(remote) => remote.connect().await?,
         };
-        match timeout(patience, sender.send_request(request)).await.map_err(too_slow)? {
+        match timeout(patience, sender.send_request(request))
+            .await
+            .map_err(too_slow)?
+        {
             Ok(response) => Ok((response, sender)),
             Err(error) if error.is_parse() => Err(Error::Failed(format!(
                 "no answer from {self}: this is no HTTP. Does the address begin with https://?"
@@ -300,7 +325,9 @@ impl Display for Client {
 /// Parses the JSON of a response.
 pub(crate) fn parse<T: DeserializeOwned>(json: &str) -> Result<T, Error> {
     serde_json::from_str(json).map_err(|error| {
-        Error::Failed(format!("cannot read the answer: {error}. Has this program the version of its agent or server?"))
+        Error::Failed(format!(
+            "cannot read the answer: {error}. Has this program the version of its agent or server?"
+        ))
     })
 }
 

@@ -34,7 +34,12 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
     let body = answer.up_to(BODY_MAX).await.unwrap_or_default();
     let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
-    let foreign = || format!("{request}: {client} answers {status}{}", describe(status, &body, answer.is_html()));
+    let foreign = || {
+        format!(
+            "{request}: {client} answers {status}{}",
+            describe(status, &body, answer.is_html())
+        )
+    };
 
     match (client, status.as_u16(), reason) {
         (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
@@ -48,9 +53,9 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
             "{request}: {client} has no such route. Check the path of the address: a proxy must strip its sub-path"
         )),
         // The API's error for an unknown route points to its OpenAPI description.
-        (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => {
-            Error::Outdated(format!("{client} runs an older release: upgrade it ({request} is unknown there)"))
-        }
+        (_, 404, Some(reason)) if reason.contains("/api/openapi.json") => Error::Outdated(format!(
+            "{client} runs an older release: upgrade it ({request} is unknown there)"
+        )),
         (_, 400, Some(reason)) if reason.contains("unknown field `") => {
             Error::Outdated(format!("{client} runs an older release: upgrade it ({reason})"))
         }
@@ -62,7 +67,14 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
 fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
     let body = String::from_utf8_lossy(body);
     let quote = |text: &str| {
-        let line: String = text.trim().lines().next().unwrap_or_default().chars().take(QUOTE_MAX).collect();
+        let line: String = text
+            .trim()
+            .lines()
+            .next()
+            .unwrap_or_default()
+            .chars()
+            .take(QUOTE_MAX)
+            .collect();
         if line.is_empty() || line == status.to_string() {
             String::new()
         } else {
@@ -74,10 +86,15 @@ fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
         return quote(&body);
     }
 
-    let title = body.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
+    let title = body
+        .split_once("<title>")
+        .and_then(|(_, rest)| rest.split_once("</title>"));
     let remedy = match status {
         StatusCode::PAYLOAD_TOO_LARGE => "raise the proxy's limit for the size of requests",
         _ => "check the scheme, port and path of the address, and the proxy's settings",
     };
-    format!(" with a web page{}, not with the API: {remedy}", quote(title.map_or("", |(title, _)| title)))
+    format!(
+        " with a web page{}, not with the API: {remedy}",
+        quote(title.map_or("", |(title, _)| title))
+    )
 }

@@ -21,7 +21,9 @@ const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 /// Returns a client for the listener, and a counter of the accepted connections.
 async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/sub", listener.local_addr().unwrap()).parse().unwrap();
+    let url = format!("http://{}/sub", listener.local_addr().unwrap())
+        .parse()
+        .unwrap();
     let count = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&count);
 
@@ -59,8 +61,16 @@ fn whole(head: &str, body: &str) -> String {
 
 #[tokio::test]
 async fn a_body_that_was_cut_off_is_an_error() {
-    for rest in ["transfer-encoding: chunked\r\n\r\n2\r\na\n\r\n", "content-length: 9\r\n\r\na\nb", "\r\na\nb"] {
-        let mut answer = once(&format!("HTTP/1.1 200 OK\r\n{rest}")).await.lines("/x").await.unwrap();
+    for rest in [
+        "transfer-encoding: chunked\r\n\r\n2\r\na\n\r\n",
+        "content-length: 9\r\n\r\na\nb",
+        "\r\na\nb",
+    ] {
+        let mut answer = once(&format!("HTTP/1.1 200 OK\r\n{rest}"))
+            .await
+            .lines("/x")
+            .await
+            .unwrap();
         assert_eq!(answer.line().await.unwrap().as_deref(), Some("a"));
         assert!(answer.line().await.is_err(), "{rest}");
     }
@@ -75,7 +85,10 @@ async fn a_body_that_was_cut_off_is_an_error() {
 async fn an_event_that_was_cut_off_ends_the_stream() {
     let client = once("HTTP/1.0 200 OK\r\n\r\nid: 1\ndata: {}\r\n\ndata: {\"id\":").await;
     let mut answer = client.stream("GET", "/x", "").await.unwrap();
-    assert_eq!((answer.next().await.as_deref(), answer.next().await), (Some("{}"), None));
+    assert_eq!(
+        (answer.next().await.as_deref(), answer.next().await),
+        (Some("{}"), None)
+    );
 }
 
 #[tokio::test]
@@ -95,7 +108,11 @@ async fn a_line_may_have_a_mebibyte() {
 
 #[tokio::test]
 async fn a_cancelled_read_loses_nothing() {
-    let mut answer = once(&format!("HTTP/1.0 200 OK\r\n\r\na{PAUSE}b{PAUSE}c\n")).await.lines("/x").await.unwrap();
+    let mut answer = once(&format!("HTTP/1.0 200 OK\r\n\r\na{PAUSE}b{PAUSE}c\n"))
+        .await
+        .lines("/x")
+        .await
+        .unwrap();
 
     let line = loop {
         if let Ok(line) = timeout(Duration::from_millis(5), answer.line()).await {
@@ -123,29 +140,70 @@ async fn only_requests_that_can_be_repeated_use_a_kept_connection() {
 #[tokio::test]
 async fn an_early_answer_to_a_long_request_is_read() {
     let client = once(&whole("413 Payload Too Large", r#"{"detail":"send less"}"#)).await;
-    assert_eq!(client.send("POST", "/x", &"a".repeat(32 << 20)).await.unwrap_err().to_string(), "send less");
+    assert_eq!(
+        client
+            .send("POST", "/x", &"a".repeat(32 << 20))
+            .await
+            .unwrap_err()
+            .to_string(),
+        "send less"
+    );
 }
 
 #[tokio::test]
 async fn responses_of_proxies_are_explained() {
     let page = |status: &str, title: &str| {
-        whole(&format!("{status}\r\ncontent-type: text/html"), &format!("<html><title>{title}</title></html>"))
+        whole(
+            &format!("{status}\r\ncontent-type: text/html"),
+            &format!("<html><title>{title}</title></html>"),
+        )
     };
 
     for (response, is_lost, text) in [
-        (page("502 Bad Gateway", "502 Bad Gateway"), true, "its proxy answers 502 Bad Gateway"),
-        (whole("503 Service Unavailable", r#"{"detail":"cannot save"}"#), true, "cannot save"),
+        (
+            page("502 Bad Gateway", "502 Bad Gateway"),
+            true,
+            "its proxy answers 502 Bad Gateway",
+        ),
+        (
+            whole("503 Service Unavailable", r#"{"detail":"cannot save"}"#),
+            true,
+            "cannot save",
+        ),
         (whole("504 Gateway Timeout", ""), true, "504 Gateway Timeout"),
-        (whole("308 Permanent Redirect\r\nlocation: https://a/x", ""), false, "redirects to https://a/x. "),
-        (page("200 OK", "Sign in\u{1b}"), false, "200 OK with a web page (Sign in\\u{1b}), not with the API"),
-        (page("401 Unauthorized", "401 Unauthorized"), false, "401 Unauthorized with a web page, not"),
+        (
+            whole("308 Permanent Redirect\r\nlocation: https://a/x", ""),
+            false,
+            "redirects to https://a/x. ",
+        ),
+        (
+            page("200 OK", "Sign in\u{1b}"),
+            false,
+            "200 OK with a web page (Sign in\\u{1b}), not with the API",
+        ),
+        (
+            page("401 Unauthorized", "401 Unauthorized"),
+            false,
+            "401 Unauthorized with a web page, not",
+        ),
         (page("413 Payload Too Large", ""), false, "raise the proxy's limit"),
-        (whole("401 Unauthorized", r#"{"title":"no valid token"}"#), false, "has ended: hearsay login"),
-        (whole("400 Bad Request", "use HTTPS\n"), false, "answers 400 Bad Request (use HTTPS)"),
+        (
+            whole("401 Unauthorized", r#"{"title":"no valid token"}"#),
+            false,
+            "has ended: hearsay login",
+        ),
+        (
+            whole("400 Bad Request", "use HTTPS\n"),
+            false,
+            "answers 400 Bad Request (use HTTPS)",
+        ),
         ("SSH-2.0-OpenSSH\r\n".to_owned(), false, "this is no HTTP"),
     ] {
         let error = once(&response).await.get("/x").await.unwrap_err();
-        assert!(matches!(error, Error::Lost(_)) == is_lost && error.to_string().contains(text), "{error:?}");
+        assert!(
+            matches!(error, Error::Lost(_)) == is_lost && error.to_string().contains(text),
+            "{error:?}"
+        );
     }
 }
 
@@ -156,7 +214,10 @@ async fn a_silent_listener_is_given_up() {
     let client = Client::server(url, Trust::System, String::new());
 
     let error = timeout(2 * PATIENCE, client.get("/x")).await.unwrap().unwrap_err();
-    assert!(matches!(error, Error::NoServer(..)) && error.to_string().contains("within 10 s"), "{error:?}");
+    assert!(
+        matches!(error, Error::NoServer(..)) && error.to_string().contains("within 10 s"),
+        "{error:?}"
+    );
 }
 
 #[test]

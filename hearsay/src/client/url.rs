@@ -36,7 +36,11 @@ impl Url {
 
     /// Returns the value of the header `Host`.
     pub(super) fn authority(&self) -> String {
-        if self.port == default_port(self.is_https) { self.host.clone() } else { self.address() }
+        if self.port == default_port(self.is_https) {
+            self.host.clone()
+        } else {
+            self.address()
+        }
     }
 
     pub(crate) fn is_loopback(&self) -> bool {
@@ -50,7 +54,13 @@ fn default_port(is_https: bool) -> u16 {
 
 impl Display for Url {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "http{}://{}{}", if self.is_https { "s" } else { "" }, self.authority(), self.path)
+        write!(
+            f,
+            "http{}://{}{}",
+            if self.is_https { "s" } else { "" },
+            self.authority(),
+            self.path
+        )
     }
 }
 
@@ -60,7 +70,11 @@ impl FromStr for Url {
     /// Parses a URL. A text without a scheme means HTTP, and must have a port.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let has_scheme = text.contains("://");
-        let uri = if has_scheme { text.parse() } else { format!("http://{text}").parse() };
+        let uri = if has_scheme {
+            text.parse()
+        } else {
+            format!("http://{text}").parse()
+        };
         let uri: Uri = uri.map_err(|_| "it is not a URL")?;
 
         let is_https = match uri.scheme_str() {
@@ -82,11 +96,19 @@ impl FromStr for Url {
         let port = match &authority.as_str()[host.len()..] {
             "" if has_scheme => default_port(is_https),
             "" => return Err("it has neither a scheme nor a port"),
-            _ => authority.port_u16().filter(|&port| port > 0).ok_or("its port is not a number from 1 to 65535")?,
+            _ => authority
+                .port_u16()
+                .filter(|&port| port > 0)
+                .ok_or("its port is not a number from 1 to 65535")?,
         };
 
         let path = uri.path().trim_end_matches('/').to_owned();
-        Ok(Self { is_https, host: authority.host().to_ascii_lowercase(), port, path })
+        Ok(Self {
+            is_https,
+            host: authority.host().to_ascii_lowercase(),
+            port,
+            path,
+        })
     }
 }
 
@@ -98,7 +120,11 @@ mod tests {
     fn ports_and_paths_are_optional() {
         for (text, url, place) in [
             ("https://Example.org", "https://example.org", "example.org:443"),
-            ("HTTPS://example.org:443/a/b/", "https://example.org/a/b", "example.org:443/a/b"),
+            (
+                "HTTPS://example.org:443/a/b/",
+                "https://example.org/a/b",
+                "example.org:443/a/b",
+            ),
             ("http://example.org/#/jobs", "http://example.org", "example.org:80"),
             ("127.0.0.1:7480", "http://127.0.0.1:7480", "127.0.0.1:7480"),
             ("https://[::1]:7480/", "https://[::1]:7480", "[::1]:7480"),
@@ -111,9 +137,17 @@ mod tests {
 
     #[test]
     fn other_texts_are_refused() {
-        for text in
-            ["", "h1", "ftp://h1:1", "https://", "http://:1", "http://h1:0", "http://h1:70000", "http://u@h1", "h1:1?a"]
-        {
+        for text in [
+            "",
+            "h1",
+            "ftp://h1:1",
+            "https://",
+            "http://:1",
+            "http://h1:0",
+            "http://h1:70000",
+            "http://u@h1",
+            "h1:1?a",
+        ] {
             assert!(text.parse::<Url>().is_err(), "{text}");
         }
     }

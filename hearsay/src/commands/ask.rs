@@ -43,14 +43,23 @@ impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { question, job, save, dry_run } = self;
         if let Some(path) = save.as_ref().filter(|path| path.symlink_metadata().is_ok()) {
-            return Err(Error::Usage(format!("{} exists: remove it, or name another file", path.display())));
+            return Err(Error::Usage(format!(
+                "{} exists: remove it, or name another file",
+                path.display()
+            )));
         }
 
         let body = json!({ "question": question.join(" "), "job": job }).to_string();
-        let text = client.send("POST", &format!("{ADVICE}?dry_run={dry_run}"), &body).await?;
+        let text = client
+            .send("POST", &format!("{ADVICE}?dry_run={dry_run}"), &body)
+            .await?;
         if dry_run {
             let request = &parse::<Value>(&text)?["request"];
-            return if json { output::print(text) } else { print_request(request) };
+            return if json {
+                output::print(text)
+            } else {
+                print_request(request)
+            };
         }
 
         let Advice { answer, job, job_dropped } = parse(&text)?;
@@ -59,8 +68,11 @@ impl Arguments {
             output::print(text)?;
         } else {
             print(&answer)?;
-            job.iter().try_for_each(|job| print(&format!("\nProposed job, which was not started:\n\n{job}")))?;
-            job_dropped.iter().try_for_each(|reason| print(&format!("\nThe proposed job was dropped: {reason}")))?;
+            job.iter()
+                .try_for_each(|job| print(&format!("\nProposed job, which was not started:\n\n{job}")))?;
+            job_dropped
+                .iter()
+                .try_for_each(|reason| print(&format!("\nThe proposed job was dropped: {reason}")))?;
         }
 
         match (save, job) {
@@ -79,13 +91,17 @@ impl Arguments {
 
 /// Prints a text line by line, with tabs expanded and control characters escaped.
 fn print(text: &str) -> Result<(), Error> {
-    text.lines().try_for_each(|line| output::print(output::escape(&line.replace('\t', "    "))))
+    text.lines()
+        .try_for_each(|line| output::print(output::escape(&line.replace('\t', "    "))))
 }
 
 /// Prints the request that the model would get: its messages as text, and the rest as JSON.
 fn print_request(request: &Value) -> Result<(), Error> {
     let mut rest = request.clone();
-    let messages = rest.as_object_mut().and_then(|rest| rest.remove("messages")).unwrap_or_default();
+    let messages = rest
+        .as_object_mut()
+        .and_then(|rest| rest.remove("messages"))
+        .unwrap_or_default();
     for message in messages.as_array().into_iter().flatten() {
         let [role, content] = ["role", "content"].map(|name| message[name].as_str().unwrap_or_default());
         print(&format!("--- {role}\n{content}"))?;
@@ -118,6 +134,8 @@ fn write(path: &Path, job: &str) -> Result<(), Error> {
     let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     let path = path.display();
     written.map_err(|error| Error::Failed(format!("cannot write {path}: {error}")))?;
-    output::complain(format_args!("review {path}, then start it with: hearsay job submit {path}"));
+    output::complain(format_args!(
+        "review {path}, then start it with: hearsay job submit {path}"
+    ));
     Ok(())
 }

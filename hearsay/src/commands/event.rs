@@ -22,7 +22,10 @@ pub(crate) struct Arguments {
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         // A false `coalesce` becomes null and is left out, because older agents refuse fields that they do not know.
-        let fields = [("name", json!(self.name)), ("coalesce", json!(self.coalesce.then_some(true)))];
+        let fields = [
+            ("name", json!(self.name)),
+            ("coalesce", json!(self.coalesce.then_some(true))),
+        ];
         let body = body(&super::payload(self.payload)?, fields);
         let answer = client.send("POST", "/api/events", &body).await?;
         if json { output::print_json(&answer) } else { Ok(()) }

@@ -19,7 +19,9 @@ pub(super) fn print(text: &str, json: bool, is_wanted: impl Fn(&Value) -> bool) 
 
     let fields: Map<String, Value> = parse(text)?;
     let wanted = fields.iter().filter(|(_, value)| is_wanted(value));
-    wanted.into_iter().try_for_each(|(key, value)| output::print(format!("{key}  {}", words(value)).trim_end()))
+    wanted
+        .into_iter()
+        .try_for_each(|(key, value)| output::print(format!("{key}  {}", words(value)).trim_end()))
 }
 
 /// Formats a JSON value as plain text: an object as `rack=7,zone=b`, and a list as `1,2`.
@@ -29,7 +31,9 @@ fn words(value: &Value) -> String {
         Value::String(text) => output::escape(text),
         Value::Array(values) => values.iter().map(words).collect::<Vec<_>>().join(","),
         Value::Object(fields) => {
-            let fields = fields.iter().map(|(key, value)| format!("{}={}", output::escape(key), words(value)));
+            let fields = fields
+                .iter()
+                .map(|(key, value)| format!("{}={}", output::escape(key), words(value)));
             fields.collect::<Vec<_>>().join(",")
         }
         other => other.to_string(),

@@ -26,11 +26,20 @@ struct Joined {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
-        let response = client.send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string()).await?;
+        let response = client
+            .send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string())
+            .await?;
         // An older agent sends an empty response.
-        let Joined { not_joined } = if response.is_empty() { Joined::default() } else { parse(&response)? };
+        let Joined { not_joined } = if response.is_empty() {
+            Joined::default()
+        } else {
+            parse(&response)?
+        };
         for cause in not_joined {
-            output::complain(format_args!("joined, but not through all seeds: {}", output::escape(&cause)));
+            output::complain(format_args!(
+                "joined, but not through all seeds: {}",
+                output::escape(&cause)
+            ));
         }
 
         self.sync.wait(client).await

@@ -68,14 +68,22 @@ impl Arguments {
         for Member { name, address, state, tags, version } in members {
             let tags: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
             let version = output::escape(version.as_deref().unwrap_or("-"));
-            rows.push([output::escape(&name), address, state, version, output::escape(&tags.join(","))]);
+            rows.push([
+                output::escape(&name),
+                address,
+                state,
+                version,
+                output::escape(&tags.join(",")),
+            ]);
         }
 
         if self.versions {
             return output::print(output::table(&rows));
         }
-        let without_versions: Vec<_> =
-            rows.into_iter().map(|[name, address, state, _, tags]| [name, address, state, tags]).collect();
+        let without_versions: Vec<_> = rows
+            .into_iter()
+            .map(|[name, address, state, _, tags]| [name, address, state, tags])
+            .collect();
         output::print(output::table(&without_versions))
     }
 
@@ -84,14 +92,22 @@ impl Arguments {
     fn path(&self) -> String {
         let mut parameters = Vec::new();
         if !self.state.is_empty() {
-            let states: Vec<_> = self.state.iter().map(|state| format!("{state:?}").to_lowercase()).collect();
+            let states: Vec<_> = self
+                .state
+                .iter()
+                .map(|state| format!("{state:?}").to_lowercase())
+                .collect();
             parameters.push(format!("state={}", states.join(",")));
         }
         if self.versions {
             parameters.push("versions=true".to_owned());
         }
 
-        if parameters.is_empty() { "/api/members".to_owned() } else { format!("/api/members?{}", parameters.join("&")) }
+        if parameters.is_empty() {
+            "/api/members".to_owned()
+        } else {
+            format!("/api/members?{}", parameters.join("&"))
+        }
     }
 }
 
@@ -113,7 +129,9 @@ async fn wait(client: &Client, number: usize) -> Result<(), Error> {
             }
             _ if now >= until => {
                 let alive = alive?.len();
-                return Err(Error::Failed(format!("after 30 s {alive} of {number} members are alive")));
+                return Err(Error::Failed(format!(
+                    "after 30 s {alive} of {number} members are alive"
+                )));
             }
             _ => {}
         }

@@ -157,7 +157,9 @@ fn payload_up_to(text: String, max: usize) -> Result<Vec<u8>, Error> {
     read.map_err(|error| Error::Failed(format!("cannot read standard input: {error}")))?;
 
     if bytes.len() > max {
-        return Err(Error::Failed(format!("standard input has more than {max} bytes, which is too long: send less")));
+        return Err(Error::Failed(format!(
+            "standard input has more than {max} bytes, which is too long: send less"
+        )));
     }
     Ok(bytes)
 }

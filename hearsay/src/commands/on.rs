@@ -87,7 +87,12 @@ impl Arguments {
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
         let parallel = self.parallel.get().into();
-        let mut start = Start { what: filter.for_api(), with_members: self.current, parallel, ..Start::default() };
+        let mut start = Start {
+            what: filter.for_api(),
+            with_members: self.current,
+            parallel,
+            ..Start::default()
+        };
         let action = Action::Program {
             arguments: self.command.clone(),
             timeout: self.timeout,

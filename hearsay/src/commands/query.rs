@@ -50,17 +50,26 @@ impl Arguments {
         let timeout = humantime::format_duration(self.timeout).to_string();
         let tags: Tags = self.tag.iter().cloned().collect();
         if let Some((key, _)) = self.tag.iter().find(|(key, value)| tags[key] != *value) {
-            return Err(Error::Usage(format!("--tag: no member has two values for {key:?}: send a query for each")));
+            return Err(Error::Usage(format!(
+                "--tag: no member has two values for {key:?}: send a query for each"
+            )));
         }
 
         let tags = json!((!tags.is_empty()).then_some(tags));
-        let fields = [("name", json!(self.name)), ("to", json!(self.to)), ("tags", tags), ("timeout", json!(timeout))];
+        let fields = [
+            ("name", json!(self.name)),
+            ("to", json!(self.to)),
+            ("tags", tags),
+            ("timeout", json!(timeout)),
+        ];
         let body = body(&super::payload(self.payload)?, fields);
 
         let mut answers = client.stream("POST", "/api/queries", &body).await?;
         let Asked { members } = parse(&answers.next().await.unwrap_or_default())?;
         if members == 0 {
-            return Err(Error::failed("no live member has these tags: \"hearsay members\" lists the exact values"));
+            return Err(Error::failed(
+                "no live member has these tags: \"hearsay members\" lists the exact values",
+            ));
         }
 
         let mut count = 0;

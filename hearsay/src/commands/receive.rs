@@ -13,13 +13,21 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     loop {
         let answer = client.stream("POST", TAKE_MESSAGE, "").await?;
         // The response has no sender if the agent's wait has ended without a message.
-        let Some(who) = answer.header("hearsay-who") else { continue };
+        let Some(who) = answer.header("hearsay-who") else {
+            continue;
+        };
         let who = percent_decode_str(who).decode_utf8_lossy().into_owned();
 
         return write(answer, &who, json).await.map_err(|error| {
-            let cause =
-                if matches!(error, Error::Closed) { "the pipe is closed".to_owned() } else { error.to_string() };
-            Error::Failed(format!("a message of {} was acknowledged, but is lost: {cause}", output::escape(&who)))
+            let cause = if matches!(error, Error::Closed) {
+                "the pipe is closed".to_owned()
+            } else {
+                error.to_string()
+            };
+            Error::Failed(format!(
+                "a message of {} was acknowledged, but is lost: {cause}",
+                output::escape(&who)
+            ))
         });
     }
 }
@@ -37,7 +45,10 @@ async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(body(
             &payload,
-            [("who", json!(who)), ("address", json!(answer.header("hearsay-address")))],
+            [
+                ("who", json!(who)),
+                ("address", json!(answer.header("hearsay-address"))),
+            ],
         ));
     }
     output::write(&payload)

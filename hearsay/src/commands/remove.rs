@@ -12,6 +12,9 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
-        client.send("DELETE", &format!("/api/members/{}", encode(&self.member)), "").await.map(drop)
+        client
+            .send("DELETE", &format!("/api/members/{}", encode(&self.member)), "")
+            .await
+            .map(drop)
     }
 }

@@ -27,8 +27,18 @@ pub(crate) struct Arguments {
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let timeout = humantime::format_duration(self.timeout).to_string();
-        let fields = [("to", json!(self.to)), ("name", json!(self.name)), ("timeout", json!(timeout))];
-        let response = client.send("POST", REQUESTS, &body(&super::payload(self.payload)?, fields)).await?;
-        if json { output::print(response) } else { output::write(&parse::<Payload>(&response)?.bytes()) }
+        let fields = [
+            ("to", json!(self.to)),
+            ("name", json!(self.name)),
+            ("timeout", json!(timeout)),
+        ];
+        let response = client
+            .send("POST", REQUESTS, &body(&super::payload(self.payload)?, fields))
+            .await?;
+        if json {
+            output::print(response)
+        } else {
+            output::write(&parse::<Payload>(&response)?.bytes())
+        }
     }
 }

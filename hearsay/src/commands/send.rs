@@ -23,19 +23,27 @@ impl Arguments {
         if self.long {
             let payload = super::payload_up_to(self.payload, gossip_node::LONG_MESSAGE_MAX)?;
             let path = format!("{LONG_MESSAGES}?to={}", encode(&self.to));
-            return client.call("POST", &path, payload).await.map(drop).map_err(|failure| match failure {
-                // After a timeout or a lost response, the message may or may not have been delivered.
-                Failure { status: Some(504), error } | Failure { error: error @ Error::Lost(_), .. } => {
-                    Error::Unconfirmed(error.to_string())
-                }
-                Failure { error, .. } => error,
-            });
+            return client
+                .call("POST", &path, payload)
+                .await
+                .map(drop)
+                .map_err(|failure| match failure {
+                    // After a timeout or a lost response, the message may or may not have been delivered.
+                    Failure { status: Some(504), error } | Failure { error: error @ Error::Lost(_), .. } => {
+                        Error::Unconfirmed(error.to_string())
+                    }
+                    Failure { error, .. } => error,
+                });
         }
 
         let body = body(&super::payload(self.payload)?, [("to", json!(self.to))]);
-        client.call("POST", "/api/messages", body.into()).await.map(drop).map_err(|failure| match failure {
-            Failure { status: Some(413), error } => Error::Failed(format!("{error}, or use --long")),
-            Failure { error, .. } => error,
-        })
+        client
+            .call("POST", "/api/messages", body.into())
+            .await
+            .map(drop)
+            .map_err(|failure| match failure {
+                Failure { status: Some(413), error } => Error::Failed(format!("{error}, or use --long")),
+                Failure { error, .. } => error,
+            })
     }
 }

@@ -79,14 +79,26 @@ struct Integrations {
     drop_account: Option<String>,
     /// Brokers from which to take jobs, and which get their status and output: kafka://b1:9092,b2:9092, or kafkas://
     /// for TLS.
-    #[arg(long, value_name = "URL", requires = "kafka_account", env = "HEARSAY_KAFKA", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        requires = "kafka_account",
+        env = "HEARSAY_KAFKA",
+        hide_env_values = true
+    )]
     kafka: Option<String>,
     /// Account as which those jobs run. Anyone who can write to the topics has its rights.
     #[arg(long, value_name = "NAME", requires = "kafka", env = "HEARSAY_KAFKA_ACCOUNT")]
     kafka_account: Option<String>,
     /// Redis from which to take jobs, and which gets their status and the state of hosts: redis://r1:6379, or rediss://
     /// for TLS.
-    #[arg(long, value_name = "URL", requires = "redis_account", env = "HEARSAY_REDIS", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        requires = "redis_account",
+        env = "HEARSAY_REDIS",
+        hide_env_values = true
+    )]
     redis: Option<String>,
     /// Account as which those jobs run. Anyone who can write to the stream has its rights.
     #[arg(long, value_name = "NAME", requires = "redis", env = "HEARSAY_REDIS_ACCOUNT")]
@@ -97,7 +109,13 @@ struct Integrations {
     /// OpenAI-compatible server for `hearsay ask`, such as http://127.0.0.1:8080/v1. The variable HEARSAY_LLM_KEY has
     /// its key, if it needs one. Options after a `?`: format=json_object or format=text for a server that refuses JSON
     /// schemas, api-version= for Azure, key-header=, ca=.
-    #[arg(long, value_name = "URL", requires = "llm_model", env = "HEARSAY_LLM", hide_env_values = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        requires = "llm_model",
+        env = "HEARSAY_LLM",
+        hide_env_values = true
+    )]
     #[allow(rustdoc::bare_urls, reason = "this is the help text")]
     llm: Option<String>,
     /// Name of the model at that server.
@@ -116,14 +134,27 @@ impl Integrations {
         options.kafka = source(self.kafka, self.kafka_account);
         options.redis = source(self.redis, self.redis_account);
         options.inbox_max_age = self.inbox_max_age;
-        options.llm = self.llm.zip(self.llm_model).map(|(url, name)| Model::new(url, name, key));
+        options.llm = self
+            .llm
+            .zip(self.llm_model)
+            .map(|(url, name)| Model::new(url, name, key));
         options
     }
 }
 
 impl Arguments {
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
-        let Self { data, database, http, listen, certificate, certificate_key, join, keyring, .. } = self;
+        let Self {
+            data,
+            database,
+            http,
+            listen,
+            certificate,
+            certificate_key,
+            join,
+            keyring,
+            ..
+        } = self;
         if let Some(command) = self.command {
             return command.run(data, database, json).await;
         }
@@ -145,7 +176,15 @@ impl Arguments {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
 
         let password = data.join("first-password");
-        let config = Config { data, database, http, listen, certificate, join, keyring };
+        let config = Config {
+            data,
+            database,
+            http,
+            listen,
+            certificate,
+            join,
+            keyring,
+        };
         let mut options = self.integrations.options();
         (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
         options.erase_unreadable = self.erase_unreadable;
@@ -159,7 +198,10 @@ impl Arguments {
             None => info!(api = %format!("http://{http}"), agents, version, "serving"),
         }
         if password.exists() {
-            info!("the first account is admin, with its password in {}", password.display());
+            info!(
+                "the first account is admin, with its password in {}",
+                password.display()
+            );
         }
         // Errors are ignored, because without systemd there is nobody to notify.
         let _ = sd_notify::notify(&[NotifyState::Ready]);
@@ -182,9 +224,14 @@ impl Arguments {
 
 /// Implements `--check-certificate`. `files` are the paths of the certificate and of its key.
 fn check(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
-    let Some((certificate, key)) = files else { return output::print(NO_FILES) };
+    let Some((certificate, key)) = files else {
+        return output::print(NO_FILES);
+    };
     let fingerprint = server::check_certificate(&certificate, &key).map_err(Error::failed)?;
-    output::print(format_args!("{} is valid, with the fingerprint {fingerprint}", certificate.display()))
+    output::print(format_args!(
+        "{} is valid, with the fingerprint {fingerprint}",
+        certificate.display()
+    ))
 }
 
 /// Reloads the API's certificate after SIGHUP, and logs the result.

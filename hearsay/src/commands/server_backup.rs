@@ -44,7 +44,9 @@ impl Command {
 
         let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA.into());
         let database = arguments.database.or(database).or_else(|| {
-            let settings = std::fs::read(PACKAGE_SETTINGS).ok().filter(|_| data == Path::new(PACKAGE_DATA))?;
+            let settings = std::fs::read(PACKAGE_SETTINGS)
+                .ok()
+                .filter(|_| data == Path::new(PACKAGE_DATA))?;
             database_in(&String::from_utf8_lossy(&settings))
         });
 
@@ -54,10 +56,23 @@ impl Command {
             true => server::restore(&file, &folder, database),
             false => server::back_up(&folder, database, &file),
         };
-        let done = spawn_blocking(work).await.map_err(Error::failed)?.map_err(Error::failed)?;
+        let done = spawn_blocking(work)
+            .await
+            .map_err(Error::failed)?
+            .map_err(Error::failed)?;
 
-        let Backup { created_at, database, hosts, last_job, files, warnings, .. } = done;
-        warnings.iter().for_each(|warning| output::complain(format_args!("warning: {warning}")));
+        let Backup {
+            created_at,
+            database,
+            hosts,
+            last_job,
+            files,
+            warnings,
+            ..
+        } = done;
+        warnings
+            .iter()
+            .for_each(|warning| output::complain(format_args!("warning: {warning}")));
         if json {
             return output::print(json!({
                 "created_at": created_at, "database": database, "hosts": hosts, "last_job": last_job, "files": files,
@@ -81,7 +96,9 @@ impl Command {
 fn database_in(settings: &str) -> Option<String> {
     let mut pairs = settings.lines().rev().filter_map(|line| line.split_once('='));
     let value = pairs.find(|(name, _)| name.trim() == "HEARSAY_DATABASE")?.1.trim();
-    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    let unquoted = ['"', '\'']
+        .into_iter()
+        .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
     Some(unquoted.unwrap_or(value).to_owned()).filter(|url| !url.is_empty())
 }
 

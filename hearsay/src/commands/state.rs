@@ -82,12 +82,19 @@ struct Entry {
 
 impl Entry {
     fn owner(&self) -> String {
-        format!("{}{}", escape(&self.who), if self.departed { " (departed)" } else { "" })
+        format!(
+            "{}{}",
+            escape(&self.who),
+            if self.departed { " (departed)" } else { "" }
+        )
     }
 
     /// Returns the value, or `None` if the key is gone.
     fn bytes(&self) -> Option<Vec<u8>> {
-        self.value.clone().map(String::into_bytes).or_else(|| BASE64_STANDARD.decode(self.value_base64.as_ref()?).ok())
+        self.value
+            .clone()
+            .map(String::into_bytes)
+            .or_else(|| BASE64_STANDARD.decode(self.value_base64.as_ref()?).ok())
     }
 
     /// Returns the whole value as printable text.
@@ -107,8 +114,12 @@ impl Entry {
 
 impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let of =
-            |member: &Option<String>| member.as_ref().map(|it| format!("member={}", encode(it))).unwrap_or_default();
+        let of = |member: &Option<String>| {
+            member
+                .as_ref()
+                .map(|it| format!("member={}", encode(it)))
+                .unwrap_or_default()
+        };
 
         match self {
             Self::Set { key, value } => {
@@ -130,9 +141,13 @@ impl Command {
 
             Self::Ls { prefix, member, sync } => {
                 sync.wait(client).await?;
-                let list = client.read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member))).await?;
+                let list = client
+                    .read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member)))
+                    .await?;
                 show(list, json, |entries| {
-                    let rows = entries.iter().map(|entry| [entry.owner(), escape(&entry.key), entry.summary()]);
+                    let rows = entries
+                        .iter()
+                        .map(|entry| [entry.owner(), escape(&entry.key), entry.summary()]);
                     let head = ["MEMBER", "KEY", "VALUE"].map(str::to_owned);
                     output::print(output::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()))
                 })
@@ -156,27 +171,46 @@ fn show(list: List, json: bool, as_text: impl FnOnce(&[Entry]) -> Result<(), Err
     if json {
         list.entries.into_iter().try_for_each(output::print)?;
     } else {
-        as_text(&list.entries.iter().map(|entry| parse(entry.get())).collect::<Result<Vec<_>, _>>()?)?;
+        as_text(
+            &list
+                .entries
+                .iter()
+                .map(|entry| parse(entry.get()))
+                .collect::<Result<Vec<_>, _>>()?,
+        )?;
     }
 
     if list.missing.is_empty() {
         return Ok(());
     }
     let names = escape(&list.missing.join(", "));
-    Err(Error::Failed(format!("the agent has no room for the state of {names}: raise --state-memory")))
+    Err(Error::Failed(format!(
+        "the agent has no room for the state of {names}: raise --state-memory"
+    )))
 }
 
 /// Prints the keys that begin with `prefix`, and then their changes. It fails when the agent closes the stream.
 async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
-    let mut changes = client.stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "").await?;
+    let mut changes = client
+        .stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "")
+        .await?;
     let mut bytes = Vec::new();
     // A line with a long value arrives in several pieces.
     while let Some(piece) = changes.bytes().await.ok().filter(|piece| !piece.is_empty()) {
         bytes.extend(piece);
-        let Some(text) = bytes.ends_with(b"\n").then(|| String::from_utf8(std::mem::take(&mut bytes))) else {
+        let Some(text) = bytes
+            .ends_with(b"\n")
+            .then(|| String::from_utf8(std::mem::take(&mut bytes)))
+        else {
             continue;
         };
-        let Some(line) = text.as_deref().ok().and_then(|text| text.trim_end().strip_prefix("data: ")) else { continue };
+        let Some(line) = text
+            .as_deref()
+            .ok()
+            .and_then(|text| text.trim_end().strip_prefix("data: "))
+        else {
+            continue;
+        };
 
         let entry: Entry = parse(line)?;
         let who = escape(&entry.who);
@@ -188,5 +222,7 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
         }
     }
 
-    Err(Error::Lost(format!("{client} has closed the stream: watch again, which begins with all keys")))
+    Err(Error::Lost(format!(
+        "{client} has closed the stream: watch again, which begins with all keys"
+    )))
 }

@@ -31,7 +31,9 @@ impl Arguments {
             // An empty value is sent as null, which deletes the tag.
             let value = |value: String| Some(value).filter(|value| !value.is_empty());
             let tags: BTreeMap<_, _> = self.tags.into_iter().map(|(key, text)| (key, value(text))).collect();
-            client.send("PATCH", "/api/self", &json!({ "tags": tags }).to_string()).await?
+            client
+                .send("PATCH", "/api/self", &json!({ "tags": tags }).to_string())
+                .await?
         };
 
         if json {
@@ -39,7 +41,8 @@ impl Arguments {
         }
 
         let Own { tags } = parse(&answer)?;
-        tags.iter().try_for_each(|(key, value)| output::print(output::escape(&format!("{key}={value}"))))
+        tags.iter()
+            .try_for_each(|(key, value)| output::print(output::escape(&format!("{key}={value}"))))
     }
 }
 

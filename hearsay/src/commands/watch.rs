@@ -23,7 +23,11 @@ impl Arguments {
         let mut lines = Lines::open(client, &self.what, self.after).await?;
         for _ in 0..self.count.unwrap_or(usize::MAX) {
             let (line, event) = lines.next().await?;
-            if json { output::print(line)? } else { output::print(event)? }
+            if json {
+                output::print(line)?
+            } else {
+                output::print(event)?
+            }
         }
         Ok(())
     }

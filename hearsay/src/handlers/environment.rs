@@ -23,7 +23,9 @@ pub(super) struct Own {
 pub(super) fn input(event: &Event) -> Vec<u8> {
     let mut input = match &event.address {
         Some(address) => {
-            let ip = address.parse().map_or_else(|_| address.clone(), |address: SocketAddr| address.ip().to_string());
+            let ip = address
+                .parse()
+                .map_or_else(|_| address.clone(), |address: SocketAddr| address.ip().to_string());
             let role = event.tags.get("role").map_or("", String::as_str);
             let tags: Vec<_> = event.tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
             let cells = [&event.who, &ip, role, &tags.join(",")].map(output::escape);
@@ -42,9 +44,14 @@ pub(super) fn input(event: &Event) -> Vec<u8> {
 /// Returns the variables that Serf gives its event handlers.
 pub(super) fn variables(event: &Event, own: &Own) -> Vec<(String, String)> {
     let kind = serf_name(&event.what);
-    let mut variables =
-        vec![("SERF_EVENT".to_owned(), kind.to_owned()), ("SERF_SELF_NAME".to_owned(), own.name.clone())];
-    variables.push(("SERF_SELF_ROLE".to_owned(), own.tags.get("role").cloned().unwrap_or_default()));
+    let mut variables = vec![
+        ("SERF_EVENT".to_owned(), kind.to_owned()),
+        ("SERF_SELF_NAME".to_owned(), own.name.clone()),
+    ];
+    variables.push((
+        "SERF_SELF_ROLE".to_owned(),
+        own.tags.get("role").cloned().unwrap_or_default(),
+    ));
 
     let named = match kind {
         "user" => Some(("SERF_USER_EVENT", "SERF_USER_LTIME")),

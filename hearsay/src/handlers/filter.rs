@@ -34,7 +34,9 @@ impl Filter {
                 ["*", kind, serf].contains(&word) || kind.split('.').next() == Some(word)
             };
             let kinds = SERF_KINDS.into_iter().filter(is_meant).map(|(kind, _)| kind);
-            let kinds: Vec<_> = kinds.chain(["message", "gap"].into_iter().filter(|kind| *kind == word)).collect();
+            let kinds: Vec<_> = kinds
+                .chain(["message", "gap"].into_iter().filter(|kind| *kind == word))
+                .collect();
             if kinds.is_empty() {
                 return Err(format!(
                     "{part:?} is none of *, member-join, member-leave, member-failed, member-update, member-reap, \
@@ -55,7 +57,9 @@ impl Filter {
 
     /// Returns true if the filter selects this event or query by its name, and not only by its kind.
     pub(super) fn names(&self, event: &Event) -> bool {
-        self.0.iter().any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
+        self.0
+            .iter()
+            .any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
     }
 
     /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
@@ -65,13 +69,20 @@ impl Filter {
             Some(name) => format!(",{kind}:{name}"),
             None => format!(",{kind}"),
         });
-        if self.0.is_empty() { String::new() } else { format!("member{}", patterns.collect::<String>()) }
+        if self.0.is_empty() {
+            String::new()
+        } else {
+            format!("member{}", patterns.collect::<String>())
+        }
     }
 }
 
 /// Returns Serf's name for a kind, or the kind itself if Serf has none.
 pub(super) fn serf_name(kind: &str) -> &str {
-    SERF_KINDS.iter().find(|(own, _)| *own == kind).map_or(kind, |(_, serf)| serf)
+    SERF_KINDS
+        .iter()
+        .find(|(own, _)| *own == kind)
+        .map_or(kind, |(_, serf)| serf)
 }
 
 #[cfg(test)]
@@ -88,7 +99,14 @@ mod tests {
             assert_eq!(Filter::parse(serf).unwrap(), Filter::parse(own).unwrap());
         }
 
-        assert_eq!(Filter::parse("user:a,message").unwrap().for_api(), "member,event:a,message");
-        assert!(["deploy", "member-join:n1", "*:a"].iter().all(|text| Filter::parse(text).is_err()));
+        assert_eq!(
+            Filter::parse("user:a,message").unwrap().for_api(),
+            "member,event:a,message"
+        );
+        assert!(
+            ["deploy", "member-join:n1", "*:a"]
+                .iter()
+                .all(|text| Filter::parse(text).is_err())
+        );
     }
 }

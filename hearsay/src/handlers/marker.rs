@@ -33,7 +33,14 @@ impl Marker {
         if std::mem::replace(&mut self.is_set, is_busy) != is_busy
             && let Some(path) = self.path.clone()
         {
-            let _ = spawn_blocking(move || if is_busy { fs::write(path, "") } else { fs::remove_file(path) }).await;
+            let _ = spawn_blocking(move || {
+                if is_busy {
+                    fs::write(path, "")
+                } else {
+                    fs::remove_file(path)
+                }
+            })
+            .await;
         }
     }
 }

@@ -36,7 +36,11 @@ pub(crate) enum Action {
     Script(String),
     /// A program with its arguments, from `hearsay on`. It inherits standard output and standard error unless they are
     /// captured for a response. Trailing newlines are removed from a response.
-    Program { arguments: Vec<OsString>, timeout: Duration, stdout_response: bool },
+    Program {
+        arguments: Vec<OsString>,
+        timeout: Duration,
+        stdout_response: bool,
+    },
 }
 
 impl Handler {
@@ -53,7 +57,10 @@ impl Handler {
             Ok(Self { filter, action: Action::Script(script.to_owned()) })
         };
 
-        if filters.is_empty() { "*" } else { filters }.split(',').map(handler).collect()
+        if filters.is_empty() { "*" } else { filters }
+            .split(',')
+            .map(handler)
+            .collect()
     }
 }
 

@@ -35,7 +35,13 @@ const SHEBANG_MAX: u64 = 256;
 const SLOW_AFTER: Duration = Duration::from_secs(10);
 
 /// The agent's environment variables that its scripts do not inherit: secrets, and its connection to systemd.
-const PRIVATE: [&str; 5] = ["HEARSAY_TOKEN", "HEARSAY_SERVER", "NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
+const PRIVATE: [&str; 5] = [
+    "HEARSAY_TOKEN",
+    "HEARSAY_SERVER",
+    "NOTIFY_SOCKET",
+    "WATCHDOG_PID",
+    "WATCHDOG_USEC",
+];
 
 /// One run of a handler.
 pub(super) struct Invocation<'a> {
@@ -69,7 +75,9 @@ impl Invocation<'_> {
     /// Runs the handler to its end. Returns the reply to send, or `None` if the entry needs none or the handler has
     /// none.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
-        let running = self.start().map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
+        let running = self
+            .start()
+            .map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
 
         // For a request, two more bytes are kept: one for a final newline, and one to notice that the output is too
         // long.
@@ -84,7 +92,10 @@ impl Invocation<'_> {
             Action::Script(_) => match timeout(SLOW_AFTER, &mut finish).await {
                 Ok(finished) => finished,
                 Err(_) => {
-                    warn!("{} has run for {SLOW_AFTER:?}, and other handlers may wait for it", self.action);
+                    warn!(
+                        "{} has run for {SLOW_AFTER:?}, and other handlers may wait for it",
+                        self.action
+                    );
                     finish.await
                 }
             },
@@ -103,11 +114,18 @@ impl Invocation<'_> {
 
         let is_cut = output.len() == kept;
         if matches!(self.action, Action::Program { .. }) {
-            output.truncate(output.iter().rposition(|&byte| byte != b'\n').map_or(0, |last| last + 1));
+            output.truncate(
+                output
+                    .iter()
+                    .rposition(|&byte| byte != b'\n')
+                    .map_or(0, |last| last + 1),
+            );
         }
 
         if is_request && (is_cut || output.len() > RESPONSE_MAX) {
-            return Err(format!("it printed more than the {RESPONSE_MAX} bytes that a response can have"));
+            return Err(format!(
+                "it printed more than the {RESPONSE_MAX} bytes that a response can have"
+            ));
         }
         Ok(Some(output))
     }
@@ -120,19 +138,23 @@ impl Invocation<'_> {
     fn start(&self) -> io::Result<Running> {
         let is_captured = self.reply != Reply::None || matches!(self.action, Action::Script(_));
         let (reader, writer) = is_captured.then(io::pipe).transpose()?.unzip();
-        let output = reader.map(|reader| pipe::Receiver::from_owned_fd(reader.into())).transpose()?;
+        let output = reader
+            .map(|reader| pipe::Receiver::from_owned_fd(reader.into()))
+            .transpose()?;
         let command = |program: &OsStr| self.command(program, writer.as_ref());
 
         let child = match self.action {
-            Action::Script(script) => {
-                PRIVATE.iter().fold(command(SHELL.as_ref())?.args(["-c", script]), Command::env_remove).spawn()
-            }
+            Action::Script(script) => PRIVATE
+                .iter()
+                .fold(command(SHELL.as_ref())?.args(["-c", script]), Command::env_remove)
+                .spawn(),
             Action::Program { arguments, .. } => match command(&arguments[0])?.args(&arguments[1..]).spawn() {
                 // A file without `#!` cannot be executed directly, but a shell runs it as a script. Passed this way,
                 // the arguments are not interpreted by the shell.
-                Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
-                    command(SHELL.as_ref())?.args(["-c", r#"exec "$0" "$@""#]).args(arguments).spawn()
-                }
+                Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => command(SHELL.as_ref())?
+                    .args(["-c", r#"exec "$0" "$@""#])
+                    .args(arguments)
+                    .spawn(),
                 spawned => spawned,
             },
         };
@@ -147,7 +169,11 @@ impl Invocation<'_> {
             let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_MAX).read_to_end(&mut head));
         }
 
-        match String::from_utf8_lossy(&head).split('\n').next().and_then(|line| line.strip_prefix("#!")) {
+        match String::from_utf8_lossy(&head)
+            .split('\n')
+            .next()
+            .and_then(|line| line.strip_prefix("#!"))
+        {
             Some(line) if line.ends_with('\r') => "it has Windows line endings (CRLF): save it with LF".to_owned(),
             Some(line) => format!("its interpreter {:?} does not exist", line.trim()),
             None => error.to_string(),
@@ -157,7 +183,10 @@ impl Invocation<'_> {
     /// Prepares a command that runs in a process group of its own, and writes to the pipe `output` if one is given.
     fn command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {
         let mut command = Command::new(program);
-        command.process_group(0).stdin(Stdio::piped()).envs(self.variables.iter().cloned());
+        command
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .envs(self.variables.iter().cloned());
         if let Some(output) = output {
             command.stdout(output.try_clone()?);
             if !self.responds_with_stdout() {
@@ -207,5 +236,9 @@ async fn read_tail(pipe: Option<pipe::Receiver>, kept: usize) -> io::Result<Vec<
 /// Returns a suffix for a message that quotes the end of the output. It is empty if the handler printed nothing.
 fn excerpt(output: &[u8]) -> String {
     let tail = output[output.len().saturating_sub(EXCERPT_MAX)..].trim_ascii();
-    if tail.is_empty() { String::new() } else { format!("; it printed: {}", escape(&String::from_utf8_lossy(tail))) }
+    if tail.is_empty() {
+        String::new()
+    } else {
+        format!("; it printed: {}", escape(&String::from_utf8_lossy(tail)))
+    }
 }

@@ -54,7 +54,12 @@ mod tests {
             ("query", 99, 9_003, false),
             ("event", 99, 9_000 + WINDOW_MS, false),
         ] {
-            let event = Event { what: what.to_owned(), ltime: Some(sent_ms * 1000), at, ..Event::default() };
+            let event = Event {
+                what: what.to_owned(),
+                ltime: Some(sent_ms * 1000),
+                at,
+                ..Event::default()
+            };
             assert_eq!(replay.is_old(&event), expected, "{event:?}");
         }
     }

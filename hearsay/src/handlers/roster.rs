@@ -43,7 +43,11 @@ impl Roster {
             "member.forgotten" => {
                 self.0.retain(|_, known| known.address != address);
                 // The name may live on at another address, and is then not reported as forgotten.
-                return if self.is_alive(&event.who) { Vec::new() } else { vec![event] };
+                return if self.is_alive(&event.who) {
+                    Vec::new()
+                } else {
+                    vec![event]
+                };
             }
             _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
         };
@@ -65,9 +69,16 @@ impl Roster {
     pub(super) fn reconcile(&mut self, mut members: Vec<Member>) -> Vec<Event> {
         // Among members with the same name, a live one wins, and then the one that the handlers know. The sort puts the
         // winner last, so that it overwrites the others in the map.
-        let is_known = |member: &Member| self.0.get(&member.name).is_some_and(|known| known.address == member.address);
+        let is_known = |member: &Member| {
+            self.0
+                .get(&member.name)
+                .is_some_and(|known| known.address == member.address)
+        };
         members.sort_by_key(|member| (member.state == State::Alive, is_known(member)));
-        let listed: BTreeMap<_, _> = members.into_iter().map(|member| (member.name.clone(), member)).collect();
+        let listed: BTreeMap<_, _> = members
+            .into_iter()
+            .map(|member| (member.name.clone(), member))
+            .collect();
 
         let mut news = Vec::new();
         for (_, gone) in self.0.extract_if(.., |name, _| !listed.contains_key(name)) {
@@ -78,23 +89,39 @@ impl Roster {
         for (name, member) in listed {
             // The handlers are not told about a dead or departed member that they have never heard of.
             let is_of_interest = member.state == State::Alive || self.0.contains_key(&name);
-            let moved =
-                self.0.get(&name).filter(|known| known.state == State::Alive && known.address != member.address);
-            news.extend(moved.filter(|_| member.state == State::Alive).map(|known| known.entry("member.dead")));
-            news.extend(self.set(member).into_iter().filter(|told| is_of_interest || told.who != name));
+            let moved = self
+                .0
+                .get(&name)
+                .filter(|known| known.state == State::Alive && known.address != member.address);
+            news.extend(
+                moved
+                    .filter(|_| member.state == State::Alive)
+                    .map(|known| known.entry("member.dead")),
+            );
+            news.extend(
+                self.set(member)
+                    .into_iter()
+                    .filter(|told| is_of_interest || told.who != name),
+            );
         }
         news
     }
 
     /// Returns a `member.alive` entry for each live member.
     pub(super) fn joins(&self) -> Vec<Event> {
-        self.0.values().filter(|member| member.state == State::Alive).map(Member::state_entry).collect()
+        self.0
+            .values()
+            .filter(|member| member.state == State::Alive)
+            .map(Member::state_entry)
+            .collect()
     }
 
     /// Stores a member, and returns the entries that describe what has changed.
     fn set(&mut self, member: Member) -> Vec<Event> {
         // If the address had another name before, the member with that name counts as having left.
-        let replaced = self.0.extract_if(.., |name, known| known.address == member.address && *name != member.name);
+        let replaced = self.0.extract_if(.., |name, known| {
+            known.address == member.address && *name != member.name
+        });
         let replaced = replaced.filter(|(_, known)| known.state == State::Alive);
         let mut news: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
 
@@ -128,7 +155,14 @@ impl Member {
     /// Returns an entry of the kind `what` about this member.
     fn entry(&self, what: &str) -> Event {
         let Self { name, address, tags, generation, .. } = self.clone();
-        Event { who: name, what: what.to_owned(), address: Some(address), tags, generation, ..Event::default() }
+        Event {
+            who: name,
+            what: what.to_owned(),
+            address: Some(address),
+            tags,
+            generation,
+            ..Event::default()
+        }
     }
 }
 
@@ -138,7 +172,13 @@ mod tests {
     use super::*;
 
     fn member(name: &str, address: u8, state: State) -> Member {
-        Member { name: name.to_owned(), address: address.to_string(), state, tags: Tags::new(), generation: Some(3) }
+        Member {
+            name: name.to_owned(),
+            address: address.to_string(),
+            state,
+            tags: Tags::new(),
+            generation: Some(3),
+        }
     }
 
     /// Formats entries as words such as `a1:alive`: the member's name and address, and the kind without `member.`.
@@ -154,23 +194,48 @@ mod tests {
         let first = roster.reconcile(vec![a.clone(), b, c, d, member("e", 5, Dead)]);
         assert_eq!(words(first), "a1:alive b2:alive c3:alive d4:alive");
 
-        assert_eq!(words(roster.on_change(a.state_entry())), "", "a restarted agent announces it again");
+        assert_eq!(
+            words(roster.on_change(a.state_entry())),
+            "",
+            "a restarted agent announces it again"
+        );
 
-        let tagged = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..a };
-        let list = vec![tagged, member("b", 2, Left), member("d", 6, Alive), member("d", 4, Dead)];
+        let tagged = Member {
+            tags: Tags::from([("k".to_owned(), "v".to_owned())]),
+            ..a
+        };
+        let list = vec![
+            tagged,
+            member("b", 2, Left),
+            member("d", 6, Alive),
+            member("d", 4, Dead),
+        ];
         let news = words(roster.reconcile(list.clone()));
-        assert_eq!(news, "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive");
+        assert_eq!(
+            news,
+            "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive"
+        );
 
         assert_eq!(words(roster.reconcile(list)), "");
-        assert_eq!(words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))), "", "the name lives");
+        assert_eq!(
+            words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))),
+            "",
+            "the name lives"
+        );
     }
 
     #[test]
     fn a_restart_with_other_tags_is_two_entries_and_all_have_the_generation() {
         let mut roster = Roster::default();
-        assert_eq!(roster.on_change(member("a", 1, Alive).state_entry())[0].generation, Some(3));
+        assert_eq!(
+            roster.on_change(member("a", 1, Alive).state_entry())[0].generation,
+            Some(3)
+        );
 
-        let new = Member { tags: Tags::from([("k".to_owned(), "v".to_owned())]), ..member("a", 1, Alive) };
+        let new = Member {
+            tags: Tags::from([("k".to_owned(), "v".to_owned())]),
+            ..member("a", 1, Alive)
+        };
         let news = ["member.restarted", "member.tags"].map(|what| words(roster.on_change(new.entry(what))));
         assert_eq!(news, ["a1:restarted", "a1:tags"]);
     }
@@ -179,6 +244,9 @@ mod tests {
     fn a_renamed_member_leaves_and_joins() {
         let mut roster = Roster::default();
         roster.reconcile(vec![member("a", 1, Alive)]);
-        assert_eq!(words(roster.on_change(member("b", 1, Alive).entry("member.tags"))), "a1:left b1:alive b1:tags");
+        assert_eq!(
+            words(roster.on_change(member("b", 1, Alive).entry("member.tags"))),
+            "a1:left b1:alive b1:tags"
+        );
     }
 }

@@ -88,14 +88,32 @@ impl Runner {
         if !start.with_members {
             // Handlers get no join for these members. With a new agent, the joins of the others are still to come in
             // its history.
-            members.retain(|member| if start.is_agent_new { member.address == own.address } else { has_name(member) });
+            members.retain(|member| {
+                if start.is_agent_new {
+                    member.address == own.address
+                } else {
+                    has_name(member)
+                }
+            });
             schedule.assume(members);
         }
         let reconcile_at = start.with_members.then(Instant::now);
 
         let handlers = updates.borrow_and_update().clone();
         let running = JoinSet::new();
-        Ok(Self { client, start, handlers, updates, warn, own, schedule, running, stream, position, reconcile_at })
+        Ok(Self {
+            client,
+            start,
+            handlers,
+            updates,
+            warn,
+            own,
+            schedule,
+            running,
+            stream,
+            position,
+            reconcile_at,
+        })
     }
 
     /// Runs handlers until the stream ends, which happens when the agent ends or disconnects a slow reader. It then
@@ -150,8 +168,19 @@ impl Runner {
     /// Runs the handlers for the leave of the agent itself.
     pub(crate) async fn announce_leave(&mut self) {
         let Own { name, address, tags } = self.own.clone();
-        let generation = self.schedule.joins().into_iter().find(|it| it.who == name).and_then(|it| it.generation);
-        let own = Member { name, address, state: State::Left, tags, generation };
+        let generation = self
+            .schedule
+            .joins()
+            .into_iter()
+            .find(|it| it.who == name)
+            .and_then(|it| it.generation);
+        let own = Member {
+            name,
+            address,
+            state: State::Left,
+            tags,
+            generation,
+        };
         self.schedule.on_member(&own);
         self.run_ready().await;
     }
@@ -177,7 +206,9 @@ impl Runner {
 
     /// Parses a line of the history. If that fails, it warns and returns `None`.
     fn read(&self, line: &str) -> Option<Event> {
-        parse(line).inspect_err(|error| (self.warn)(format_args!("{error}"))).ok()
+        parse(line)
+            .inspect_err(|error| (self.warn)(format_args!("{error}")))
+            .ok()
     }
 
     /// Passes an entry to the schedule, and warns about old events and about gaps in the history.
@@ -192,7 +223,10 @@ impl Runner {
 
         match (event.what.as_str(), event.missed) {
             ("gap", Some(count)) if !event.who.is_empty() => {
-                return (self.warn)(format_args!("handlers missed {count} events of {}", event.who.escape_debug()));
+                return (self.warn)(format_args!(
+                    "handlers missed {count} events of {}",
+                    event.who.escape_debug()
+                ));
             }
             ("gap", Some(count)) => {
                 (self.warn)(format_args!("handlers are too slow: {count} lines were missed"));
@@ -275,7 +309,11 @@ impl Runner {
                     warn(format_args!("{}: {reason}", handler.action));
                 }
             };
-            if is_parallel { drop(self.running.spawn(task)) } else { task.await }
+            if is_parallel {
+                drop(self.running.spawn(task))
+            } else {
+                task.await
+            }
         }
     }
 }
@@ -286,22 +324,44 @@ async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply
         return Err("not run: the request timed out while it waited for other handlers".to_owned());
     }
 
-    let mut variables: Vec<_> = variables(event, own).into_iter().map(|(key, value)| (key, value.into())).collect();
+    let mut variables: Vec<_> = variables(event, own)
+        .into_iter()
+        .map(|(key, value)| (key, value.into()))
+        .collect();
     if let Client::Agent(socket) = client {
         variables.push(("HEARSAY_API".to_owned(), socket.into()));
     }
     variables.extend(event.from.clone().map(|from| ("HEARSAY_FROM".to_owned(), from.into())));
-    variables.extend(event.generation.map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())));
+    variables.extend(
+        event
+            .generation
+            .map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())),
+    );
 
     let path = format!("/api/queries/{}/answer", event.id);
-    match (Invocation { action: &handler.action, variables, input: input(event), reply }).run().await {
+    match (Invocation {
+        action: &handler.action,
+        variables,
+        input: input(event),
+        reply,
+    })
+    .run()
+    .await
+    {
         Ok(Some(response)) => {
             let sent = client.send("POST", &path, &body(&response, [])).await;
-            sent.map(drop).map_err(|error| format!("its response was not sent: {error}"))
+            sent.map(drop)
+                .map_err(|error| format!("its response was not sent: {error}"))
         }
         Err(reason) if matches!(reply, Reply::Response { .. }) => {
             // A failure to send the error is ignored, because the caller logs the reason in any case.
-            let _ = client.send("POST", &path, &json!({ "error": format!("handler: {reason}") }).to_string()).await;
+            let _ = client
+                .send(
+                    "POST",
+                    &path,
+                    &json!({ "error": format!("handler: {reason}") }).to_string(),
+                )
+                .await;
             Err(reason)
         }
         result => result.map(drop),
@@ -310,7 +370,9 @@ async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply
 
 /// Opens the stream of the entries that the filter `what` selects, beginning after the entry with the number `after`.
 async fn open(client: &Client, what: &str, after: u64) -> Result<Answer, Error> {
-    client.stream("GET", &format!("/api/events?what={}&after={after}", encode(what)), "").await
+    client
+        .stream("GET", &format!("/api/events?what={}&after={after}", encode(what)), "")
+        .await
 }
 
 /// Returns false if the name of a live member is not known yet. The member list then shows the address in its place.

@@ -20,10 +20,17 @@ pub(crate) use trust::{Chain, Distrust, Trust};
 /// certificate is accepted.
 pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>) -> io::Result<TlsStream<TcpStream>> {
     let provider = Arc::new(provider());
-    let verifier = Arc::new(Verifier { trust, name: name.to_owned(), provider: Arc::clone(&provider) });
+    let verifier = Arc::new(Verifier {
+        trust,
+        name: name.to_owned(),
+        provider: Arc::clone(&provider),
+    });
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let config =
-        config.map_err(io::Error::other)?.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+    let config = config
+        .map_err(io::Error::other)?
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth();
 
     // A server whose name is not a valid DNS name can still have a pinned certificate. Its IP address then stands in
     // for the name, and an address is not sent in the handshake.
@@ -42,7 +49,10 @@ pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     })
 }
 
-#[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
+#[allow(
+    deprecated,
+    reason = "gRPC brings ring, and a second library of this kind would take long to compile"
+)]
 fn provider() -> CryptoProvider {
     ring::default_provider()
 }
@@ -80,7 +90,12 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        verify_tls12_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -89,7 +104,12 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -61,7 +61,11 @@ fn date(time: UnixTime) -> impl std::fmt::Display {
 }
 
 fn list(names: &[String]) -> String {
-    if names.is_empty() { "no DNS name".to_owned() } else { names.join(", ") }
+    if names.is_empty() {
+        "no DNS name".to_owned()
+    } else {
+        names.join(", ")
+    }
 }
 
 impl Trust {
@@ -85,12 +89,19 @@ impl Chain {
 
     pub(super) fn of(own: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
         let copy = |certificate: &CertificateDer<'_>| certificate.clone().into_owned();
-        Self { own: copy(own), issuers: issuers.iter().map(copy).collect() }
+        Self {
+            own: copy(own),
+            issuers: issuers.iter().map(copy).collect(),
+        }
     }
 
     /// Returns the fingerprint of the server's own certificate, as the server's log shows it.
     pub(crate) fn fingerprint(&self) -> String {
-        Sha256::digest(&self.own).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+        Sha256::digest(&self.own)
+            .iter()
+            .map(|byte| format!("{byte:02X}"))
+            .collect::<Vec<_>>()
+            .join(":")
     }
 
     /// Fails if the server's certificate has expired or is not yet valid.
@@ -108,9 +119,10 @@ impl Chain {
         let own = self.parse()?;
         match verify(&own, authorities, &self.issuers, UnixTime::now()) {
             Ok(()) if is_for(&own, name) => Ok(()),
-            Ok(()) => {
-                Err(Distrust::Name { name: name.to_owned(), names: own.valid_dns_names().map(str::to_owned).collect() })
-            }
+            Ok(()) => Err(Distrust::Name {
+                name: name.to_owned(),
+                names: own.valid_dns_names().map(str::to_owned).collect(),
+            }),
             Err(_) => Err(Distrust::Authority(self.fingerprint())),
         }
     }
@@ -121,7 +133,9 @@ impl Chain {
     /// must come either from one of the system's authorities or from the issuer of the pinned certificate. That issuer
     /// can be verified only if the server includes it in its chain.
     fn renews(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
-        let (Ok(own), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else { return false };
+        let (Ok(own), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else {
+            return false;
+        };
         if own.subject_public_key_info() == old.subject_public_key_info() {
             return true;
         }
@@ -131,7 +145,9 @@ impl Chain {
         // nothing.
         let has_old_names = old.issuer() != old.subject()
             && old.valid_dns_names().next().is_some()
-            && old.valid_dns_names().all(|old| own.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
+            && old
+                .valid_dns_names()
+                .all(|old| own.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
 
         let now = UnixTime::now();
         // No intermediates are allowed here. `issuer` comes from the server, and anybody can issue an intermediate that
@@ -158,10 +174,15 @@ fn verify(
     intermediates: &[CertificateDer<'_>],
     time: UnixTime,
 ) -> Result<(), Error> {
-    let anchors: Vec<TrustAnchor<'_>> = authorities.iter().filter_map(|it| anchor_from_trusted_cert(it).ok()).collect();
+    let anchors: Vec<TrustAnchor<'_>> = authorities
+        .iter()
+        .filter_map(|it| anchor_from_trusted_cert(it).ok())
+        .collect();
     let algorithms = super::provider().signature_verification_algorithms.all;
     let usage = KeyUsage::server_auth();
-    certificate.verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None).map(drop)
+    certificate
+        .verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None)
+        .map(drop)
 }
 
 /// Returns whether a certificate is valid for this DNS name or IP address.

@@ -22,18 +22,35 @@ impl Server {
         let data = place.path("server");
         let log = place.path("log");
         let mut command = hearsay(&["server", "--http", "0.0.0.0:0", "--listen", "127.0.0.1:0"]);
-        let process = command.arg("--data").arg(data).stderr(File::create(&log).unwrap()).spawn().unwrap();
+        let process = command
+            .arg("--data")
+            .arg(data)
+            .stderr(File::create(&log).unwrap())
+            .spawn()
+            .unwrap();
 
         wait_for(&log, "serving");
         let text = fs::read_to_string(log).unwrap();
-        let port = text.split("api=https://0.0.0.0:").nth(1).unwrap().split(' ').next().unwrap();
-        Self { address: format!("127.0.0.1:{port}"), process: Process(process), place }
+        let port = text
+            .split("api=https://0.0.0.0:")
+            .nth(1)
+            .unwrap()
+            .split(' ')
+            .next()
+            .unwrap();
+        Self {
+            address: format!("127.0.0.1:{port}"),
+            process: Process(process),
+            place,
+        }
     }
 
     /// Runs a command with the login file named `login`, and with `input` as its standard input.
     fn run(&self, login: &str, input: &str, arguments: &[&str]) -> Ended {
         let mut command = hearsay(arguments);
-        command.env("HEARSAY_LOGIN", self.place.path(login)).stdin(Stdio::piped());
+        command
+            .env("HEARSAY_LOGIN", self.place.path(login))
+            .stdin(Stdio::piped());
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // The write may fail, because the program may exit without reading its input.
         let _ = process.stdin.take().unwrap().write_all(input.as_bytes());
@@ -43,7 +60,11 @@ impl Server {
     /// Runs a command with the file `login`, asserts that it succeeds, and returns its standard output.
     fn print(&self, input: &str, arguments: &[&str]) -> String {
         let ended = self.run("login", input, arguments);
-        assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
+        assert_eq!(
+            (ended.code, ended.error.as_str()),
+            (Some(0), ""),
+            "{arguments:?}: {ended:?}"
+        );
         ended.out
     }
 }
@@ -55,16 +76,29 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let password = fs::read_to_string(server.place.path("server/first-password")).unwrap();
 
     let ended = server.run("login", &password, &["login", &url]);
-    let fingerprint =
-        ended.error.split(" is ").nth(1).unwrap_or_default().split(':').take(32).collect::<Vec<_>>().join(":");
+    let fingerprint = ended
+        .error
+        .split(" is ")
+        .nth(1)
+        .unwrap_or_default()
+        .split(':')
+        .take(32)
+        .collect::<Vec<_>>()
+        .join(":");
     // A fingerprint has 32 bytes, each as two digits, with colons between them.
     assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
     wait_for(&server.place.path("log"), &fingerprint);
 
     let plain = server.run("other", &password, &["login", &server.address]);
-    assert!(plain.error.contains("Does the address begin with https://?"), "{plain:?}");
+    assert!(
+        plain.error.contains("Does the address begin with https://?"),
+        "{plain:?}"
+    );
 
-    server.print("correct horse\n", &["account", "add", "olga", "--role", "operator", "--cluster", "web"]);
+    server.print(
+        "correct horse\n",
+        &["account", "add", "olga", "--role", "operator", "--cluster", "web"],
+    );
     server.print("", &["account", "add", "ci", "--no-password"]);
     server.print("", &["account", "role", "olga", "viewer", "--cluster", "db"]);
     let accounts = "ACCOUNT  LOGIN     ROLES\nadmin    password  admin\nci       tokens    viewer\n\
@@ -80,20 +114,39 @@ fn an_administrator_manages_accounts_from_another_machine() {
     assert_eq!(server.run("ci.toml", "", &["history"]).code, Some(0));
 
     let tokens = server.print("", &["token", "ls"]);
-    let row = tokens.lines().find(|line| line.contains("  api      ci ")).unwrap_or_else(|| panic!("{tokens}"));
+    let row = tokens
+        .lines()
+        .find(|line| line.contains("  api      ci "))
+        .unwrap_or_else(|| panic!("{tokens}"));
     server.print("", &["token", "rm", row.split(' ').next().unwrap()]);
 
     for (login, arguments, code, error) in [
         ("ci.toml", &["history"][..], 1, "the login at the server at "),
-        ("login", &["account", "rm", "admin"], 1, "admin is the last admin of all clusters with a password: "),
-        ("login", &["account", "role", "olga", "boss"], 1, "unknown variant `boss`, expected one of `viewer`, "),
+        (
+            "login",
+            &["account", "rm", "admin"],
+            1,
+            "admin is the last admin of all clusters with a password: ",
+        ),
+        (
+            "login",
+            &["account", "role", "olga", "boss"],
+            1,
+            "unknown variant `boss`, expected one of `viewer`, ",
+        ),
         ("none", &["stats"], 1, "no login yet: "),
     ] {
         let ended = server.run(login, "", arguments);
-        assert!(ended.code == Some(code) && ended.error.starts_with(&format!("hearsay: {error}")), "{ended:?}");
+        assert!(
+            ended.code == Some(code) && ended.error.starts_with(&format!("hearsay: {error}")),
+            "{ended:?}"
+        );
     }
 
-    assert_eq!(server.print("", &["stats", "--by", "host", "--since", "7d"]), "HOST  TASKS  FAILED  MEDIAN\n");
+    assert_eq!(
+        server.print("", &["stats", "--by", "host", "--since", "7d"]),
+        "HOST  TASKS  FAILED  MEDIAN\n"
+    );
     server.print("", &["account", "rm", "olga"]);
 
     // The login pins the first server's certificate, so it must not trust another server that takes its place.
@@ -101,9 +154,15 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let other = Server::start(111);
     let login = login.replace(&server.address, &other.address);
     other.place.write("login", &login);
-    for arguments in [&["account", "ls"][..], &["login", &format!("https://{}", other.address)]] {
+    for arguments in [
+        &["account", "ls"][..],
+        &["login", &format!("https://{}", other.address)],
+    ] {
         let ended = other.run("login", "secret\n", arguments);
-        assert!(ended.code == Some(1) && ended.error.contains("certificate"), "{ended:?}");
+        assert!(
+            ended.code == Some(1) && ended.error.contains("certificate"),
+            "{ended:?}"
+        );
     }
 
     server.process.terminate();

@@ -22,7 +22,10 @@ fn signals_reload_count_and_end() {
     let mut agent = place.start(1, &["--config", &file]);
     agent.wait_for_log("started");
 
-    place.write("a.toml", "log = \"info\"\ntags = { rack = \"7\" }\nnetwork = \"blue\"\n");
+    place.write(
+        "a.toml",
+        "log = \"info\"\ntags = { rack = \"7\" }\nnetwork = \"blue\"\n",
+    );
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"tags\" restart=\"network\"");
 
@@ -63,11 +66,15 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
     let [n1, mut n2, mut n3] = place.three();
 
     n2.process.terminate();
-    until("n2 to be left", || n1.print(&["members", "--state", "left"]).contains("n2"));
+    until("n2 to be left", || {
+        n1.print(&["members", "--state", "left"]).contains("n2")
+    });
 
     n3.process.signal(Signal::INT);
     assert_eq!(n3.process.end(), Some(0));
-    until("n3 to be left", || n1.print(&["members", "--state", "left"]).contains("n3"));
+    until("n3 to be left", || {
+        n1.print(&["members", "--state", "left"]).contains("n3")
+    });
 
     let mut n2 = place.start(2, &["--leave-on-terminate", "false"]);
     n1.print(&["members", "--wait", "2"]);
@@ -77,11 +84,22 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
     n2.print(&["members", "--wait", "2"]);
 
     let lines = n1.print(&["watch", "--after", "0", "--count", "6", "member"]);
-    let lines: Vec<_> =
-        lines.lines().map(|line| line.split("  ").skip(1).take(2).collect::<Vec<_>>().join(" ")).collect();
+    let lines: Vec<_> = lines
+        .lines()
+        .map(|line| line.split("  ").skip(1).take(2).collect::<Vec<_>>().join(" "))
+        .collect();
     // The first two lines report that n2 and n3 have joined.
     let end = &lines[2..];
-    assert_eq!(end, ["n2 member.left", "n3 member.left", "n2 member.alive", "n2 member.restarted"], "{lines:?}");
+    assert_eq!(
+        end,
+        [
+            "n2 member.left",
+            "n3 member.left",
+            "n2 member.alive",
+            "n2 member.restarted"
+        ],
+        "{lines:?}"
+    );
 }
 
 #[test]
@@ -113,7 +131,9 @@ fn a_log_that_cannot_be_written_ends_nothing() {
         let api = place.path(&format!("{number}.sock"));
         let api = api.to_str().unwrap();
         let bind = place.address(number);
-        let child = hearsay(&["agent", "--bind", &bind, "--api", api, "--log", "trace"]).stderr(error).spawn();
+        let child = hearsay(&["agent", "--bind", &bind, "--api", api, "--log", "trace"])
+            .stderr(error)
+            .spawn();
         let mut child = Process(child.unwrap());
 
         let ended = run(&["members", "--api", api, "--wait", "1"]);
@@ -141,7 +161,9 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     n2.print(&["members", "--wait", "2"]);
 
     let snapshot = folder.join("snapshot");
-    until("a snapshot with both", || fs::metadata(&snapshot).is_ok_and(|file| file.len() > 0));
+    until("a snapshot with both", || {
+        fs::metadata(&snapshot).is_ok_and(|file| file.len() > 0)
+    });
     // The first snapshot may not have n1 yet. The next one follows 2 s later.
     std::thread::sleep(Duration::from_secs(3));
     n2.process.0.kill().unwrap();
@@ -150,7 +172,17 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     let api = place.path("again.sock");
     let log = place.path("again.log");
     let api = api.to_str().unwrap();
-    let mut command = hearsay(&["agent", "--name", "n2", "--bind", &place.address(2), "--data", data, "--api", api]);
+    let mut command = hearsay(&[
+        "agent",
+        "--name",
+        "n2",
+        "--bind",
+        &place.address(2),
+        "--data",
+        data,
+        "--api",
+        api,
+    ]);
     let mut again = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     wait_for(&log, "restored from a snapshot");
 
@@ -168,9 +200,18 @@ fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
 
     let bind = place.address(1);
-    let mut command = hearsay(&["agent", "--bind", &bind, "--api", place.path("n1.sock").to_str().unwrap()]);
+    let mut command = hearsay(&[
+        "agent",
+        "--bind",
+        &bind,
+        "--api",
+        place.path("n1.sock").to_str().unwrap(),
+    ]);
     // systemd gives the watchdog's timeout in microseconds.
-    let command = command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "200000").stderr(Stdio::null());
+    let command = command
+        .env("NOTIFY_SOCKET", &path)
+        .env("WATCHDOG_USEC", "200000")
+        .stderr(Stdio::null());
     let mut process = Process(command.spawn().unwrap());
 
     let next = || {
@@ -200,14 +241,23 @@ fn an_agent_without_a_named_socket_is_found() {
         command
     };
 
-    let mut agent = Process(command(&["agent", "--name", "n1", "--bind", &place.address(1)]).spawn().unwrap());
+    let mut agent = Process(
+        command(&["agent", "--name", "n1", "--bind", &place.address(1)])
+            .spawn()
+            .unwrap(),
+    );
     let members = || command(&["members"]).output().unwrap();
-    until("the agent", || String::from_utf8_lossy(&members().stdout).contains("n1"));
+    until("the agent", || {
+        String::from_utf8_lossy(&members().stdout).contains("n1")
+    });
     assert_eq!(fs::metadata(&folder).unwrap().permissions().mode() & 0o777, 0o700);
     agent.terminate();
 
     fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
-    let ended = command(&["agent", "--bind", &place.address(1)]).stderr(Stdio::piped()).output().unwrap();
+    let ended = command(&["agent", "--bind", &place.address(1)])
+        .stderr(Stdio::piped())
+        .output()
+        .unwrap();
     assert_eq!(ended.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&ended.stderr).contains("others can change it"));
 }
@@ -234,7 +284,11 @@ fn an_agent_that_started_before_the_network_follows_it() {
     command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
     let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
 
-    for text in ["127.0.0.1:7400 is a guess", "restarting at 10.9.0.1", "address=10.9.0.1:7400"] {
+    for text in [
+        "127.0.0.1:7400 is a guess",
+        "restarting at 10.9.0.1",
+        "address=10.9.0.1:7400",
+    ] {
         wait_for(Path::new(&log), text);
     }
     agent.terminate();

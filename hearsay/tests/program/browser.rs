@@ -40,14 +40,29 @@ impl Browser {
         // these to the child's standard input and output.
         let script = "exec chromium --remote-debugging-pipe \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1";
         let mut command = Command::new("sh");
-        command.args(["-c", script, "sh", "--headless", "--no-sandbox", "--disable-gpu", "--no-first-run"]);
+        command.args([
+            "-c",
+            script,
+            "sh",
+            "--headless",
+            "--no-sandbox",
+            "--disable-gpu",
+            "--no-first-run",
+        ]);
         command.args(["--disable-background-networking", "--disable-component-update"]);
         command.arg(format!("--user-data-dir={}", folder.path().display()));
 
         let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let orders = process.0.stdin.take().unwrap();
         let answers = BufReader::new(process.0.stdout.take().unwrap());
-        let mut browser = Self { orders, answers, session: None, last: 0, _process: process, _folder: folder };
+        let mut browser = Self {
+            orders,
+            answers,
+            session: None,
+            last: 0,
+            _process: process,
+            _folder: folder,
+        };
 
         let target = browser.order("Target.createTarget", &json!({ "url": address }))["targetId"].take();
         let attached = browser.order("Target.attachToTarget", &json!({ "targetId": target, "flatten": true }));
@@ -89,7 +104,12 @@ impl Browser {
     #[track_caller]
     pub(crate) fn wait(&mut self, text: &str, is_there: bool) {
         let what = format!("{text:?} {} the page", if is_there { "on" } else { "gone from" });
-        let page = || self.run("document.body.innerText").as_str().unwrap_or_default().to_owned();
+        let page = || {
+            self.run("document.body.innerText")
+                .as_str()
+                .unwrap_or_default()
+                .to_owned()
+        };
         within(PAGE_TIMEOUT, &what, page, |page| page.contains(text) == is_there);
     }
 
@@ -133,7 +153,11 @@ impl Site {
     /// Runs a subcommand of `hearsay demo`, which must succeed.
     fn demo(&self, arguments: &[&str]) {
         let login = self.0.path().join("login.toml");
-        let output = hearsay(&["demo"]).args(arguments).env("HEARSAY_LOGIN", login).output().unwrap();
+        let output = hearsay(&["demo"])
+            .args(arguments)
+            .env("HEARSAY_LOGIN", login)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
@@ -162,12 +186,24 @@ fn every_file_that_the_page_names_is_served() {
         }
 
         let response = Request::new("GET", &format!("/{file}")).send(http::connect(site.address()));
-        assert_eq!(response.status, 200, "/{file} is missing in server/src/page.rs: {response:?}");
+        assert_eq!(
+            response.status, 200,
+            "/{file} is missing in server/src/page.rs: {response:?}"
+        );
 
         // These patterns find the imports, style sheets and scripts that the file refers to.
-        for (before, after) in [(" from './", '\''), ("\"stylesheet\" href=\"", '"'), ("\"module\" src=\"", '"')] {
-            waiting
-                .extend(response.body.split(before).skip(1).map(|rest| rest.split(after).next().unwrap().to_owned()));
+        for (before, after) in [
+            (" from './", '\''),
+            ("\"stylesheet\" href=\"", '"'),
+            ("\"module\" src=\"", '"'),
+        ] {
+            waiting.extend(
+                response
+                    .body
+                    .split(before)
+                    .skip(1)
+                    .map(|rest| rest.split(after).next().unwrap().to_owned()),
+            );
         }
     }
 
@@ -189,10 +225,26 @@ fn the_page_computes_sha256_in_pieces_of_any_size() {
     // These are the example vectors of NIST. The padding of the third needs a block of its own.
     let two_blocks = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq";
     for (text, times, digest) in [
-        ("", 1, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"),
-        ("abc", 1, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"),
-        (two_blocks, 1, "248d6a61d20638b8e5c026930c3e6039a33ce45964ff2167f6ecedd419db06c1"),
-        ("a", 1_000_000, "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0"),
+        (
+            "",
+            1,
+            "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
+        ),
+        (
+            "abc",
+            1,
+            "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad",
+        ),
+        (
+            two_blocks,
+            1,
+            "248d6a61d20638b8e5c026930c3e6039a33ce45964ff2167f6ecedd419db06c1",
+        ),
+        (
+            "a",
+            1_000_000,
+            "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0",
+        ),
     ] {
         for piece in [1, 63, 64, 65, 1000] {
             let script = format!(

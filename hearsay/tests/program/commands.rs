@@ -38,7 +38,13 @@ fn all_members_see_an_event() {
                  n3    127.0.60.3:7400  alive\n";
     assert_eq!(agents[0].print(&["members"]), table);
     let versions = agents[0].print(&["members", "--versions", "--state", "alive"]);
-    assert_eq!(versions.matches(concat!("alive  ", env!("CARGO_PKG_VERSION"), "\n")).count(), 3, "{versions}");
+    assert_eq!(
+        versions
+            .matches(concat!("alive  ", env!("CARGO_PKG_VERSION"), "\n"))
+            .count(),
+        3,
+        "{versions}"
+    );
 
     assert_eq!(agents[0].print(&["event", "deploy", "v2"]), "");
     for agent in &agents {
@@ -47,10 +53,16 @@ fn all_members_see_an_event() {
     }
 
     let json = agents[1].print(&["watch", "--json", "--after", "0", "--count", "1", "event:deploy"]);
-    assert!(json.contains(r#""who":"n1","what":"event","name":"deploy","payload":"v2""#), "{json}");
+    assert!(
+        json.contains(r#""who":"n1","what":"event","name":"deploy","payload":"v2""#),
+        "{json}"
+    );
     let json = agents[1].print(&["members", "--json"]);
     assert_eq!(json.lines().count(), 3);
-    assert!(json.starts_with(r#"{"name":"n1","address":"127.0.60.1:7400","state":"alive""#), "{json}");
+    assert!(
+        json.starts_with(r#"{"name":"n1","address":"127.0.60.1:7400","state":"alive""#),
+        "{json}"
+    );
 }
 
 #[test]
@@ -59,7 +71,11 @@ fn payloads_are_bytes_and_messages_reach_one_member() {
     let [n1, n2, _n3] = place.three();
 
     let bytes = b"\xff\x00\n\x1b";
-    let mut event = n1.command(&["event", "raw", "-"]).stdin(Stdio::piped()).spawn().unwrap();
+    let mut event = n1
+        .command(&["event", "raw", "-"])
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
     event.stdin.take().unwrap().write_all(bytes).unwrap();
     assert!(event.wait().unwrap().success());
     let line = n2.print(&["watch", "--after", "0", "--count", "1", "event"]);
@@ -80,7 +96,10 @@ fn tags_change_and_vanish() {
 
     assert_eq!(n1.print(&["tags"]), "");
     assert_eq!(n1.print(&["tags", "rack=9", "zone=b"]), "rack=9\nzone=b\n");
-    until("the tags at n2", || n2.print(&["members"]).contains("n1    127.0.62.1:7400  alive  rack=9,zone=b\n"));
+    until("the tags at n2", || {
+        n2.print(&["members"])
+            .contains("n1    127.0.62.1:7400  alive  rack=9,zone=b\n")
+    });
 
     assert_eq!(n1.print(&["tags", "zone="]), "rack=9\n");
     assert_eq!(n1.print(&["reload"]), "", "a reload leaves them");
@@ -88,8 +107,15 @@ fn tags_change_and_vanish() {
     assert_eq!(n1.run(&["tags", "rack"]).code, Some(2));
 
     let info = n1.print(&["info"]);
-    assert!(info.contains("name  n1\n") && info.contains("address  127.0.62.1:7400\n"), "{info}");
-    assert!(n1.print(&["counters"]).lines().any(|line| line.starts_with("datagrams_sent  ")));
+    assert!(
+        info.contains("name  n1\n") && info.contains("address  127.0.62.1:7400\n"),
+        "{info}"
+    );
+    assert!(
+        n1.print(&["counters"])
+            .lines()
+            .any(|line| line.starts_with("datagrams_sent  "))
+    );
 }
 
 #[test]
@@ -110,7 +136,9 @@ fn members_join_leave_and_are_removed() {
 
     assert!(refused(&n1, &["remove", "n3"]).contains("dead"));
     n3.process.0.kill().unwrap();
-    until("the death of n3", || n1.print(&["members", "--state", "dead"]).contains("n3"));
+    until("the death of n3", || {
+        n1.print(&["members", "--state", "dead"]).contains("n3")
+    });
     assert_eq!(n1.print(&["remove", "n3"]), "");
 
     let left = n1.print(&["members", "--state", "left"]);
@@ -126,7 +154,12 @@ fn a_join_names_the_seeds_that_it_did_not_reach() {
 
     let ended = n2.run(&["join", &place.address(1), &place.address(2), &place.address(9)]);
     assert_eq!((ended.code, ended.error.lines().count()), (Some(0), 1), "{ended:?}");
-    assert!(ended.error.contains(&format!("not through all seeds: no answer from {}", place.address(9))), "{ended:?}");
+    assert!(
+        ended
+            .error
+            .contains(&format!("not through all seeds: no answer from {}", place.address(9))),
+        "{ended:?}"
+    );
 
     assert_eq!(n2.print(&["join", &place.address(1), &place.address(2)]), "");
 }
@@ -143,10 +176,18 @@ fn members_waits_for_late_names_but_not_for_ever() {
         std::thread::spawn(move || {
             for (index, stream) in listener.incoming().enumerate() {
                 let mut stream = stream.unwrap();
-                BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+                BufReader::new(&stream)
+                    .lines()
+                    .map(Result::unwrap)
+                    .find(String::is_empty);
                 let name = if index < responses_without_name { address } else { "n1" };
                 let body = format!(r#"[{{"name":"{name}","address":"{address}","state":"alive","tags":{{}}}}]"#);
-                write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+                .unwrap();
             }
         });
 
@@ -159,9 +200,13 @@ fn members_waits_for_late_names_but_not_for_ever() {
 #[test]
 fn without_an_agent_a_command_says_how_to_start_one() {
     let place = Place::new(64);
-    for arguments in
-        [&["members"][..], &["event", "x"], &["watch"], &["on", "--wait=0s", "event", "--", "true"], &["leave"]]
-    {
+    for arguments in [
+        &["members"][..],
+        &["event", "x"],
+        &["watch"],
+        &["on", "--wait=0s", "event", "--", "true"],
+        &["leave"],
+    ] {
         let ended = run(&[&["--api", "/none"], arguments].concat());
         let expected =
             "hearsay: no agent answers at /none: start one with \"hearsay agent\", or name its socket with --api\n";
@@ -183,15 +228,26 @@ fn output_that_nobody_takes() {
     let n1 = place.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
 
-    let full =
-        n1.command(&["members"]).stdout(File::options().write(true).open("/dev/full").unwrap()).output().unwrap();
+    let full = n1
+        .command(&["members"])
+        .stdout(File::options().write(true).open("/dev/full").unwrap())
+        .output()
+        .unwrap();
     let full = Ended::from(full);
     assert_eq!(
         (full.code, full.error.as_str()),
-        (Some(1), "hearsay: cannot write to standard output: No space left on device (os error 28)\n")
+        (
+            Some(1),
+            "hearsay: cannot write to standard output: No space left on device (os error 28)\n"
+        )
     );
 
-    let mut watch = n1.command(&["watch", "event"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut watch = n1
+        .command(&["watch", "event"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     let mut reader = BufReader::new(watch.stdout.take().unwrap());
     let mut line = String::new();
 
@@ -217,19 +273,44 @@ fn output_that_nobody_takes() {
 #[test]
 fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
     let place = Place::new(66);
-    let n1 = place.start(1, &["--http", "127.0.66.1:7402", "--token", "secret", "--serf-rpc", "127.0.66.1:7373"]);
+    let n1 = place.start(
+        1,
+        &[
+            "--http",
+            "127.0.66.1:7402",
+            "--token",
+            "secret",
+            "--serf-rpc",
+            "127.0.66.1:7373",
+        ],
+    );
     n1.print(&["members", "--wait", "1"]);
     assert_eq!(n1.print(&["page"]), "http://127.0.66.1:7402/#secret\n");
     until("Serf's port", || TcpStream::connect("127.0.66.1:7373").is_ok());
 
     let n2 = place.start(2, &[]);
     n2.print(&["members", "--wait", "1"]);
-    assert_eq!(refused(&n2, &["page"]), "hearsay: the agent has no page: start it with --http 127.0.0.1:7402\n");
+    assert_eq!(
+        refused(&n2, &["page"]),
+        "hearsay: the agent has no page: start it with --http 127.0.0.1:7402\n"
+    );
 
     let other = place.path("n3.sock");
-    let public = ["agent", "--bind", "127.0.66.3", "--serf-rpc", "0.0.0.0:7373", "--log", "error", "--api"];
+    let public = [
+        "agent",
+        "--bind",
+        "127.0.66.3",
+        "--serf-rpc",
+        "0.0.0.0:7373",
+        "--log",
+        "error",
+        "--api",
+    ];
     let ended = run(&[&public[..], &[other.to_str().unwrap()]].concat());
-    assert!(ended.code == Some(2) && ended.error.starts_with("hearsay: serf_rpc: other machines reach"), "{ended:?}");
+    assert!(
+        ended.code == Some(2) && ended.error.starts_with("hearsay: serf_rpc: other machines reach"),
+        "{ended:?}"
+    );
 }
 
 #[test]

@@ -29,7 +29,12 @@ fn impersonate_server(listener: TcpListener) -> Receiver<String> {
 
 /// Returns the HTTP port that the demo has saved, or `None` if it has not chosen one yet.
 fn http_port(demo: &Demo) -> Option<u16> {
-    fs::read_to_string(demo.0.path("demo/ports")).ok()?.split_once(' ')?.0.parse().ok()
+    fs::read_to_string(demo.0.path("demo/ports"))
+        .ok()?
+        .split_once(' ')?
+        .0
+        .parse()
+        .ok()
 }
 
 #[test]
@@ -43,7 +48,10 @@ fn another_program_at_the_saved_port_is_not_taken_for_the_server() {
     demo.0.write("demo/ports", &format!("{port} 0"));
 
     let ended = demo.run(&["demo", "up", "1"]);
-    assert!(ended.code == Some(1) && ended.error.contains("Address already in use"), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.error.contains("Address already in use"),
+        "{ended:?}"
+    );
     assert_eq!(requests.try_recv().ok(), None);
 }
 
@@ -69,5 +77,8 @@ fn a_new_demo_draws_again_if_its_port_is_taken_before_the_server_starts() {
         }
     });
 
-    assert!(demo.print(&["exec", "--on", "h1", "--", "echo", "served"]).contains("served"));
+    assert!(
+        demo.print(&["exec", "--on", "h1", "--", "echo", "served"])
+            .contains("served")
+    );
 }

@@ -19,20 +19,32 @@ fn labels_are_merged_and_choose_hosts() {
     }
 
     let replaced = demo.run(&["host", "label", "h2", "role=web"]);
-    assert!(replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"), "{replaced:?}");
+    assert!(
+        replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"),
+        "{replaced:?}"
+    );
 
     let table = demo.print(&["host", "ls", "--on", "h1"]);
     assert!(table.ends_with("  env=test,role=web\n"), "{table}");
-    assert!(table.contains(concat!("  ", env!("CARGO_PKG_VERSION"), "  ")), "{table}");
+    assert!(
+        table.contains(concat!("  ", env!("CARGO_PKG_VERSION"), "  ")),
+        "{table}"
+    );
 
     let list = format!("@{},!h1", demo.0.write("hosts", "\u{feff}h1\r\nh4 # spare\r\n"));
     for (on, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {
-        assert_eq!(demo.print(&["exec", "--on", on, "--dry-run", "--", "false"]), format!("1 exec  {expected}\n"));
+        assert_eq!(
+            demo.print(&["exec", "--on", on, "--dry-run", "--", "false"]),
+            format!("1 exec  {expected}\n")
+        );
     }
     assert_eq!(demo.print(&["--json", "job", "ls"]), "");
 
     let commands = demo.print(&["host", "add", "h9"]);
-    assert!(commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"), "{commands}");
+    assert!(
+        commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"),
+        "{commands}"
+    );
     assert!(!commands.contains(" > "), "no settings are overwritten: {commands}");
 }
 
@@ -47,8 +59,23 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
         "#!/bin/sh\r\n# hidden-7f3a\r\ntouch $1\r\nuntil [ -e $2 ]; do sleep 0.1; done\r\ncat; echo \"$A $PWD\"\r\n";
     let script = demo.0.write("run.sh", script);
 
-    let flags = ["exec", "--on", "h1", "--script", &script, "--stdin", "--env", "A=hidden-7f3a", "--cwd", "/etc", "--"];
-    let mut exec = start(&demo, &[&flags[..], &[ready.to_str().unwrap(), go.to_str().unwrap()]].concat());
+    let flags = [
+        "exec",
+        "--on",
+        "h1",
+        "--script",
+        &script,
+        "--stdin",
+        "--env",
+        "A=hidden-7f3a",
+        "--cwd",
+        "/etc",
+        "--",
+    ];
+    let mut exec = start(
+        &demo,
+        &[&flags[..], &[ready.to_str().unwrap(), go.to_str().unwrap()]].concat(),
+    );
     exec.stdin.take().unwrap().write_all(b"hidden-7f3a\n").unwrap();
 
     until("the script", || ready.exists());
@@ -63,12 +90,24 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
     assert_eq!((ended.out.as_str(), ended.error.as_str()), (expected, ""));
 
     let shown = demo.print(&["job", "show", "1"]);
-    assert!(shown.contains("\n  env       A\n  stdin     12 bytes, hidden\n"), "{shown}");
+    assert!(
+        shown.contains("\n  env       A\n  stdin     12 bytes, hidden\n"),
+        "{shown}"
+    );
 
     let mut exec = start(&demo, &["exec", "--on", "h1", "--", "cat"]);
     exec.stdin.take().unwrap().write_all(b"lost\n").unwrap();
-    assert_eq!(finish(exec).error.matches("standard input is ignored. Add --stdin").count(), 1);
-    assert!(demo.print(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"]).starts_with("h1  3\n"));
+    assert_eq!(
+        finish(exec)
+            .error
+            .matches("standard input is ignored. Add --stdin")
+            .count(),
+        1
+    );
+    assert!(
+        demo.print(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"])
+            .starts_with("h1  3\n")
+    );
 }
 
 #[test]
@@ -80,12 +119,26 @@ fn put_warns_when_a_private_file_becomes_readable() {
     let put = ["put", &key, &copy, "--on", "h1"];
 
     let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
-    assert!(planned.error.contains("would be readable by other users on h1"), "{planned:?}");
+    assert!(
+        planned.error.contains("would be readable by other users on h1"),
+        "{planned:?}"
+    );
     assert!(demo.print(&["job", "ls"]).ends_with(" (dry run)\n"));
 
     let ended = demo.run(&put);
-    assert!(ended.code == Some(0) && ended.error.contains("private (mode 600), but its copy is readable"), "{ended:?}");
+    assert!(
+        ended.code == Some(0) && ended.error.contains("private (mode 600), but its copy is readable"),
+        "{ended:?}"
+    );
 
-    assert!(demo.print(&[&put[..], &["--preserve"]].concat()).starts_with("h1  changed (mode 600)\n"));
-    assert_eq!(demo.print(&["put", &key, &copy, "--on", "all"]).matches("  unchanged (mode 600)\n").count(), 3);
+    assert!(
+        demo.print(&[&put[..], &["--preserve"]].concat())
+            .starts_with("h1  changed (mode 600)\n")
+    );
+    assert_eq!(
+        demo.print(&["put", &key, &copy, "--on", "all"])
+            .matches("  unchanged (mode 600)\n")
+            .count(),
+        3
+    );
 }

@@ -15,7 +15,12 @@ use crate::support::{Ended, Signal, hearsay};
 pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
     let mut command = hearsay(arguments);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
 }
 
 /// Waits until a command has exited, and returns its exit code and its remaining output.
@@ -28,7 +33,11 @@ pub(crate) fn stop(demo: &Demo, name: &str) {
     let lock = demo.0.path(&format!("demo/{name}/lock"));
     let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
-    until("its exit", || std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty());
+    until("its exit", || {
+        std::fs::read(format!("/proc/{pid}/cmdline"))
+            .unwrap_or_default()
+            .is_empty()
+    });
 }
 
 fn first_line(source: impl std::io::Read) -> String {
@@ -62,14 +71,32 @@ fn stages_are_in_order_and_output_is_intact() {
     let lines: Vec<&str> = out.lines().collect();
 
     assert_eq!(lines[0], "--- stage 1 of 2: count");
-    let numbers = lines[1..=200_000].iter().filter_map(|line| line.strip_prefix("h1  ")?.parse::<u32>().ok());
+    let numbers = lines[1..=200_000]
+        .iter()
+        .filter_map(|line| line.strip_prefix("h1  ")?.parse::<u32>().ok());
     assert!(numbers.eq(1..=100_000));
     assert!(lines[200_001].starts_with("--- stage 2 of 2: printf "));
-    assert_eq!(lines[200_002..], ["h2  a\tb!", "h2  1%", "h2  2%", "job 1 SUCCESSFUL: 3 of 3 tasks succeeded"]);
+    assert_eq!(
+        lines[200_002..],
+        [
+            "h2  a\tb!",
+            "h2  1%",
+            "h2  2%",
+            "job 1 SUCCESSFUL: 3 of 3 tasks succeeded"
+        ]
+    );
 
     let last = demo.run(&["job", "log", "1", "--host", "h2"]);
-    assert!(last.out == "a\tb\x1b[31m!\n1%\r2%" && last.error.contains("--stage"), "{last:?}");
-    assert_eq!(demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"]).lines().count(), 100_000);
+    assert!(
+        last.out == "a\tb\x1b[31m!\n1%\r2%" && last.error.contains("--stage"),
+        "{last:?}"
+    );
+    assert_eq!(
+        demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"])
+            .lines()
+            .count(),
+        100_000
+    );
     // The log has the same lines, except for the summary at the end.
     assert_eq!(demo.print(&["job", "log", "1"]).lines().count(), lines.len() - 1);
 }
@@ -89,7 +116,10 @@ fn more_hosts_than_connections_are_live_at_once() {
     // Each of the 70 tasks has an event for its start and one for its end.
     assert!(history.lines().count() > 140 && history.lines().next().unwrap().contains("admin  job.submitted"));
     let newest = demo.run(&["history"]);
-    assert!(newest.out.lines().count() == 100 && newest.error.contains("--limit 0"), "{newest:?}");
+    assert!(
+        newest.out.lines().count() == 100 && newest.error.contains("--limit 0"),
+        "{newest:?}"
+    );
     let grouped = demo.print(&["job", "log", "1", "--group"]);
     assert_eq!(grouped, "=== h[1-70] (70 hosts)  CANCELED  cancelled\nup\n");
 }
@@ -97,19 +127,32 @@ fn more_hosts_than_connections_are_live_at_once() {
 #[test]
 fn a_waiting_job_says_what_it_waits_for() {
     let demo = Demo::up("2");
-    assert_eq!(demo.print(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]), "job 1\n");
+    assert_eq!(
+        demo.print(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]),
+        "job 1\n"
+    );
 
     let mut exec = start(&demo, &["exec", "--on", "h1", "--exclusive", "--", "true"]);
-    assert_eq!(first_line(exec.stderr.as_mut().unwrap()), "hearsay: job 2 waits for job 1 on h1");
+    assert_eq!(
+        first_line(exec.stderr.as_mut().unwrap()),
+        "hearsay: job 2 waits for job 1 on h1"
+    );
 
     demo.print(&["job", "cancel", "1"]);
     assert_eq!(finish(exec).code, Some(0));
     assert_eq!(demo.run(&["job", "follow", "1"]).code, Some(1));
 
     stop(&demo, "h2");
-    until("h2 to be lost", || demo.print(&["host", "ls", "--on", "h2"]).contains("lost"));
+    until("h2 to be lost", || {
+        demo.print(&["host", "ls", "--on", "h2"]).contains("lost")
+    });
     let ended = demo.run(&["exec", "--on", "h2", "--wait", "3s", "--", "true"]);
-    assert!(ended.error.starts_with("hearsay: job 3 waits for h2, which is not connected"), "{ended:?}");
+    assert!(
+        ended
+            .error
+            .starts_with("hearsay: job 3 waits for h2, which is not connected"),
+        "{ended:?}"
+    );
 }
 
 #[test]
@@ -124,14 +167,21 @@ fn a_cancellation_waits_for_a_server_that_restarts() {
     demo.print(&["demo", "up", "1"]);
 
     assert!(finish(exec).error.ends_with("job 1 CANCELED: 0 of 1 hosts succeeded\n"));
-    assert!(demo.run(&command).error.starts_with("hearsay: the key belongs to job 1 "));
+    assert!(
+        demo.run(&command)
+            .error
+            .starts_with("hearsay: the key belongs to job 1 ")
+    );
 }
 
 #[test]
 fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     let demo = Demo::up("3");
     let tolerated = demo.run(&["exec", "--on", "all", "--tolerate", "3", "--", "false"]);
-    assert!(tolerated.code == Some(0) && tolerated.error.contains("--keep-going"), "{tolerated:?}");
+    assert!(
+        tolerated.code == Some(0) && tolerated.error.contains("--keep-going"),
+        "{tolerated:?}"
+    );
 
     let mended = demo.0.path("mended");
     let job = format!(
@@ -143,18 +193,35 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     );
 
     let ended = demo.run(&["job", "submit", "--keep-going", &demo.0.write("job.toml", &job)]);
-    assert_eq!((ended.code, ended.error.as_str()), (Some(1), "hearsay: job 2 FAILED: 4 of 6 tasks succeeded\n"));
-    assert!(ended.out.ends_with("h1  CANCELED  skipped: h1 failed in stage 1\nh2  done\nh3  done\n"), "{ended:?}");
-    assert!(demo.print(&["job", "ls", "--host", "h2", "--state", "failed"]).contains("FAILED (SUCCESSFUL)"));
+    assert_eq!(
+        (ended.code, ended.error.as_str()),
+        (Some(1), "hearsay: job 2 FAILED: 4 of 6 tasks succeeded\n")
+    );
+    assert!(
+        ended
+            .out
+            .ends_with("h1  CANCELED  skipped: h1 failed in stage 1\nh2  done\nh3  done\n"),
+        "{ended:?}"
+    );
+    assert!(
+        demo.print(&["job", "ls", "--host", "h2", "--state", "failed"])
+            .contains("FAILED (SUCCESSFUL)")
+    );
 
     assert_eq!(demo.run(&["job", "retry", "2", "--follow"]).code, Some(1));
     std::fs::write(mended, "").unwrap();
     let out = demo.print(&["job", "retry", "3", "--follow"]);
-    assert!(out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"), "{out}");
+    assert!(
+        out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"),
+        "{out}"
+    );
 
     let newest = demo.run(&["job", "ls", "--limit", "3"]);
     // The table has a heading and three jobs.
-    assert!(newest.out.lines().count() == 4 && newest.error.contains("--limit 0"), "{newest:?}");
+    assert!(
+        newest.out.lines().count() == 4 && newest.error.contains("--limit 0"),
+        "{newest:?}"
+    );
 }
 
 #[test]
@@ -164,7 +231,10 @@ fn output_is_grouped_quiet_or_json() {
     let line = "if [ $HEARSAY_HOST = h1 ]; then printf 'no\\377'; exit 3; fi; echo yes";
     let failure = "=== h1 (1 host)  FAILED  exit code 3\nno\u{fffd}\n";
 
-    assert_eq!(exec("--group", line).out, format!("=== h2,h3 (2 hosts)\nyes\n{failure}"));
+    assert_eq!(
+        exec("--group", line).out,
+        format!("=== h2,h3 (2 hosts)\nyes\n{failure}")
+    );
 
     let quiet = exec("--quiet", line);
     assert_eq!((quiet.code, quiet.out.as_str()), (Some(1), failure));
@@ -172,7 +242,12 @@ fn output_is_grouped_quiet_or_json() {
 
     let ended = exec("--json", line);
     let tasks = &serde_json::from_str::<Value>(&ended.out).unwrap()["stages"][0]["tasks"];
-    let found = json!([ended.code, tasks[0]["exit_code"], tasks[0]["output_base64"], tasks[2]["output"]]);
+    let found = json!([
+        ended.code,
+        tasks[0]["exit_code"],
+        tasks[0]["output_base64"],
+        tasks[2]["output"]
+    ]);
     // "bm//" is the output of h1 in base64, because it is not UTF-8.
     assert_eq!(found, json!([1, 3, "bm//", "yes\n"]));
 }
@@ -180,10 +255,20 @@ fn output_is_grouped_quiet_or_json() {
 #[test]
 fn cancel_on_close_ends_a_pipeline_with_0() {
     let demo = Demo::up("1");
-    let mut child =
-        start(&demo, &["exec", "--on=h1", "--cancel-on-close", "--shell", "while sleep 0.1; do echo ready; done"]);
+    let mut child = start(
+        &demo,
+        &[
+            "exec",
+            "--on=h1",
+            "--cancel-on-close",
+            "--shell",
+            "while sleep 0.1; do echo ready; done",
+        ],
+    );
 
     assert!(first_line(child.stdout.take().unwrap()).contains("ready"));
     assert_eq!(finish(child).code, Some(0));
-    until("the cancellation", || demo.print(&["job", "show", "1"]).contains(" CANCELED by admin"));
+    until("the cancellation", || {
+        demo.print(&["job", "show", "1"]).contains(" CANCELED by admin")
+    });
 }

@@ -10,7 +10,10 @@ fn labels(demo: &Demo) -> Vec<String> {
     let of_host = |line: &str| {
         let host: Value = serde_json::from_str(line).unwrap();
         let labels = host["labels"].as_object().unwrap().iter();
-        labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap())).collect::<Vec<_>>().join(",")
+        labels
+            .map(|(key, value)| format!("{key}={}", value.as_str().unwrap()))
+            .collect::<Vec<_>>()
+            .join(",")
     };
 
     demo.print(&["host", "ls", "--json"]).lines().map(of_host).collect()
@@ -27,24 +30,46 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
     let first = "\u{feff}[web]\r\nh[1:3]\r\n[db]\r\n;h1\r\npg ansible_host=h9\r\n[prod:children]\r\nweb\r\n[_x]\r\n";
 
     let dry = import(first, &["--dry-run"]);
-    assert!(dry.out.ends_with("h3  +prod +web\nhosts: 3 would change, 0 unchanged, 1 not enrolled\n"), "{dry:?}");
-    assert!(dry.error.contains("not enrolled: pg.") && dry.error.contains("`_x` is skipped"), "{dry:?}");
+    assert!(
+        dry.out
+            .ends_with("h3  +prod +web\nhosts: 3 would change, 0 unchanged, 1 not enrolled\n"),
+        "{dry:?}"
+    );
+    assert!(
+        dry.error.contains("not enrolled: pg.") && dry.error.contains("`_x` is skipped"),
+        "{dry:?}"
+    );
     assert_eq!(labels(&demo), ["rack=7", "", ""]);
 
     assert_eq!(import(first, &[]).code, Some(0));
-    assert_eq!(labels(&demo), ["prod=true,rack=7,web=true", "prod=true,web=true", "prod=true,web=true"]);
-    assert_eq!(import(first, &[]).out, "hosts: 0 changed, 3 unchanged, 1 not enrolled\n");
+    assert_eq!(
+        labels(&demo),
+        ["prod=true,rack=7,web=true", "prod=true,web=true", "prod=true,web=true"]
+    );
+    assert_eq!(
+        import(first, &[]).out,
+        "hosts: 0 changed, 3 unchanged, 1 not enrolled\n"
+    );
 
     // In the second inventory, h2 moves to another group, and the host h3 and the group prod are gone.
     let second = "web:\n  hosts:\n    h1:\ndb:\n  hosts:\n    pg: {ansible_host: h2}\n";
     let ended = import(second, &[]);
     assert!(ended.out.starts_with("h2 (pg)  +db -web\n"), "{ended:?}");
-    assert!(ended.error.ends_with("--prune: prod on h1, prod on h2, prod on h3, web on h3\n"), "{ended:?}");
+    assert!(
+        ended
+            .error
+            .ends_with("--prune: prod on h1, prod on h2, prod on h3, web on h3\n"),
+        "{ended:?}"
+    );
 
     // An import that fails must not prune any label.
     let before = labels(&demo);
     for (text, code) in [("", 2), ("[web]\nh1.example.org", 1), ("[new]\nh2\n[rack]\nh1", 1)] {
-        assert_eq!((import(text, &["--prune"]).code, labels(&demo)), (Some(code), before.clone()), "{text}");
+        assert_eq!(
+            (import(text, &["--prune"]).code, labels(&demo)),
+            (Some(code), before.clone()),
+            "{text}"
+        );
     }
 
     assert_eq!(import(second, &["--prune", "--on", "!h2"]).code, Some(0));
@@ -56,13 +81,23 @@ fn an_inventory_is_no_list_of_hosts() {
     let demo = Demo::up("2");
     let list = |text: &str| demo.run(&["host", "ls", "--on", &format!("@{}", demo.0.write("hosts", text))]);
 
-    for text in ["; [our\n[web]\nh1\n", "h1 ansible_host=10.0.0.1\n", "all:\n  hosts:\n    h1:\n"] {
+    for text in [
+        "; [our\n[web]\nh1\n",
+        "h1 ansible_host=10.0.0.1\n",
+        "all:\n  hosts:\n    h1:\n",
+    ] {
         let ended = list(text);
-        assert!(ended.code == Some(2) && ended.error.contains("run `hearsay host import "), "{ended:?}");
+        assert!(
+            ended.code == Some(2) && ended.error.contains("run `hearsay host import "),
+            "{ended:?}"
+        );
     }
 
     let ended = list("h1\n;h2\n");
-    assert!(ended.out.contains("\nh2") && ended.error.contains("hosts:2: `;` separates hosts, so `h2`"), "{ended:?}");
+    assert!(
+        ended.out.contains("\nh2") && ended.error.contains("hosts:2: `;` separates hosts, so `h2`"),
+        "{ended:?}"
+    );
     assert_eq!(list("h1;h2\n;\n").error, "");
 }
 
@@ -75,6 +110,10 @@ fn several_hosts_are_labelled_at_once_but_never_stripped() {
 
     assert_eq!(demo.run(&["host", "label", "role=web"]).code, Some(2));
     assert_eq!(demo.run(&["host", "label", "h1,h9", "--add", "a=b"]).code, Some(1));
-    assert!(demo.run(&["host", "label", "all", "--add", "a=b c"]).error.ends_with("labelled 0 of 3 hosts\n"));
+    assert!(
+        demo.run(&["host", "label", "all", "--add", "a=b c"])
+            .error
+            .ends_with("labelled 0 of 3 hosts\n")
+    );
     assert_eq!(labels(&demo), ["env=test,role=web", "rack=1,role=web", "rack=1"]);
 }

@@ -28,13 +28,21 @@ impl Demo {
 
     /// Runs `hearsay` with the demo's login, and waits until it exits.
     pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
-        hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().into()
+        hearsay(arguments)
+            .env("HEARSAY_LOGIN", self.0.path("login.toml"))
+            .output()
+            .unwrap()
+            .into()
     }
 
     /// Runs a command that must succeed without writing to standard error, and returns its standard output.
     pub(crate) fn print(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
-        assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
+        assert_eq!(
+            (ended.code, ended.error.as_str()),
+            (Some(0), ""),
+            "{arguments:?}: {ended:?}"
+        );
         ended.out
     }
 }
@@ -55,7 +63,9 @@ fn hosts_share_a_computation_and_get_files() {
     let demo = Demo::up("6");
 
     let primes = demo.print(&["job", "submit", &format!("{EXAMPLES}/primes.toml")]);
-    let counts = primes.lines().filter_map(|line| line.strip_prefix('h')?.split_once("  ")?.1.parse::<u32>().ok());
+    let counts = primes
+        .lines()
+        .filter_map(|line| line.strip_prefix('h')?.split_once("  ")?.1.parse::<u32>().ok());
     let counts: Vec<u32> = counts.collect();
     // There are 664,579 primes below 10 million.
     assert_eq!((counts.len(), counts.iter().sum::<u32>()), (6, 664_579), "{primes}");
@@ -79,7 +89,10 @@ fn hosts_share_a_computation_and_get_files() {
     let old = demo.0.write("old", "a\nb\n");
     let put = ["put", &new, &old, "--on", "h1", "--check", "exit 4"];
     let change = demo.print(&[&put[..], &["--dry-run"]].concat());
-    assert!(change.contains("\nh1  -b\nh1  +B\n") && fs::read_to_string(&old).unwrap() == "a\nb\n", "{change}");
+    assert!(
+        change.contains("\nh1  -b\nh1  +B\n") && fs::read_to_string(&old).unwrap() == "a\nb\n",
+        "{change}"
+    );
 
     let failed = demo.run(&put);
     assert_eq!(failed.code, Some(1));
@@ -88,19 +101,33 @@ fn hosts_share_a_computation_and_get_files() {
 
     // This check appends to the target before it fails. The rollback must keep that edit in another file.
     let raced = demo.run(&[&put[..6], &[format!("echo theirs >>{old}; false").as_str()]].concat());
-    let kept = raced.out.lines().find_map(|line| line.split_once("during the check is in ")).unwrap().1;
-    assert_eq!([kept, &old].map(|file| fs::read_to_string(file).unwrap()), ["a\nB\ntheirs\n", "a\nb\n"]);
+    let kept = raced
+        .out
+        .lines()
+        .find_map(|line| line.split_once("during the check is in "))
+        .unwrap()
+        .1;
+    assert_eq!(
+        [kept, &old].map(|file| fs::read_to_string(file).unwrap()),
+        ["a\nB\ntheirs\n", "a\nb\n"]
+    );
 
     // The first five arguments are the same command without `--check`.
     demo.print(&put[..5]);
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nB\n");
 
-    let missing = demo.0.write("job.toml", "[[stage]]\non = 'h1'\nfile = { from = 'none', to = '/a' }\n");
+    let missing = demo.0.write(
+        "job.toml",
+        "[[stage]]\non = 'h1'\nfile = { from = 'none', to = '/a' }\n",
+    );
     let ended = demo.run(&["job", "submit", &missing]);
     let path = Path::new(&missing).with_file_name("none");
     assert_eq!(
         ended.error,
-        format!("hearsay: cannot read {}: No such file or directory (os error 2)\n", path.display())
+        format!(
+            "hearsay: cannot read {}: No such file or directory (os error 2)\n",
+            path.display()
+        )
     );
 }
 
@@ -108,17 +135,27 @@ fn hosts_share_a_computation_and_get_files() {
 fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     let demo = Demo::up("1");
 
-    let mut exec = hearsay(&["exec", "--on", "h1", "--", "sh", "-c", "echo a; sleep 1; echo b; sleep 60"])
-        .env("HEARSAY_LOGIN", demo.0.path("login.toml"))
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut exec = hearsay(&[
+        "exec",
+        "--on",
+        "h1",
+        "--",
+        "sh",
+        "-c",
+        "echo a; sleep 1; echo b; sleep 60",
+    ])
+    .env("HEARSAY_LOGIN", demo.0.path("login.toml"))
+    .stdout(Stdio::piped())
+    .spawn()
+    .unwrap();
 
     let mut line = [0; 6];
     // The pipe is closed after the first line, so the program cancels the job when it prints the second one.
     exec.stdout.take().unwrap().read_exact(&mut line).unwrap();
     assert_eq!((&line, exec.wait().unwrap().code()), (b"h1  a\n", Some(1)));
-    until("the cancelled job to end", || demo.run(&["job", "show", "1"]).out.contains(" CANCELED by admin"));
+    until("the cancelled job to end", || {
+        demo.run(&["job", "show", "1"]).out.contains(" CANCELED by admin")
+    });
 
     let job = demo.0.write(
         "job.toml",
@@ -126,7 +163,12 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     );
     let login = demo.0.path("login.toml");
     let start = |arguments: &[&str]| {
-        hearsay(arguments).env("HEARSAY_LOGIN", &login).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        hearsay(arguments)
+            .env("HEARSAY_LOGIN", &login)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap()
     };
 
     let json = start(&["--json", "job", "submit", &job]);
@@ -142,7 +184,10 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "3\n4\n5\n6\n7\n8\n");
     let ended = Ended::from(json.wait_with_output().unwrap());
     let job: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
-    assert_eq!((&job["id"], &job["state"], ended.code), (&2.into(), &"SUCCESSFUL".into(), Some(0)));
+    assert_eq!(
+        (&job["id"], &job["state"], ended.code),
+        (&2.into(), &"SUCCESSFUL".into(), Some(0))
+    );
 }
 
 #[test]
@@ -169,7 +214,12 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let login = demo.0.path("login.toml");
 
     let first = std::thread::spawn(move || {
-        Ended::from(hearsay(&["job", "submit", &path]).env("HEARSAY_LOGIN", login).output().unwrap())
+        Ended::from(
+            hearsay(&["job", "submit", &path])
+                .env("HEARSAY_LOGIN", login)
+                .output()
+                .unwrap(),
+        )
     });
 
     let mut shown = String::new();
@@ -178,17 +228,31 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
         shown.contains("waits for another host")
     });
 
-    let states: Vec<&str> = table(&shown).map(|line| line.split_once(" B").unwrap().1.trim()).collect();
+    let states: Vec<&str> = table(&shown)
+        .map(|line| line.split_once(" B").unwrap().1.trim())
+        .collect();
     assert_eq!(states[..2], ["SUCCESSFUL", "SUCCESSFUL"], "{shown}");
-    assert_eq!(states[3..], ["PENDING  waits for another host", "PENDING  waits for stage 2"], "{shown}");
-    assert_eq!(demo.print(&["job", "submit", "--dry-run", &job]).lines().last(), Some("would wait for job 1 on h1"));
+    assert_eq!(
+        states[3..],
+        ["PENDING  waits for another host", "PENDING  waits for stage 2"],
+        "{shown}"
+    );
+    assert_eq!(
+        demo.print(&["job", "submit", "--dry-run", &job]).lines().last(),
+        Some("would wait for job 1 on h1")
+    );
 
     demo.0.write("ready.1", "");
-    assert_eq!(first.join().unwrap().error, "hearsay: job 1 FAILED: 2 of 5 tasks succeeded\n");
+    assert_eq!(
+        first.join().unwrap().error,
+        "hearsay: job 1 FAILED: 2 of 5 tasks succeeded\n"
+    );
 
     demo.0.write("ready", "");
     assert_eq!(demo.print(&["job", "retry", "1"]), "job 2\n");
-    until("the end of the retry", || demo.run(&["job", "show", "2"]).out.contains("SUCCESSFUL by admin"));
+    until("the end of the retry", || {
+        demo.run(&["job", "show", "2"]).out.contains("SUCCESSFUL by admin")
+    });
 
     let shown = demo.print(&["job", "show", "2"]);
     let tasks: Vec<&str> = table(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
@@ -201,7 +265,11 @@ fn a_demo_neither_uses_nor_deletes_a_later_login_to_another_server() {
     let other = Demo::up("1");
     fs::copy(other.0.path("login.toml"), demo.0.path("login.toml")).unwrap();
 
-    assert!(demo.run(&["demo", "up", "2"]).error.contains("is a login to another server"));
+    assert!(
+        demo.run(&["demo", "up", "2"])
+            .error
+            .contains("is a login to another server")
+    );
     demo.print(&["demo", "down"]);
     assert_eq!(demo.print(&["--json", "host", "ls"]).lines().count(), 1);
 }

@@ -11,7 +11,13 @@ use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, wait_for};
 
 /// Starts `hearsay on` for an agent in the background.
 fn on(agent: &Agent, arguments: &[&str]) -> Process {
-    Process(agent.command(&[&["on"], arguments].concat()).stderr(Stdio::null()).spawn().unwrap())
+    Process(
+        agent
+            .command(&[&["on"], arguments].concat())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    )
 }
 
 /// Sends an event repeatedly until `file` contains `text`. One event would not do, because `hearsay on` may not be
@@ -30,20 +36,38 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
     n1.print(&["members", "--wait", "1"]);
 
     let out = place.path("out");
-    let script = format!("{{ env | grep ^SERF | sort; cat; }} > {0}.new; mv {0}.new {0}", out.display());
+    let script = format!(
+        "{{ env | grep ^SERF | sort; cat; }} > {0}.new; mv {0}.new {0}",
+        out.display()
+    );
     let mut child = on(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
 
     events_until(&n1, &["deploy", "v2"], &out, "v2\n");
     n1.print(&["event", "other"]);
 
     let text = fs::read_to_string(&out).unwrap();
-    let text: Vec<_> = text.lines().filter(|line| !line.starts_with("SERF_USER_LTIME=")).collect();
-    let common = ["SERF_SELF_NAME=n1", "SERF_SELF_ROLE=web", "SERF_TAG_DATA_CENTER=x", "SERF_TAG_ROLE=web"];
-    assert_eq!(text, [&["SERF_EVENT=user"], &common[..], &["SERF_USER_EVENT=deploy", "v2"]].concat());
+    let text: Vec<_> = text
+        .lines()
+        .filter(|line| !line.starts_with("SERF_USER_LTIME="))
+        .collect();
+    let common = [
+        "SERF_SELF_NAME=n1",
+        "SERF_SELF_ROLE=web",
+        "SERF_TAG_DATA_CENTER=x",
+        "SERF_TAG_ROLE=web",
+    ];
+    assert_eq!(
+        text,
+        [&["SERF_EVENT=user"], &common[..], &["SERF_USER_EVENT=deploy", "v2"]].concat()
+    );
 
     let _n2 = place.start(2, &["--tags", "role=db"]);
     wait_for(&out, "n2\t127.0.70.2\tdb\trole=db\n");
-    assert!(fs::read_to_string(&out).unwrap().starts_with("SERF_EVENT=member-join\n"));
+    assert!(
+        fs::read_to_string(&out)
+            .unwrap()
+            .starts_with("SERF_EVENT=member-join\n")
+    );
 
     child.terminate();
 }
@@ -52,7 +76,10 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
 fn what_a_command_prints_answers_a_query() {
     let place = Place::new(71);
     let [n1, n2, n3] = place.three();
-    let mut children = [on(&n2, &["query:load", "--", "echo", "0.3"]), on(&n3, &["query:load", "--", "false"])];
+    let mut children = [
+        on(&n2, &["query:load", "--", "echo", "0.3"]),
+        on(&n3, &["query:load", "--", "false"]),
+    ];
     let ask = |to, timeout| {
         let Ended { code, out, error } = n1.run(&["query", "load", "--to", to, "--timeout", timeout]);
         (code, out, error)
@@ -60,9 +87,16 @@ fn what_a_command_prints_answers_a_query() {
 
     until("the first answer", || ask("n2", "500ms").0 == Some(0));
     assert_eq!(ask("n2", "5s"), (Some(0), "n2  0.3\n".to_owned(), String::new()));
-    let some = (Some(0), "n2  0.3\n".to_owned(), "hearsay: 1 of 2 members answered\n".to_owned());
+    let some = (
+        Some(0),
+        "n2  0.3\n".to_owned(),
+        "hearsay: 1 of 2 members answered\n".to_owned(),
+    );
     assert_eq!(ask("n2,n3", "1s"), some);
-    assert_eq!(ask("n3", "1s"), (Some(1), String::new(), "hearsay: 0 of 1 members answered\n".to_owned()));
+    assert_eq!(
+        ask("n3", "1s"),
+        (Some(1), String::new(), "hearsay: 0 of 1 members answered\n".to_owned())
+    );
     assert!(ask("n9", "1s").2.contains("there is no member n9"));
 
     for child in &mut children {
@@ -78,7 +112,10 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
 
     for (limit, what_ends_it) in [("300ms", None), ("1h", Some(Signal::TERM)), ("1h", Some(Signal::INT))] {
         let pid = place.path(&format!("{what_ends_it:?}"));
-        let script = format!("sleep 1000 & echo $! > '{0}.new'; mv '{0}.new' '{0}'; wait", pid.display());
+        let script = format!(
+            "sleep 1000 & echo $! > '{0}.new'; mv '{0}.new' '{0}'; wait",
+            pid.display()
+        );
         let is_gone = || {
             let pid = fs::read_to_string(&pid).unwrap();
             let state = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
@@ -127,7 +164,10 @@ fn it_goes_on_after_a_restart_of_the_agent() {
 fn a_script_without_an_interpreter_line_responds_as_under_serf() {
     let place = Place::new(175);
     let n1 = place.start(1, &[]);
-    let script = place.write("script", "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n");
+    let script = place.write(
+        "script",
+        "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n",
+    );
     fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
     let _child = on(&n1, &["query", "--", &script, "$HOME  *"]);
 
@@ -142,12 +182,31 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
     let place = Place::new(176);
     let out = place.path("out");
     let script = format!("echo $SERF_EVENT $(cut -f1) >> {}", out.display());
-    let mut command =
-        hearsay(&["on", "--current", "member-join,member-leave,member-failed", "--", "sh", "-c", &script]);
-    let _child = Process(command.env("HEARSAY_API", place.path("n2.sock")).stderr(Stdio::null()).spawn().unwrap());
+    let mut command = hearsay(&[
+        "on",
+        "--current",
+        "member-join,member-leave,member-failed",
+        "--",
+        "sh",
+        "-c",
+        &script,
+    ]);
+    let _child = Process(
+        command
+            .env("HEARSAY_API", place.path("n2.sock"))
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    );
 
     let [_n1, mut n2, mut n3] = place.three();
-    let lines = || fs::read_to_string(&out).unwrap_or_default().lines().map(str::to_owned).collect::<Vec<_>>();
+    let lines = || {
+        fs::read_to_string(&out)
+            .unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
     until("three joins", || lines().len() == 3);
 
     n2.process.terminate();
@@ -156,7 +215,10 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
     until("the end of n3", || lines().len() > 3);
 
     let mut lines = lines();
-    assert!(["member-leave n3", "member-failed n3"].contains(&&*lines.pop().unwrap()), "{lines:?}");
+    assert!(
+        ["member-leave n3", "member-failed n3"].contains(&&*lines.pop().unwrap()),
+        "{lines:?}"
+    );
     lines.sort();
     assert_eq!(lines, ["member-join n1", "member-join n2", "member-join n3"]);
 }
@@ -165,8 +227,13 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
 fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
     let place = Place::new(177);
     let agents = place.three();
-    let script = format!("echo $SERF_USER_LTIME $(cut -f1) >> {}$SERF_SELF_NAME", place.path("").display());
-    let _children = agents.each_ref().map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
+    let script = format!(
+        "echo $SERF_USER_LTIME $(cut -f1) >> {}$SERF_SELF_NAME",
+        place.path("").display()
+    );
+    let _children = agents
+        .each_ref()
+        .map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
     let files = ["n1", "n2", "n3"].map(|name| place.path(name));
     files.iter().for_each(|file| wait_for(file, "n1\nn2\nn3\n"));
 
@@ -178,7 +245,11 @@ fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
     let [a, b, c] = files.map(|file| fs::read_to_string(file).unwrap());
     assert!(a == b && b == c && !a.contains("v1"), "{a}{b}{c}");
 
-    assert!(agents[1].print(&["watch", "--after", "0", "--count", "2", "event"]).contains("deploy v1"));
+    assert!(
+        agents[1]
+            .print(&["watch", "--after", "0", "--count", "2", "event"])
+            .contains("deploy v1")
+    );
 }
 
 #[test]
@@ -190,7 +261,11 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
 
     for (name, text, expected) in [
         ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
-        ("other", "#!/no/shell\ntrue\n", "its interpreter \"/no/shell\" does not exist"),
+        (
+            "other",
+            "#!/no/shell\ntrue\n",
+            "its interpreter \"/no/shell\" does not exist",
+        ),
     ] {
         let script = place.write(name, text);
         let log = place.path("log");
@@ -209,25 +284,54 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     let twins = [2, 3].map(|number| {
         let api = place.path(&format!("{number}.sock"));
         let log = place.path(&format!("{number}.log"));
-        let mut command =
-            hearsay(&["agent", "--name=db", "--bind", &place.address(number), "--join", &place.address(1)]);
-        command.arg(format!("--tags=role=db,twin={number}")).arg("--api").arg(&api).stderr(Stdio::null());
-        let agent = Agent { process: Process(command.spawn().unwrap()), api, log };
+        let mut command = hearsay(&[
+            "agent",
+            "--name=db",
+            "--bind",
+            &place.address(number),
+            "--join",
+            &place.address(1),
+        ]);
+        command
+            .arg(format!("--tags=role=db,twin={number}"))
+            .arg("--api")
+            .arg(&api)
+            .stderr(Stdio::null());
+        let agent = Agent {
+            process: Process(command.spawn().unwrap()),
+            api,
+            log,
+        };
         // Each handler answers with the query's payload, and appends it to a file.
         let handler = on(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
         (agent, handler)
     });
 
     for agent in [&n1, &twins[0].0] {
-        until("the tags of both", || agent.run(&["members"]).out.matches("twin=").count() == 2);
+        until("the tags of both", || {
+            agent.run(&["members"]).out.matches("twin=").count() == 2
+        });
     }
 
-    let ask_both =
-        |text| n1.run(&["query", "wipe", text, "--tag", "role=db", "--timeout", "1s"]).out.lines().count() == 2;
+    let ask_both = |text| {
+        n1.run(&["query", "wipe", text, "--tag", "role=db", "--timeout", "1s"])
+            .out
+            .lines()
+            .count()
+            == 2
+    };
     until("both handlers", || ask_both("both"));
 
-    assert_eq!(n1.print(&["query", "wipe", "address", "--to", &place.address(3)]), "db  address\n");
-    assert_eq!(twins[0].0.print(&["query", "wipe", "itself", "--to", &place.address(2)]), "db  itself\n");
+    assert_eq!(
+        n1.print(&["query", "wipe", "address", "--to", &place.address(3)]),
+        "db  address\n"
+    );
+    assert_eq!(
+        twins[0]
+            .0
+            .print(&["query", "wipe", "itself", "--to", &place.address(2)]),
+        "db  itself\n"
+    );
     assert_eq!(n1.print(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
 
     until("both handlers", || ask_both("both"));
@@ -249,7 +353,9 @@ fn an_option_brings_the_responses_of_5318529() {
         ("default", "--timeout=1m", noisy, "warning\n42"),
     ] {
         let _handler = on(&n1, &[&format!("query:{name}"), flag, "--", "sh", "-c", script]);
-        until("a response", || n1.run(&["query", name, "--timeout", "500ms"]).code == Some(0));
+        until("a response", || {
+            n1.run(&["query", name, "--timeout", "500ms"]).code == Some(0)
+        });
         let response: serde_json::Value = serde_json::from_str(&n1.print(&["--json", "query", name])).unwrap();
         assert_eq!(response["payload"], expected);
     }

@@ -15,14 +15,22 @@ struct Demo(Place);
 impl Demo {
     /// Runs `hearsay demo` with these arguments, and asserts that it succeeds.
     fn run(&self, arguments: &[&str]) {
-        let output =
-            hearsay(&["demo"]).args(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap();
+        let output = hearsay(&["demo"])
+            .args(arguments)
+            .env("HEARSAY_LOGIN", self.0.path("login.toml"))
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
     /// Runs a command of the program against the demo, and returns whether it succeeded.
     fn succeeds(&self, arguments: &[&str]) -> bool {
-        hearsay(arguments).env("HEARSAY_LOGIN", self.0.path("login.toml")).output().unwrap().status.success()
+        hearsay(arguments)
+            .env("HEARSAY_LOGIN", self.0.path("login.toml"))
+            .output()
+            .unwrap()
+            .status
+            .success()
     }
 
     /// Opens the web UI.
@@ -70,7 +78,10 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
 
     page.click("Run");
     page.write("on", "h*");
-    page.write("command", "echo '<b>begin</b>'; while sleep 0.2; do echo $((i += 1)); done");
+    page.write(
+        "command",
+        "echo '<b>begin</b>'; while sleep 0.2; do echo $((i += 1)); done",
+    );
     page.click("Run on 3 hosts");
     page.see("3 running");
     page.click("h2");
@@ -204,15 +215,22 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
     demo.log_in(&mut page);
     page.see("Nothing now or in the last 7 days");
 
-    let file = demo.0.write("job.toml", "[[stage]]\non = 'all'\nexec.shell = 'test $HEARSAY_HOST != h2'");
-    assert!(demo.succeeds(&["schedule", "add", "probe", "--job", &file, "--cron", "@yearly", "--zone", "UTC"]));
+    let file = demo.0.write(
+        "job.toml",
+        "[[stage]]\non = 'all'\nexec.shell = 'test $HEARSAY_HOST != h2'",
+    );
+    assert!(demo.succeeds(&[
+        "schedule", "add", "probe", "--job", &file, "--cron", "@yearly", "--zone", "UTC"
+    ]));
 
     page.click("probe");
     page.click("Pause");
     page.see("Resume");
 
     assert!(!demo.succeeds(&["schedule", "run", "probe"]));
-    assert!(!demo.succeeds(&["batch", "run", "--on", "all", "--count", "3", "--", "test", "{}", "!=", "1"]));
+    assert!(!demo.succeeds(&[
+        "batch", "run", "--on", "all", "--count", "3", "--", "test", "{}", "!=", "1"
+    ]));
 
     page.click("Overview");
     page.see("on h2: exit code 1");

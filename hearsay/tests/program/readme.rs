@@ -21,10 +21,14 @@ fn python_and_a_query_handler_use_the_agents() {
     }
     let section = section("docs/agent.md", "From the shell and from Python");
     // The Python block becomes a shell block that passes the code to `python3`.
-    let section = section.replace("```python\n", "```sh\npython3 - <<'END'\n").replace("break\n```", "break\nEND\n```");
+    let section = section
+        .replace("```python\n", "```sh\npython3 - <<'END'\n")
+        .replace("break\n```", "break\nEND\n```");
 
     let rest = run_agents(&section, 82);
-    let [who, load] = &rest[..] else { panic!("no response to the query: {rest:?}") };
+    let [who, load] = &rest[..] else {
+        panic!("no response to the query: {rest:?}")
+    };
     assert!(who == "n2" && load.parse::<f64>().is_ok(), "{rest:?}");
 }
 
@@ -42,7 +46,9 @@ fn a_command_on_the_hosts_of_the_demo() {
     };
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     let expected = blocks(&section, "text").replace("6.1.0-28-amd64", kernel.trim());
-    let (_, out) = out.split_once("/first-password\n").unwrap_or_else(|| panic!("the demo says nothing: {error}"));
+    let (_, out) = out
+        .split_once("/first-password\n")
+        .unwrap_or_else(|| panic!("the demo says nothing: {error}"));
     assert_eq!(sorted(out), sorted(&expected), "{error}");
 }
 
@@ -51,7 +57,8 @@ fn a_command_on_the_hosts_of_the_demo() {
 fn run_agents(section: &str, net: u8) -> Vec<String> {
     let place = Place::new(net);
     let here = |text: String| {
-        text.replace("127.0.0.", &format!("127.0.{net}.")).replace("/tmp/", &format!("{}/", place.path("").display()))
+        text.replace("127.0.0.", &format!("127.0.{net}."))
+            .replace("/tmp/", &format!("{}/", place.path("").display()))
     };
 
     let (out, error) = run(&here(blocks(section, "sh")), &place);
@@ -60,7 +67,10 @@ fn run_agents(section: &str, net: u8) -> Vec<String> {
     // Words are compared because the column widths of the table depend on the addresses. Words with two colons are left
     // out, because each line of `watch` begins with the time.
     let words = |text: &str| -> Vec<String> {
-        text.split_whitespace().filter(|word| word.matches(':').count() != 2).map(str::to_owned).collect()
+        text.split_whitespace()
+            .filter(|word| word.matches(':').count() != 2)
+            .map(str::to_owned)
+            .collect()
     };
 
     let expected = words(&here(blocks(section, "text")));
@@ -80,21 +90,35 @@ fn section(page: &str, title: &str) -> String {
 /// Returns the joined text of all code blocks in a language, such as `sh`.
 fn blocks(section: &str, kind: &str) -> String {
     let begin = format!("```{kind}\n");
-    section.split(&begin).skip(1).map(|rest| rest.split("```").next().unwrap()).collect()
+    section
+        .split(&begin)
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+        .collect()
 }
 
 /// Runs a script with the built `hearsay` first in `PATH`, and returns its standard output and standard error. Lines
 /// with `cargo install` are skipped.
 fn run(script: &str, place: &Place) -> (String, String) {
     let install = |line: &&str| line.starts_with("cargo install");
-    let script = script.lines().filter(|line| !install(line)).map(|line| format!("{line}\n")).collect::<String>();
+    let script = script
+        .lines()
+        .filter(|line| !install(line))
+        .map(|line| format!("{line}\n"))
+        .collect::<String>();
 
     let program = Path::new(env!("CARGO_BIN_EXE_hearsay")).parent().unwrap();
     let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
 
     // When the time is up, `timeout` also stops any agent that the script has left running.
     let mut shell = clean("timeout");
-    shell.args(["60", "bash", "-c", &script]).env("PATH", path).env("HEARSAY_LOGIN", place.path("login.toml"));
+    shell
+        .args(["60", "bash", "-c", &script])
+        .env("PATH", path)
+        .env("HEARSAY_LOGIN", place.path("login.toml"));
     let output = shell.output().unwrap();
-    (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+    (
+        String::from_utf8(output.stdout).unwrap(),
+        String::from_utf8(output.stderr).unwrap(),
+    )
 }

@@ -16,7 +16,13 @@ fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
     let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
     let listener = TcpListener::bind(login["server"].as_str().unwrap()).unwrap();
     listener.set_nonblocking(true).unwrap();
-    let process = Process(hearsay(&["host", "ls"]).env("HEARSAY_LOGIN", file).stderr(Stdio::null()).spawn().unwrap());
+    let process = Process(
+        hearsay(&["host", "ls"])
+            .env("HEARSAY_LOGIN", file)
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    );
     let mut accepted = None;
     until("a connection", || {
         accepted = listener.accept().ok();
@@ -29,7 +35,10 @@ fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
 fn the_logins_of_5318529_are_used() {
     let (_process, stream, login) = connect("login.toml");
     let bearer = format!(": Bearer {}", login["token"].as_str().unwrap());
-    let mut head = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty());
+    let mut head = BufReader::new(stream)
+        .lines()
+        .map(Result::unwrap)
+        .take_while(|line| !line.is_empty());
     assert!(head.any(|line| line.ends_with(&bearer)));
 
     let (_process, mut stream, _) = connect("login-https.toml");
@@ -50,8 +59,17 @@ fn the_job_files_of_5318529_are_accepted() {
         ("reboot", "1 reboot h1 h2 h3 h4 h5 h6 2 exec h1 h2 h3 h4 h5 h6"),
         ("restart", "1 exec h1"),
     ] {
-        let plan = demo.print(&["job", "submit", "--dry-run", &format!("{RELEASED_HOST}/jobs/{name}.toml")]);
-        assert_eq!(plan.split_whitespace().collect::<Vec<_>>().join(" "), expected, "{name}");
+        let plan = demo.print(&[
+            "job",
+            "submit",
+            "--dry-run",
+            &format!("{RELEASED_HOST}/jobs/{name}.toml"),
+        ]);
+        assert_eq!(
+            plan.split_whitespace().collect::<Vec<_>>().join(" "),
+            expected,
+            "{name}"
+        );
     }
 }
 
@@ -60,13 +78,21 @@ fn the_job_files_of_5318529_are_accepted() {
 fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
     let place = Place::new(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let login =
-        place.write("login", &format!("server = '{}'\naccount = 'a'\ntoken = 't'", listener.local_addr().unwrap()));
+    let login = place.write(
+        "login",
+        &format!(
+            "server = '{}'\naccount = 'a'\ntoken = 't'",
+            listener.local_addr().unwrap()
+        ),
+    );
     let (sender, requests) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let head: Vec<_> =
-                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
+            let head: Vec<_> = BufReader::new(&stream)
+                .lines()
+                .map(Result::unwrap)
+                .take_while(|it| !it.is_empty())
+                .collect();
             sender.send(head[0].clone()).unwrap();
             let body = r#"{"title":"no such route","detail":"GET /api/openapi.json lists them"}"#;
             write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}").unwrap();
@@ -81,8 +107,20 @@ fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
         "job retry 1 --follow",
     ] {
         let mut process = hearsay(&command.split(' ').collect::<Vec<_>>());
-        let ended: Ended = process.env("HEARSAY_LOGIN", &login).current_dir(place.path("")).output().unwrap().into();
-        assert_eq!(requests.try_iter().find(|request| !request.starts_with("GET ")), None, "{command}");
-        assert!(ended.code == Some(1) && ended.error.contains("Nothing was started"), "{command}: {ended:?}");
+        let ended: Ended = process
+            .env("HEARSAY_LOGIN", &login)
+            .current_dir(place.path(""))
+            .output()
+            .unwrap()
+            .into();
+        assert_eq!(
+            requests.try_iter().find(|request| !request.starts_with("GET ")),
+            None,
+            "{command}"
+        );
+        assert!(
+            ended.code == Some(1) && ended.error.contains("Nothing was started"),
+            "{command}: {ended:?}"
+        );
     }
 }

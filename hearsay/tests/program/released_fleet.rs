@@ -46,7 +46,10 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
 
     // The script prints its input, a variable, a secret and the length of that. All were stored encrypted.
     let retried = demo.run(&["job", "retry", "1", "--follow"]);
-    assert!(retried.code == Some(0) && retried.out.contains("h1  input blue *** 15\n"), "{retried:?}");
+    assert!(
+        retried.code == Some(0) && retried.out.contains("h1  input blue *** 15\n"),
+        "{retried:?}"
+    );
 
     let scheduled = demo.print(&["schedule", "run", "nightly"]);
     assert!(scheduled.contains("h1  saved red\n"), "{scheduled}");
@@ -69,8 +72,14 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
 
     // The promotion has exchanged the members' roles, but their folders keep the names of the first ones.
     demo.print(&["service", "start", "pair", "--soak", "0s"]);
-    assert_eq!(read("h1/services/pair/primary/storage/starts"), "primary word=grüezi\nspare word=grüezi\n");
-    assert_eq!(read("h2/services/pair/spare/storage/starts"), "spare word=grüezi\npromoted\nprimary word=grüezi\n");
+    assert_eq!(
+        read("h1/services/pair/primary/storage/starts"),
+        "primary word=grüezi\nspare word=grüezi\n"
+    );
+    assert_eq!(
+        read("h2/services/pair/spare/storage/starts"),
+        "spare word=grüezi\npromoted\nprimary word=grüezi\n"
+    );
 }
 
 /// Runs a release's server and hosts as a demo, which ends their processes and creates no systemd unit.
@@ -90,7 +99,11 @@ fn restore(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
     }
     unpack(&folder);
     for host in hosts {
-        replace_in_file(&folder.join(host).join("server"), "TOKEN", enrolment["token"].as_str().unwrap());
+        replace_in_file(
+            &folder.join(host).join("server"),
+            "TOKEN",
+            enrolment["token"].as_str().unwrap(),
+        );
         fs::copy(folder.join("server/keyring"), folder.join(host).join("keyring")).unwrap();
     }
 
@@ -118,7 +131,11 @@ fn log_in(demo: &Demo) {
     let password = File::open(demo.0.write("password", "sample-password-1")).unwrap();
 
     let mut command = hearsay(&["login", &url, "--name", "sample"]);
-    let output = command.env("HEARSAY_LOGIN", demo.0.path("login.toml")).stdin(password).output().unwrap();
+    let output = command
+        .env("HEARSAY_LOGIN", demo.0.path("login.toml"))
+        .stdin(password)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
 }
 
@@ -128,7 +145,9 @@ fn unpack_0_1_3(folder: &Path) {
     move_to_place(folder, place);
 
     RELEASE_0_1_3.unpack("server/files.tar.gz", folder);
-    let dump = RELEASE_0_1_3.shift_to_present().apply(&RELEASE_0_1_3.read("server/database.sql"));
+    let dump = RELEASE_0_1_3
+        .shift_to_present()
+        .apply(&RELEASE_0_1_3.read("server/database.sql"));
     // The webhook has a fixed address, at which the server's own test of this sample may be waiting for it.
     let dump = dump.replace(STORED_PLACE, place) + "DELETE FROM webhook;";
     create_database(&dump, &folder.join("server/hearsay.db"));

@@ -14,7 +14,9 @@ fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
     let script = format!(r#"read -r word; [ "$word" != ready ] || exit 0; {script}"#);
     let mut command = agent.command(&[&["on", "query:job"], flags, &["--", "sh", "-c", &script]].concat());
     let process = Process(command.stderr(Stdio::null()).spawn().unwrap());
-    until("the handler runs", || agent.run(&["request", "n2", "job", "ready", "--timeout", "1s"]).code == Some(0));
+    until("the handler runs", || {
+        agent.run(&["request", "n2", "job", "ready", "--timeout", "1s"]).code == Some(0)
+    });
     process
 }
 
@@ -28,16 +30,30 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
     let _handler = handle(&n2, &[], script);
 
     let request = |word| n1.run(&["request", "n2", "job", word, "--timeout", "50s"]);
-    assert!(request("long").out.split('\n').eq((1..=100_000).map(|number| number.to_string())));
+    assert!(
+        request("long")
+            .out
+            .split('\n')
+            .eq((1..=100_000).map(|number| number.to_string()))
+    );
     assert_eq!(request("who").out, format!("{} 0", place.address(1)));
 
     for (ended, text) in [
-        (request("other"), "the request failed at n2: handler: ended with exit status: 3; it printed: disk full"),
+        (
+            request("other"),
+            "the request failed at n2: handler: ended with exit status: 3; it printed: disk full",
+        ),
         (request("huge"), "more than the 1048576 bytes"),
-        (n1.run(&["request", "n3", "job", "--timeout", "2s"]), "n3 received the request, but did not respond"),
+        (
+            n1.run(&["request", "n3", "job", "--timeout", "2s"]),
+            "n3 received the request, but did not respond",
+        ),
         (n1.run(&["request", "n9", "job"]), "there is no member n9"),
     ] {
-        assert!(ended.code == Some(1) && ended.out.is_empty() && ended.error.contains(text), "{ended:?}");
+        assert!(
+            ended.code == Some(1) && ended.out.is_empty() && ended.error.contains(text),
+            "{ended:?}"
+        );
     }
 }
 
@@ -49,16 +65,24 @@ fn an_observer_does_not_respond_to_a_request() {
         let rpc = place.address(number).replace(":7400", "");
         let handler = format!("query:load=echo 0.{number}");
         let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
-        place.start(number, &["--serf-config", &place.write(&format!("{number}.json"), &text)])
+        place.start(
+            number,
+            &["--serf-config", &place.write(&format!("{number}.json"), &text)],
+        )
     });
     n1.print(&["members", "--wait", "2"]);
 
     for (member, load) in [("n1", "0.1"), ("n2", "0.2")] {
-        until("it responds", || n2.run(&["request", member, "load", "--timeout", "5s"]).out.trim() == load);
+        until("it responds", || {
+            n2.run(&["request", member, "load", "--timeout", "5s"]).out.trim() == load
+        });
     }
 
     let misspelt = n2.run(&["request", "n1", "laod", "--timeout", "1s"]);
-    assert!(misspelt.code == Some(1) && misspelt.error.contains("did not respond"), "{misspelt:?}");
+    assert!(
+        misspelt.code == Some(1) && misspelt.error.contains("did not respond"),
+        "{misspelt:?}"
+    );
 }
 
 #[test]
@@ -68,10 +92,18 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
     let started = place.path("started");
     // Each handler waits until as many handlers have started as its payload says. Five requests for "5" therefore
     // finish only if they run in parallel, and requests for "99" never finish.
-    let script = format!("echo $$ >>{0}; until [ $(wc -l <{0}) -ge $word ]; do sleep 0.05; done", started.display());
+    let script = format!(
+        "echo $$ >>{0}; until [ $(wc -l <{0}) -ge $word ]; do sleep 0.05; done",
+        started.display()
+    );
     let mut handler = handle(&n2, &["--parallel", "5"], &script);
     let request = |count| {
-        Process(n1.command(&["request", "n2", "job", count, "--timeout", "50s"]).stderr(Stdio::null()).spawn().unwrap())
+        Process(
+            n1.command(&["request", "n2", "job", count, "--timeout", "50s"])
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+        )
     };
 
     assert_eq!(["5"; 5].map(request).each_mut().map(Process::end), [Some(0); 5]);
@@ -100,6 +132,9 @@ fn a_synced_newcomer_has_the_initial_state_and_keeps_it_when_its_owner_leaves() 
     n1.print(&["state", "set", "a/c", "last"]);
     n1.print(&["leave"]);
     let list = n2.print(&["state", "ls", "a/"]);
-    assert_eq!(list, "MEMBER         KEY  VALUE\nn1 (departed)  a/b  1.10\nn1 (departed)  a/c  last\n");
+    assert_eq!(
+        list,
+        "MEMBER         KEY  VALUE\nn1 (departed)  a/b  1.10\nn1 (departed)  a/c  last\n"
+    );
     assert_eq!(n2.print(&["state", "get", "pos"]), "n2  7\n");
 }

@@ -37,14 +37,29 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     // The file `big` was uploaded as an artifact. Each row of the list begins with a SHA-256 in 64 hexadecimal digits.
     let artifact = demo.print(&words("artifact ls")).lines().nth(1).unwrap()[..64].to_owned();
     let kept = demo.run(&["artifact", "rm", &artifact]);
-    assert!(kept.code == Some(1) && kept.error.contains("the schedule patch uses the artifact"), "{kept:?}");
+    assert!(
+        kept.code == Some(1) && kept.error.contains("the schedule patch uses the artifact"),
+        "{kept:?}"
+    );
 
     let ran = demo.print(&words("schedule run patch"));
-    assert!(ran.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000, "{ran}");
+    assert!(
+        ran.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000,
+        "{ran}"
+    );
 
     let shown = demo.print(&words("schedule show patch"));
-    let parts = ["last      job 1 SUCCESSFUL", "env       A", "parallel  50%", "on        all", "started job 1"];
-    assert!(parts.iter().all(|part| shown.contains(part)) && !shown.contains("tiger"), "{shown}");
+    let parts = [
+        "last      job 1 SUCCESSFUL",
+        "env       A",
+        "parallel  50%",
+        "on        all",
+        "started job 1",
+    ];
+    assert!(
+        parts.iter().all(|part| shown.contains(part)) && !shown.contains("tiger"),
+        "{shown}"
+    );
 
     let file = demo.0.write("job.toml", "[[stage]]\non = 'h1'\nexec.shell = 'exit 3'");
     assert_eq!(demo.run(&["schedule", "add", "patch", "--job", &file]).code, Some(1));
@@ -54,7 +69,11 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     assert!(demo.print(&words("schedule ls")).ends_with("job 2 FAILED\n"));
 
     demo.print(&words("schedule rm patch"));
-    assert!(demo.run(&words("schedule run patch")).error.contains("there is no schedule patch"));
+    assert!(
+        demo.run(&words("schedule run patch"))
+            .error
+            .contains("there is no schedule patch")
+    );
 }
 
 #[test]
@@ -73,18 +92,29 @@ fn flags_that_the_work_would_ignore_are_refused() {
         " --patch --on all --param a=b",
     ] {
         let ended = demo.run(&words(&format!("schedule add a{wrong}")));
-        assert!(ended.code == Some(2) && ended.error.contains("Usage:"), "{wrong}: {ended:?}");
+        assert!(
+            ended.code == Some(2) && ended.error.contains("Usage:"),
+            "{wrong}: {ended:?}"
+        );
     }
 
     let line = "schedule add a --patch lib* --security --on all --canary 0 --cron @yearly --zone asia/tokyo";
     // A dry run prints the next ten times.
-    assert_eq!(demo.run(&words(&format!("{line} --dry-run"))).out.matches("-01-01 00:00:00 JST\n").count(), 10);
+    assert_eq!(
+        demo.run(&words(&format!("{line} --dry-run")))
+            .out
+            .matches("-01-01 00:00:00 JST\n")
+            .count(),
+        10
+    );
     assert_eq!(demo.print(&words("schedule ls --json")), "");
 
     assert_eq!(demo.run(&words(line)).code, Some(0));
     let shown = demo.print(&words("schedule show a"));
     assert!(
-        ["@yearly Asia/Tokyo", "packages  lib*", "security  true", "canary    0"].iter().all(|it| shown.contains(it)),
+        ["@yearly Asia/Tokyo", "packages  lib*", "security  true", "canary    0"]
+            .iter()
+            .all(|it| shown.contains(it)),
         "{shown}"
     );
 }
@@ -93,28 +123,60 @@ fn flags_that_the_work_would_ignore_are_refused() {
 fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
     let demo = Demo::up("1");
     let runs = demo.0.write("runs", "");
-    let file = demo.0.write("job.toml", &format!("[[stage]]\non = 'h1'\nexec.shell = 'echo >>{runs}'"));
+    let file = demo.0.write(
+        "job.toml",
+        &format!("[[stage]]\non = 'h1'\nexec.shell = 'echo >>{runs}'"),
+    );
     // A cron expression with six fields includes seconds, so this schedule is due every second.
-    demo.print(&["schedule", "add", "tick", "--job", &file, "--cron", "* * * * * *", "--zone", "UTC"]);
+    demo.print(&[
+        "schedule",
+        "add",
+        "tick",
+        "--job",
+        &file,
+        "--cron",
+        "* * * * * *",
+        "--zone",
+        "UTC",
+    ]);
     // Each run appends one byte to the file.
     let count = || fs::read_to_string(&runs).unwrap().len();
 
     for _ in 0..2 {
         let before = count();
         until("a run", || count() > before);
-        let pid = fs::read_to_string(demo.0.path("demo/server/lock")).unwrap().trim().parse().unwrap();
+        let pid = fs::read_to_string(demo.0.path("demo/server/lock"))
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap();
         kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
-        until("its exit", || fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty());
+        until("its exit", || {
+            fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty()
+        });
         demo.print(&words("demo up 1"));
     }
 
     assert!(demo.print(&words("schedule pause tick")).ends_with(", paused\n"));
-    let jobs =
-        || demo.print(&words("job ls --json --limit 0")).lines().map(|it| it.parse().unwrap()).collect::<Vec<Value>>();
+    let jobs = || {
+        demo.print(&words("job ls --json --limit 0"))
+            .lines()
+            .map(|it| it.parse().unwrap())
+            .collect::<Vec<Value>>()
+    };
     until("the last run", || jobs().iter().all(|job| job["state"] == "SUCCESSFUL"));
 
     // The idempotency key of a scheduled job ends with the time at which the run was due.
-    let due = |job: &Value| job["request_key"].as_str().unwrap().rsplit('-').next().unwrap().parse::<u64>().unwrap();
+    let due = |job: &Value| {
+        job["request_key"]
+            .as_str()
+            .unwrap()
+            .rsplit('-')
+            .next()
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
     let times = BTreeSet::from_iter(jobs().iter().map(due));
     assert_eq!((times.len(), jobs().len()), (count(), count()));
 }
@@ -124,11 +186,28 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
     let demo = Demo::up("1");
     let end = demo.0.path("end");
     let line = format!("until [ -e {} ]; do sleep 0.05; done; false", end.display());
-    let job = demo.0.write("job.toml", &format!("[[stage]]\non = 'h1'\nexec.command = ['sh', '-c', '{line}']\n"));
-    demo.print(&["schedule", "add", "slow", "--job", &job, "--cron", "* * * * * *", "--zone", "UTC"]);
+    let job = demo.0.write(
+        "job.toml",
+        &format!("[[stage]]\non = 'h1'\nexec.command = ['sh', '-c', '{line}']\n"),
+    );
+    demo.print(&[
+        "schedule",
+        "add",
+        "slow",
+        "--job",
+        &job,
+        "--cron",
+        "* * * * * *",
+        "--zone",
+        "UTC",
+    ]);
 
     let await_last = |last: &str| {
-        test_support::until_seen(last, || demo.print(&["schedule", "ls"]), |table| table.trim_end().ends_with(last));
+        test_support::until_seen(
+            last,
+            || demo.print(&["schedule", "ls"]),
+            |table| table.trim_end().ends_with(last),
+        );
     };
     await_last("skipped");
 

@@ -10,47 +10,109 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     // The script prints the secret in two separate writes, and then whole on standard error. It ends with `tig`, which
     // begins like the secret but must not be hidden.
     let split = r#"printf "a ${TOKEN%-*}"; sleep 0.1; echo "-${TOKEN#*-} b"; echo "$PLAIN $TOKEN" >&2; printf tig"#;
-    let flags = ["--on", "h1", "--env", "PLAIN=rose", "--secret-env=TOKEN=tiger-lily", "--shell"];
+    let flags = [
+        "--on",
+        "h1",
+        "--env",
+        "PLAIN=rose",
+        "--secret-env=TOKEN=tiger-lily",
+        "--shell",
+    ];
     let printed = demo.print(&[&["exec"], &flags[..], &[split]].concat());
-    assert!(printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"), "{printed}");
+    assert!(
+        printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"),
+        "{printed}"
+    );
 
     let failing = r#"echo "out $TOKEN"; echo "error $TOKEN" >&2; false"#;
-    let batch = demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &[failing]].concat());
+    let batch = demo.run(
+        &[
+            &["batch", "run", "--count", "1", "--stdout-only"],
+            &flags[..],
+            &[failing],
+        ]
+        .concat(),
+    );
     let printed = batch.out + &batch.error;
-    assert!(printed.contains("out ***") && printed.contains("error ***"), "{printed}");
+    assert!(
+        printed.contains("out ***") && printed.contains("error ***"),
+        "{printed}"
+    );
 
-    let changed =
-        demo.run(&[&["batch", "run", "--count", "1", "--stdout-only"], &flags[..], &["echo $TOKEN"]].concat());
-    assert!(changed.code == Some(1) && changed.error.contains("has changed its output"), "{changed:?}");
+    let changed = demo.run(
+        &[
+            &["batch", "run", "--count", "1", "--stdout-only"],
+            &flags[..],
+            &["echo $TOKEN"],
+        ]
+        .concat(),
+    );
+    assert!(
+        changed.code == Some(1) && changed.error.contains("has changed its output"),
+        "{changed:?}"
+    );
 
     demo.print(&["batch", "rm", "2"]);
     assert!(!demo.print(&["history"]).contains("echo $TOKEN\n"));
     assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
 
-    let found = clean("grep").args(["-rl", "-e", "tiger-lily"]).arg(demo.0.path("demo/server")).output().unwrap();
+    let found = clean("grep")
+        .args(["-rl", "-e", "tiger-lily"])
+        .arg(demo.0.path("demo/server"))
+        .output()
+        .unwrap();
     // grep exits with 1 if it finds nothing.
     assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(1), &b""[..]));
 
     assert!(demo.run(&["job", "rm", "2"]).error.contains("`hearsay batch rm 1`"));
     assert_eq!(demo.print(&["job", "rm", "1"]), "removed job 1\n");
-    assert!(demo.print(&["history", "--who", "admin", "--since", "1h"]).ends_with("admin  job.removed  job 1\n"));
+    assert!(
+        demo.print(&["history", "--who", "admin", "--since", "1h"])
+            .ends_with("admin  job.removed  job 1\n")
+    );
 }
 
 #[test]
 fn a_webhook_shows_its_secret_once_and_its_url_never() {
     let demo = Demo::up("1");
     // The listener is dropped at once, so this port refuses connections.
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = std::net::TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap();
 
-    let added = demo.run(&["webhook", "add", "chat", &format!("http://{closed}/token"), "--events", "HOST.LOST"]);
-    assert!(added.code == Some(0) && added.out.starts_with("whsec_") && added.out.lines().count() == 1, "{added:?}");
+    let added = demo.run(&[
+        "webhook",
+        "add",
+        "chat",
+        &format!("http://{closed}/token"),
+        "--events",
+        "HOST.LOST",
+    ]);
+    assert!(
+        added.code == Some(0) && added.out.starts_with("whsec_") && added.out.lines().count() == 1,
+        "{added:?}"
+    );
 
-    demo.print(&["webhook", "set", "chat", "--events", "job.failed,host.lost", "--text-only"]);
+    demo.print(&[
+        "webhook",
+        "set",
+        "chat",
+        "--events",
+        "job.failed,host.lost",
+        "--text-only",
+    ]);
     let listed = demo.print(&["webhook", "ls"]);
-    assert!(listed.ends_with(&format!("http://{closed}  starting  job.failed,host.lost\n")), "{listed}");
+    assert!(
+        listed.ends_with(&format!("http://{closed}  starting  job.failed,host.lost\n")),
+        "{listed}"
+    );
 
     let tested = demo.run(&["webhook", "test", "chat"]);
-    assert!(tested.code == Some(1) && tested.error.contains("not delivered: cannot reach"), "{tested:?}");
+    assert!(
+        tested.code == Some(1) && tested.error.contains("not delivered: cannot reach"),
+        "{tested:?}"
+    );
 
     demo.print(&["webhook", "rm", "chat"]);
     assert_eq!(demo.print(&["webhook", "ls"]).lines().count(), 1);
@@ -63,12 +125,20 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
     for secret in ["TOKEN=it's-s3cret", "TOKEN=it's\\\ts3cret"] {
         let trace = r#"for shell in bash sh; do $shell -xc ': "$TOKEN"'; done"#;
         let printed = demo.print(&["exec", "--on", "h1", "--secret-env", secret, "--shell", trace]);
-        assert!(printed.matches("***").count() == 2 && !printed.contains("s3cret"), "{printed}");
+        assert!(
+            printed.matches("***").count() == 2 && !printed.contains("s3cret"),
+            "{printed}"
+        );
     }
 
     let comparison = ["bash", "-xc", r#"[[ x != "$TOKEN" ]]"#];
-    let printed =
-        demo.print(&[&["exec", "--on", "h1", "--secret-env", "TOKEN=s3cret", "--"], &comparison[..]].concat());
+    let printed = demo.print(
+        &[
+            &["exec", "--on", "h1", "--secret-env", "TOKEN=s3cret", "--"],
+            &comparison[..],
+        ]
+        .concat(),
+    );
     assert!(printed.contains("[[ x != *** ]]"), "{printed}");
 }
 
@@ -77,7 +147,13 @@ fn removing_a_job_names_the_artifact_that_has_its_file() {
     let demo = Demo::up("1");
     let keytab = demo.0.path("keytab");
     std::fs::write(&keytab, b"\x05\x02\xff secret").unwrap();
-    demo.print(&["put", keytab.to_str().unwrap(), demo.0.path("copy").to_str().unwrap(), "--on", "h1"]);
+    demo.print(&[
+        "put",
+        keytab.to_str().unwrap(),
+        demo.0.path("copy").to_str().unwrap(),
+        "--on",
+        "h1",
+    ]);
 
     let removed = demo.run(&["job", "rm", "1"]);
     let (_, sha256) = removed.error.trim().split_once("hearsay artifact rm ").unwrap();

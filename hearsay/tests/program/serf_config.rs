@@ -27,8 +27,16 @@ fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
     let api = place.path(&format!("{name}.sock"));
     let log = place.path(&format!("{name}.log"));
     let mut command = hearsay(&["agent", "--serf-config", &name]);
-    command.args(flags).env("HEARSAY_API", &api).env("HEARSAY_TOKEN", "secret").current_dir(place.path(""));
-    let agent = Agent { process: Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap()), api, log };
+    command
+        .args(flags)
+        .env("HEARSAY_API", &api)
+        .env("HEARSAY_TOKEN", "secret")
+        .current_dir(place.path(""));
+    let agent = Agent {
+        process: Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap()),
+        api,
+        log,
+    };
 
     agent.print(&["members", "--wait", &number.to_string()]);
     agent
@@ -37,18 +45,31 @@ fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
 #[test]
 fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
     let place = Place::new(170);
-    let last = place.write("last", r#"{"Tags": {"b": 1.10}, "node_name": "", "discover": "b", "colour": 1}"#);
+    let last = place.write(
+        "last",
+        r#"{"Tags": {"b": 1.10}, "node_name": "", "discover": "b", "colour": 1}"#,
+    );
     let config = json!({ "tags": { "a": "1", "b": "1" }, "role": "web", "discover": "a", "log_level": "ERR" });
-    let mut n1 = start(&place, 1, &config, &["--serf-config", &last, "--tags", "a=flag", "--log", "info"]);
+    let mut n1 = start(
+        &place,
+        1,
+        &config,
+        &["--serf-config", &last, "--tags", "a=flag", "--log", "info"],
+    );
 
     n1.print(&["tags", "passing=1"]);
     assert_eq!(n1.print(&["reload"]), "changed: tags\n");
-    assert!(n1.print(&["members"]).ends_with("n1    127.0.170.1:7946  alive  a=flag,b=1.10,role=web\n"));
+    assert!(
+        n1.print(&["members"])
+            .ends_with("n1    127.0.170.1:7946  alive  a=flag,b=1.10,role=web\n")
+    );
 
     n1.process.terminate();
     n1.wait_for_log("goodbye=false");
     let log = fs::read_to_string(&n1.log).unwrap();
-    let keys = log.lines().filter_map(|line| line.split_once(" has no effect")?.0.rsplit(' ').next());
+    let keys = log
+        .lines()
+        .filter_map(|line| line.split_once(" has no effect")?.0.rsplit(' ').next());
     assert_eq!(keys.collect::<Vec<_>>(), ["log_level", "colour", "discover"]);
 }
 
@@ -58,13 +79,25 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
     let n1 = start(&place, 1, &json!({ "encrypt_key": KEY }), &[]);
     let members = "member-join,member-leave=echo $SERF_EVENT $(cut -f1) >> out";
     let handlers = [members, "query=echo a$HEARSAY_TOKEN; echo b >&2"];
-    let mut n2 = start(&place, 2, &json!({ "encrypt_key": KEY, "role": "db", "event_handlers": handlers }), &[]);
+    let mut n2 = start(
+        &place,
+        2,
+        &json!({ "encrypt_key": KEY, "role": "db", "event_handlers": handlers }),
+        &[],
+    );
     n1.wait_for_log("member joined name=\"n2\"");
 
     assert_eq!(n1.print(&["query", "q", "--tag", "role=db"]), "n2  a\\nb\\n\n");
-    assert!(n1.run(&["query", "q", "--tag", "role=d"]).error.contains("no live member has these tags"));
+    assert!(
+        n1.run(&["query", "q", "--tag", "role=d"])
+            .error
+            .contains("no live member has these tags")
+    );
 
-    place.write("n2/2.json", &json!({ "event_handlers": [members, "member-join=cut -f1 >> new"] }).to_string());
+    place.write(
+        "n2/2.json",
+        &json!({ "event_handlers": [members, "member-join=cut -f1 >> new"] }).to_string(),
+    );
     n2.process.signal(Signal::HUP);
     n2.wait_for_log("changed=\"tags,event_handlers\" restart=\"encrypt_key\"");
     wait_for(&place.path("new"), "n1\nn2\n");
@@ -114,7 +147,12 @@ fn tags_are_saved_before_they_change() {
 #[test]
 fn a_handler_that_hangs_does_not_outlive_the_agent() {
     let place = Place::new(173);
-    let mut n1 = start(&place, 1, &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }), &[]);
+    let mut n1 = start(
+        &place,
+        1,
+        &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }),
+        &[],
+    );
     wait_for(&place.path("pid"), "\n");
 
     for name in ["a", "b", "c"] {
@@ -124,7 +162,9 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
     n1.process.terminate();
     n1.wait_for_log("the running one is killed, and 3 further entries are skipped");
     let stat = format!("/proc/{}/stat", fs::read_to_string(place.path("pid")).unwrap().trim());
-    until("the end of the handler", || fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z ")));
+    until("the end of the handler", || {
+        fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "))
+    });
 }
 
 #[test]
@@ -152,11 +192,17 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
     let settings = place.write("agent.toml", &format!("serf_config = {:?}", place.path("serf.json")));
 
     for (config, expected) in [
-        (json!({ "encrypt_key": "AAECAwQF" }), "serf.json: encrypt_key: a key has 16, 24 or 32 bytes, not 6"),
+        (
+            json!({ "encrypt_key": "AAECAwQF" }),
+            "serf.json: encrypt_key: a key has 16, 24 or 32 bytes, not 6",
+        ),
         (json!({ "encrypt_key": [KEY] }), "encrypt_key: it must be a string"),
         (json!({ "encryptKey": KEY }), "write encrypt_key"),
         (json!({ "tags": { "encrypt_key": KEY } }), "is inside \"tags\""),
-        (json!({ "encrypt_key": KEY, "keyring_file": "keys" }), "keyring_file is set as well"),
+        (
+            json!({ "encrypt_key": KEY, "keyring_file": "keys" }),
+            "keyring_file is set as well",
+        ),
         (json!({ "keyring_file": "/none" }), "/none: cannot be read"),
         (json!({ "rpc_addr": ":7373" }), "set rpc_auth"),
         (json!({ "event_handlers": ["A=1 ./script"] }), "Put *= before"),
@@ -164,8 +210,19 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
     ] {
         place.write("serf.json", &config.to_string());
         let api = place.path("api");
-        let ended = run(&["agent", "--config", &settings, "--bind", &place.address(1), "--api", api.to_str().unwrap()]);
-        assert!(ended.code == Some(2) && ended.error.contains(expected), "{config}: {ended:?}");
+        let ended = run(&[
+            "agent",
+            "--config",
+            &settings,
+            "--bind",
+            &place.address(1),
+            "--api",
+            api.to_str().unwrap(),
+        ]);
+        assert!(
+            ended.code == Some(2) && ended.error.contains(expected),
+            "{config}: {ended:?}"
+        );
         // No error message may reveal the key.
         assert!(!ended.error.contains("AAECAwQF"), "{ended:?}");
     }

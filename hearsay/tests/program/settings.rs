@@ -13,20 +13,47 @@ fn a_wrong_value_is_named_with_its_place() {
     let level = place.write("level.toml", "log = \"loud\"\n");
 
     for (arguments, expected) in [
-        (&["--config", &unknown][..], format!("hearsay: {unknown}:3: there is no setting `colour`: ")),
-        (&["--config", &number], format!("hearsay: {number}:1: invalid type: integer `3`, expected a string\n")),
-        (&["--config", &nested], format!("hearsay: {nested}:2: unknown field `fan`")),
+        (
+            &["--config", &unknown][..],
+            format!("hearsay: {unknown}:3: there is no setting `colour`: "),
+        ),
+        (
+            &["--config", &number],
+            format!("hearsay: {number}:1: invalid type: integer `3`, expected a string\n"),
+        ),
+        (
+            &["--config", &nested],
+            format!("hearsay: {nested}:2: unknown field `fan`"),
+        ),
         (&["--config", &broken], format!("hearsay: {broken}:2: ")),
-        (&["--config", &level], "hearsay: log: \"loud\" is no level: take error, warn, ".to_owned()),
-        (&["--config", "/none"], "hearsay: cannot read /none: No such file".to_owned()),
-        (&["--tags", "rack"], "hearsay: --tags: \"rack\" is not KEY=VALUE\n".to_owned()),
-        (&["--protocol", "moon"], "hearsay: --protocol: unknown variant `moon`".to_owned()),
-        (&["--protocol", "{\"fan\":1}"], "hearsay: --protocol: unknown field `fan`".to_owned()),
+        (
+            &["--config", &level],
+            "hearsay: log: \"loud\" is no level: take error, warn, ".to_owned(),
+        ),
+        (
+            &["--config", "/none"],
+            "hearsay: cannot read /none: No such file".to_owned(),
+        ),
+        (
+            &["--tags", "rack"],
+            "hearsay: --tags: \"rack\" is not KEY=VALUE\n".to_owned(),
+        ),
+        (
+            &["--protocol", "moon"],
+            "hearsay: --protocol: unknown variant `moon`".to_owned(),
+        ),
+        (
+            &["--protocol", "{\"fan\":1}"],
+            "hearsay: --protocol: unknown field `fan`".to_owned(),
+        ),
         (
             &["--leave-on-terminate", "no"],
             "hearsay: --leave-on-terminate: \"no\" is neither true nor false\n".to_owned(),
         ),
-        (&["--http", "7402"], "hearsay: --http: \"7402\" is not IP:PORT\n".to_owned()),
+        (
+            &["--http", "7402"],
+            "hearsay: --http: \"7402\" is not IP:PORT\n".to_owned(),
+        ),
         (&["--bind", "nowhere"], "hearsay: bind: ".to_owned()),
         (
             &["--bind", "127.0.50.1", "--join", "::1"],
@@ -38,7 +65,11 @@ fn a_wrong_value_is_named_with_its_place() {
         assert!(ended.error.starts_with(&expected), "{arguments:?}: {}", ended.error);
         assert_eq!((ended.code, ended.out.as_str()), (Some(2), ""), "{arguments:?}");
         // Only the argument parser's own message has several lines.
-        assert!(arguments[0] == "--colour" || ended.error.lines().count() == 1, "{}", ended.error);
+        assert!(
+            arguments[0] == "--colour" || ended.error.lines().count() == 1,
+            "{}",
+            ended.error
+        );
     }
 }
 
@@ -68,7 +99,10 @@ fn settings_work_as_people_type_them() {
 
     let seed = place.address(1);
     let nobody = place.address(9);
-    let n2 = place.start(2, &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"]);
+    let n2 = place.start(
+        2,
+        &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"],
+    );
     n2.print(&["members", "--wait", "2"]);
 
     assert_eq!(n1.print(&["tags"]), "keyring=k\nrack=7\nv=1.10\n");
@@ -84,7 +118,10 @@ fn a_file_of_the_wrong_kind_is_named_as_such() {
         ("serf-rpc = \"127.0.0.1:7373\"", "see `serf_rpc`"),
         ("[protocol]\nkeyring = \"k\"", "a:2: `keyring` is part of [protocol]"),
         ("name =\u{a0}\"n1\"", "U+00A0"),
-        ("[tags]\nzone.name = \"a\"", "a:2: a tag is text, not a table: put a name with dots in quotes"),
+        (
+            "[tags]\nzone.name = \"a\"",
+            "a:2: a tag is text, not a table: put a name with dots in quotes",
+        ),
         ("[tags]\nrack = 007", "put the value in quotes"),
         ("```toml\nname = \"n1\"\n```", "Markdown"),
         ("keyring = \"\"", "keyring: the value is empty"),

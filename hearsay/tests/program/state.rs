@@ -11,7 +11,12 @@ use crate::support::{Agent, Ended, Place, Process};
 /// Runs a command for an agent with `input` on its standard input.
 fn with_input(agent: &Agent, arguments: &[&str], input: &[u8]) -> Output {
     let mut command = agent.command(arguments);
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     // The write may fail, because the program stops reading when the input exceeds its limit.
     let _ = child.stdin.take().unwrap().write_all(input);
     child.wait_with_output().unwrap()
@@ -34,14 +39,26 @@ fn keys_are_set_read_watched_and_deleted() {
     let blob: Vec<u8> = (0..=255).cycle().take(60_000).collect();
     assert!(with_input(&n2, &["state", "set", "..", "-"], &blob).status.success());
 
-    until("all have arrived", || n3.print(&["state", "ls", "--json"]).lines().count() == 3);
+    until("all have arrived", || {
+        n3.print(&["state", "ls", "--json"]).lines().count() == 3
+    });
     let table = "MEMBER  KEY           VALUE\nn1      svc/web ?&#%  -1\nn2      svc/web ?&#%  80\\u{1b}[2J\n";
     assert_eq!(n3.print(&["state", "ls", "svc/"]), table);
-    assert_eq!(n3.print(&["state", "get", "svc/web ?&#%"]), "n1  -1\nn2  80\\u{1b}[2J\n");
+    assert_eq!(
+        n3.print(&["state", "get", "svc/web ?&#%"]),
+        "n1  -1\nn2  80\\u{1b}[2J\n"
+    );
     assert!(with_input(&n3, &["state", "get", "..", "--member", "n2"], b"").stdout == blob);
 
-    let mut watch = Process(n3.command(&["state", "watch", "svc/"]).stdout(Stdio::piped()).spawn().unwrap());
-    let mut lines = BufReader::new(watch.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let mut watch = Process(
+        n3.command(&["state", "watch", "svc/"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap(),
+    );
+    let mut lines = BufReader::new(watch.0.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "n1  set  svc/web ?&#%  -1");
     n1.print(&["state", "rm", "svc/web ?&#%"]);
     assert_eq!(lines.nth(1).unwrap(), "n1  gone  svc/web ?&#%");
@@ -53,7 +70,11 @@ fn keys_are_set_read_watched_and_deleted() {
     assert!(failure(&n2, &["state", "set", "more", &"x".repeat(6_000)]).contains("raise state_max"));
 
     let n4 = place.start(4, &["--state-memory", "1000"]);
-    until("it lacks room", || n4.run(&["state", "ls"]).error.contains("no room for the state of n1, n2"));
+    until("it lacks room", || {
+        n4.run(&["state", "ls"])
+            .error
+            .contains("no room for the state of n1, n2")
+    });
     n4.wait_for_log("raise --state-memory");
 }
 
@@ -62,30 +83,54 @@ fn a_long_message_reaches_a_pipe_or_fails() {
     let place = Place::new(242);
     let n1 = place.start(1, &[]);
     let n2 = place.start(2, &["--long-messages"]);
-    until("both have names", || [&n1, &n2].iter().all(|agent| agent.run(&["members"]).out.matches("\nn").count() == 2));
+    until("both have names", || {
+        [&n1, &n2]
+            .iter()
+            .all(|agent| agent.run(&["members"]).out.matches("\nn").count() == 2)
+    });
 
     let payload: Vec<u8> = (0..=250).cycle().take(3 << 20).collect();
     std::thread::scope(|scope| {
         let received = scope.spawn(|| with_input(&n2, &["receive"], b""));
-        assert!(with_input(&n1, &["send", "--long", "n2", "-"], &payload).status.success());
+        assert!(
+            with_input(&n1, &["send", "--long", "n2", "-"], &payload)
+                .status
+                .success()
+        );
         assert!(received.join().unwrap().stdout == payload);
         let received = scope.spawn(|| n2.print(&["receive", "--json"]));
         n1.print(&["send", "--long", "n2", "text"]);
-        assert!(received.join().unwrap().ends_with("\"payload\":\"text\",\"who\":\"n1\"}\n"));
+        assert!(
+            received
+                .join()
+                .unwrap()
+                .ends_with("\"payload\":\"text\",\"who\":\"n1\"}\n")
+        );
     });
 
     let refused = with_input(&n1, &["send", "--long", "n2", "-"], &vec![0; (16 << 20) + 1]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("more than 16777216 bytes"), "{refused:?}");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("more than 16777216 bytes"),
+        "{refused:?}"
+    );
     assert!(failure(&n2, &["send", "--long", "n1", "text"]).contains("not delivered: nothing listens at TCP"));
     assert!(failure(&n1, &["receive"]).contains("long_messages = true"));
     assert!(failure(&n1, &["send", "n2", &"x".repeat(5_000)]).contains("use --long"));
 
     // This receiver's standard output is closed before the message arrives.
-    let mut closed = n2.command(&["receive"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut closed = n2
+        .command(&["receive"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     drop(closed.stdout.take());
     n1.print(&["send", "--long", "n2", "text"]);
     let closed = closed.wait_with_output().unwrap();
-    assert!(!closed.status.success() && String::from_utf8_lossy(&closed.stderr).contains("is lost"), "{closed:?}");
+    assert!(
+        !closed.status.success() && String::from_utf8_lossy(&closed.stderr).contains("is lost"),
+        "{closed:?}"
+    );
 }
 
 #[test]

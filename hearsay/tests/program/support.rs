@@ -75,7 +75,11 @@ pub(crate) fn run(arguments: &[&str]) -> Ended {
 impl From<Output> for Ended {
     fn from(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Self { code: output.status.code(), out: text(output.stdout), error: text(output.stderr) }
+        Self {
+            code: output.status.code(),
+            out: text(output.stdout),
+            error: text(output.stderr),
+        }
     }
 }
 
@@ -118,7 +122,11 @@ impl Place {
             .args(flags)
             .stderr(fs::File::options().create(true).append(true).open(&log).unwrap());
 
-        Agent { process: Process(command.spawn().unwrap()), api, log }
+        Agent {
+            process: Process(command.spawn().unwrap()),
+            api,
+            log,
+        }
     }
 
     /// Starts three agents, and waits until they know each other.
@@ -142,13 +150,21 @@ impl Agent {
 
     /// Runs a command that talks to this agent, and waits until it exits.
     pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
-        limited(arguments).env("HEARSAY_API", &self.api).output().unwrap().into()
+        limited(arguments)
+            .env("HEARSAY_API", &self.api)
+            .output()
+            .unwrap()
+            .into()
     }
 
     /// Runs a command that must succeed without writing to standard error, and returns its standard output.
     pub(crate) fn print(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
-        assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{arguments:?}: {ended:?}");
+        assert_eq!(
+            (ended.code, ended.error.as_str()),
+            (Some(0), ""),
+            "{arguments:?}: {ended:?}"
+        );
         ended.out
     }
 
@@ -166,7 +182,9 @@ impl Process {
 
     /// Waits until the process exits. Returns its exit code, or `None` if a signal killed it.
     pub(crate) fn end(&mut self) -> Option<i32> {
-        until_seen("the end of a process", || self.0.try_wait().unwrap(), Option::is_some).unwrap().code()
+        until_seen("the end of a process", || self.0.try_wait().unwrap(), Option::is_some)
+            .unwrap()
+            .code()
     }
 
     /// Stops the process with SIGTERM, as a service manager does, and asserts that it exits with 0.
@@ -186,5 +204,7 @@ impl Drop for Process {
 /// Waits until `file` exists and contains `text`.
 #[track_caller]
 pub(crate) fn wait_for(file: &Path, text: &str) {
-    until(&format!("{text:?} in {}", file.display()), || fs::read_to_string(file).is_ok_and(|it| it.contains(text)));
+    until(&format!("{text:?} in {}", file.display()), || {
+        fs::read_to_string(file).is_ok_and(|it| it.contains(text))
+    });
 }

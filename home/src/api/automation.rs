@@ -61,7 +61,10 @@ struct SceneRun {
 pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let remove = |remove: fn(&mut Settings, &str) -> Result<(), Problem>| {
         move |caller: A, Segment(name): Segment| async move {
-            caller.edit(false, move |settings, _| remove(settings, &name)).await.map(deleted)
+            caller
+                .edit(false, move |settings, _| remove(settings, &name))
+                .await
+                .map(deleted)
         }
     };
     let scenes = async |caller: A| json(caller.read(Role::Member, |it| named(&it.extended.scenes)));
@@ -69,12 +72,24 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
     let place = async |caller: A| json(caller.read(Role::Member, |it| it.extended.place.clone()));
 
     Router::new()
-        .route("/api/rules", get(async |caller: A| json(caller.read(Role::Owner, Settings::list_rules))))
-        .route("/api/rules/{name}", put(put_rule::<A>).delete(remove(Settings::remove_rule)))
+        .route(
+            "/api/rules",
+            get(async |caller: A| json(caller.read(Role::Owner, Settings::list_rules))),
+        )
+        .route(
+            "/api/rules/{name}",
+            put(put_rule::<A>).delete(remove(Settings::remove_rule)),
+        )
         .route("/api/scenes", get(scenes))
-        .route("/api/scenes/{name}", put(put_scene::<A>).delete(remove(|it, id| it.extended.remove_scene(id))))
+        .route(
+            "/api/scenes/{name}",
+            put(put_scene::<A>).delete(remove(|it, id| it.extended.remove_scene(id))),
+        )
         .route("/api/channels", get(channels))
-        .route("/api/channels/{name}", put(put_channel::<A>).delete(remove(|it, id| it.extended.remove_channel(id))))
+        .route(
+            "/api/channels/{name}",
+            put(put_channel::<A>).delete(remove(|it, id| it.extended.remove_channel(id))),
+        )
         .route("/api/place", get(place).put(put_place::<A>))
 }
 
@@ -91,10 +106,19 @@ pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync
     Router::new()
         .route("/api/skipped", all(Inquiry::Skipped))
         .route("/api/status/rules", all(Inquiry::Rules))
-        .route("/api/status/rules/{name}", get(one(StatusCode::OK, |name| Inquiry::Rule { name })))
-        .route("/api/status/rules/{name}/resume", post(one(StatusCode::OK, |name| Inquiry::Resume { name })))
+        .route(
+            "/api/status/rules/{name}",
+            get(one(StatusCode::OK, |name| Inquiry::Rule { name })),
+        )
+        .route(
+            "/api/status/rules/{name}/resume",
+            post(one(StatusCode::OK, |name| Inquiry::Resume { name })),
+        )
         .route("/api/status/channels", all(Inquiry::Channels))
-        .route("/api/status/channels/{name}/test", post(one(StatusCode::ACCEPTED, |name| Inquiry::Test { name })))
+        .route(
+            "/api/status/channels/{name}/test",
+            post(one(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
+        )
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
 
@@ -106,27 +130,41 @@ fn owners<T>(caller: &impl Access, body: Later<Body<T>>) -> Result<T, Problem> {
 async fn put_rule<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Rule>>) -> Reply {
     let rule = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
-    let is_new = caller.edit(!rule.is_basic(), move |it, points| it.put_rule(&name, rule.clone(), points)).await?;
+    let is_new = caller
+        .edit(!rule.is_basic(), move |it, points| {
+            it.put_rule(&name, rule.clone(), points)
+        })
+        .await?;
     Ok(created((saved, is_new)))
 }
 
 async fn put_scene<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Scene>>) -> Reply {
     let scene = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
-    let is_new = caller.edit(true, move |it, points| it.extended.put_scene(&name, scene.clone(), points)).await?;
+    let is_new = caller
+        .edit(true, move |it, points| {
+            it.extended.put_scene(&name, scene.clone(), points)
+        })
+        .await?;
     Ok(created((saved, is_new)))
 }
 
 async fn put_channel<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Channel>>) -> Reply {
     let channel = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
-    let is_new = caller.edit(true, move |it, _| it.extended.put_channel(&name, channel.clone())).await?;
+    let is_new = caller
+        .edit(true, move |it, _| it.extended.put_channel(&name, channel.clone()))
+        .await?;
     Ok(created((saved, is_new)))
 }
 
 async fn put_place<A: Access>(caller: A, body: Later<Body<Place>>) -> Reply {
     let place = owners(&caller, body)?;
-    json(caller.edit(true, move |it, _| it.extended.set_place(place.clone())).await)
+    json(
+        caller
+            .edit(true, move |it, _| it.extended.set_place(place.clone()))
+            .await,
+    )
 }
 
 /// The scene's name and the run's id, as they are extracted from the URL.
@@ -145,7 +183,10 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
     }
 
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));
-    let id = format!("{id}-{:.8}", secret::hash(&serde_json::json!((name, &scene)).to_string()));
+    let id = format!(
+        "{id}-{:.8}",
+        secret::hash(&serde_json::json!((name, &scene)).to_string())
+    );
 
     // The commands are submitted in a task of their own, so that a caller who disconnects does not leave half a scene.
     let run = tokio::spawn(async move {
@@ -154,7 +195,12 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
         let mut is_new = false;
         let mut first_problem = None;
         for (index, Target { device, point, value }) in scene.set.into_iter().enumerate() {
-            let order = Order { device: device.clone(), point: point.clone(), value, expires_at };
+            let order = Order {
+                device: device.clone(),
+                point: point.clone(),
+                value,
+                expires_at,
+            };
             match caller.clone().submit(format!("{id}-{}", index + 1), order).await {
                 Ok((command, created)) => {
                     commands.push(command);
@@ -169,7 +215,12 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
             }
         }
 
-        let done = || Ok(created((serde_json::json!({ "commands": commands, "failed": failed }), is_new)));
+        let done = || {
+            Ok(created((
+                serde_json::json!({ "commands": commands, "failed": failed }),
+                is_new,
+            )))
+        };
         first_problem.filter(|_| commands.is_empty()).map_or_else(done, Err)
     });
 

@@ -58,25 +58,68 @@ impl From<Point> for proto::Point {
 }
 
 impl From<Device> for proto::Device {
-    fn from(Device { id, name, room, group, dead, confirm_within, points }: Device) -> Self {
+    fn from(
+        Device {
+            id,
+            name,
+            room,
+            group,
+            dead,
+            confirm_within,
+            points,
+        }: Device,
+    ) -> Self {
         let points = points.into_iter().map(|(id, point)| (id, point.into())).collect();
         let group = group.map(|Group { id, name }| proto::Group { id, name });
-        Self { id, name, room, group, dead, confirm_within, points }
+        Self {
+            id,
+            name,
+            room,
+            group,
+            dead,
+            confirm_within,
+            points,
+        }
     }
 }
 
 impl From<DeviceList> for proto::DeviceList {
     fn from(DeviceList { now, connected, devices, .. }: DeviceList) -> Self {
-        Self { now, connected, devices: devices.into_iter().map(Into::into).collect() }
+        Self {
+            now,
+            connected,
+            devices: devices.into_iter().map(Into::into).collect(),
+        }
     }
 }
 
 impl From<Command> for proto::Command {
-    fn from(Command { id, device, point, value, expires_at, state, by, reason, .. }: Command) -> Self {
+    fn from(
+        Command {
+            id,
+            device,
+            point,
+            value,
+            expires_at,
+            state,
+            by,
+            reason,
+            ..
+        }: Command,
+    ) -> Self {
         let value = Some(value.into());
         let expires_at = Some(expires_at);
         let state = state.name().to_owned();
-        Self { id, device, point, value, expires_at, state, by, reason }
+        Self {
+            id,
+            device,
+            point,
+            value,
+            expires_at,
+            state,
+            by,
+            reason,
+        }
     }
 }
 
@@ -84,12 +127,24 @@ impl From<History> for proto::Readings {
     fn from(history: History) -> Self {
         match history {
             History::Readings { readings, next } => {
-                let readings = readings.into_iter().map(|(at, value)| proto::Reading { at, value: Some(value.into()) });
-                Self { readings: readings.collect(), buckets: Vec::new(), next }
+                let readings = readings
+                    .into_iter()
+                    .map(|(at, value)| proto::Reading { at, value: Some(value.into()) });
+                Self {
+                    readings: readings.collect(),
+                    buckets: Vec::new(),
+                    next,
+                }
             }
             History::Buckets { buckets } => {
-                let buckets = buckets.into_iter().map(|(at, min, mean, max)| proto::Bucket { at, min, mean, max });
-                Self { readings: Vec::new(), buckets: buckets.collect(), next: None }
+                let buckets = buckets
+                    .into_iter()
+                    .map(|(at, min, mean, max)| proto::Bucket { at, min, mean, max });
+                Self {
+                    readings: Vec::new(),
+                    buckets: buckets.collect(),
+                    next: None,
+                }
             }
         }
     }

@@ -72,7 +72,9 @@ pub(crate) async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let service = HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX);
-    let routes = Routes::new(service).into_axum_router().layer(middleware::from_fn(refuse_rest));
+    let routes = Routes::new(service)
+        .into_axum_router()
+        .layer(middleware::from_fn(refuse_rest));
     let server = Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
@@ -92,11 +94,19 @@ pub(crate) async fn serve(
     });
 
     let served = match certificate.map(|certificate| certificate.http2_acceptor()) {
-        None => server.serve_with_incoming_shutdown(connections.map(Ok::<_, Infallible>), stop).await,
+        None => {
+            server
+                .serve_with_incoming_shutdown(connections.map(Ok::<_, Infallible>), stop)
+                .await
+        }
         Some(acceptor) => {
             let handshakes = connections.map(|stream| timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)));
-            let encrypted = handshakes.buffer_unordered(HANDSHAKES_MAX).filter_map(async |done| done.ok()?.ok());
-            server.serve_with_incoming_shutdown(encrypted.map(Ok::<_, Infallible>), stop).await
+            let encrypted = handshakes
+                .buffer_unordered(HANDSHAKES_MAX)
+                .filter_map(async |done| done.ok()?.ok());
+            server
+                .serve_with_incoming_shutdown(encrypted.map(Ok::<_, Infallible>), stop)
+                .await
         }
     };
 
@@ -108,10 +118,18 @@ pub(crate) async fn serve(
 /// Refuses requests that are not gRPC. Errors of gRPC have the HTTP status 200, which a REST client would take for a
 /// success.
 async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
-    if request.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"application/grpc")) {
+    if request
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
+    {
         return Ok(next.run(request).await);
     }
-    Err(Problem::new(415, "not gRPC", "this port serves gRPC: use the port of --http, by default 7490"))
+    Err(Problem::new(
+        415,
+        "not gRPC",
+        "this port serves gRPC: use the port of --http, by default 7490",
+    ))
 }
 
 /// Converts a REST error to a gRPC status. The message for an invalid argument names the field.
@@ -126,12 +144,20 @@ fn status(Problem { status, field, detail, .. }: Problem) -> Status {
         502..=504 => Code::Unavailable,
         _ => Code::Internal,
     };
-    Status::new(code, field.filter(|_| status == 400).map_or_else(|| detail.clone(), |it| format!("{it}: {detail}")))
+    Status::new(
+        code,
+        field
+            .filter(|_| status == 400)
+            .map_or_else(|| detail.clone(), |it| format!("{it}: {detail}")),
+    )
 }
 
 /// Splits a request into the value of `authorization` and its message.
 fn open<T>(request: Request<T>) -> (String, T) {
-    let authorization = request.metadata().get("authorization").and_then(|value| value.to_str().ok());
+    let authorization = request
+        .metadata()
+        .get("authorization")
+        .and_then(|value| value.to_str().ok());
     (authorization.unwrap_or_default().to_owned(), request.into_inner())
 }
 
@@ -148,7 +174,9 @@ impl<B: Backend> home_server::Home for Service<B> {
     type SetStream = Items<Command>;
 
     async fn devices(&self, request: Request<Empty>) -> Reply<DeviceList> {
-        Ok(Response::new(self.0.devices(open(request).0).await.map_err(status)?.into()))
+        Ok(Response::new(
+            self.0.devices(open(request).0).await.map_err(status)?.into(),
+        ))
     }
 
     async fn watch(&self, request: Request<Empty>) -> Reply<Items<Device>> {
@@ -163,7 +191,11 @@ impl<B: Backend> home_server::Home for Service<B> {
             return Err(status(invalid("value", "set one of bool, number and text")));
         };
 
-        self.0.follow(authorization, id, Order { device, point, value, expires_at }).await.map(items).map_err(status)
+        self.0
+            .follow(authorization, id, Order { device, point, value, expires_at })
+            .await
+            .map(items)
+            .map_err(status)
     }
 
     async fn history(&self, request: Request<Range>) -> Reply<Readings> {
@@ -180,10 +212,12 @@ impl Backend for Home {
     }
 
     async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem> {
-        Ok(Box::pin(self.admit(Some(&authorization))?.watch()?.try_filter_map(async |update| match update {
-            Update::Device(device) => Ok(Some(device)),
-            Update::Command(_) => Ok(None),
-        })))
+        Ok(Box::pin(self.admit(Some(&authorization))?.watch()?.try_filter_map(
+            async |update| match update {
+                Update::Device(device) => Ok(Some(device)),
+                Update::Command(_) => Ok(None),
+            },
+        )))
     }
 
     async fn follow(

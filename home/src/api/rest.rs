@@ -22,16 +22,25 @@ pub(crate) fn router(home: Home) -> Router {
         .route("/api/session", get(async |caller: Caller| json(caller.session().await)))
         .route("/api/devices", get(async |caller: Caller| json(caller.devices().await)))
         .route("/api/devices/{device}", get(device).patch(relabel).delete(forget))
-        .route("/api/commands", get(async |caller: Caller| json(caller.commands().await)))
+        .route(
+            "/api/commands",
+            get(async |caller: Caller| json(caller.commands().await)),
+        )
         .route("/api/commands/{id}", get(command).put(order))
         .route("/api/history", get(history))
         .route("/api/consumption", get(consumption))
         .route("/api/stream", get(watch))
         .merge(automation::settings::<Caller, _>())
         .merge(automation::operations::<Caller, _>())
-        .route("/api/keys", get(async |caller: Caller| json(caller.keys().await)).post(add_key))
+        .route(
+            "/api/keys",
+            get(async |caller: Caller| json(caller.keys().await)).post(add_key),
+        )
         .route("/api/keys/{name}", delete(delete_key))
-        .route("/api/settings/replaced", get(async |caller: Caller| json(caller.replaced().await)).post(recover))
+        .route(
+            "/api/settings/replaced",
+            get(async |caller: Caller| json(caller.replaced().await)).post(recover),
+        )
         .route("/health", get(health))
         .route("/metrics", get(metrics));
 
@@ -102,7 +111,11 @@ async fn recover(caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
 }
 
 async fn health(State(home): State<Home>) -> Reply {
-    json(home.health().await.map(|connected| serde_json::json!({ "connected": connected })))
+    json(
+        home.health()
+            .await
+            .map(|connected| serde_json::json!({ "connected": connected })),
+    )
 }
 
 async fn metrics(State(home): State<Home>) -> Reply {

@@ -55,12 +55,23 @@ pub(crate) fn finish(router: Router, limits: Limits) -> Router {
 /// Returns the routes for plain HTTP on a TLS listener. They redirect `/` to HTTPS and refuse everything else, because
 /// people type addresses without `https://`.
 pub(crate) fn plain_router() -> Router {
-    let refusal = || Problem::new(400, "not encrypted", "this port uses TLS: start the address with https://");
-    let redirect = async move |headers: HeaderMap| {
-        let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        host.map(|host| Redirect::temporary(&format!("https://{host}/"))).ok_or_else(refusal)
+    let refusal = || {
+        Problem::new(
+            400,
+            "not encrypted",
+            "this port uses TLS: start the address with https://",
+        )
     };
-    Router::new().route("/", get(redirect)).fallback(async move || refusal())
+    let redirect = async move |headers: HeaderMap| {
+        let host = headers
+            .get(header::HOST)
+            .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        host.map(|host| Redirect::temporary(&format!("https://{host}/")))
+            .ok_or_else(refusal)
+    };
+    Router::new()
+        .route("/", get(redirect))
+        .fallback(async move || refusal())
 }
 
 /// Adds the headers that all responses share, and records requests that were refused as too large.
@@ -75,7 +86,10 @@ async fn add_headers(State(limits): State<Limits>, request: Request, next: Next)
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     } else if status == StatusCode::PAYLOAD_TOO_LARGE {
-        limits.exceed("body_size", "refused a request: a body may have 1 MiB, and the settings 256 KiB");
+        limits.exceed(
+            "body_size",
+            "refused a request: a body may have 1 MiB, and the settings 256 KiB",
+        );
     }
 
     response
@@ -112,6 +126,12 @@ pub(crate) fn events(updates: impl Stream<Item = Result<Update, Problem>> + Send
 
     // The stream opens with a comment, because some proxies and clients wait for the first bytes of the body. The
     // header stops nginx from buffering.
-    let events = stream::iter([Event::default().comment("open")]).chain(events).map(Ok::<_, Infallible>);
-    ([("x-accel-buffering", "no")], Sse::new(events).keep_alive(KeepAlive::default())).into_response()
+    let events = stream::iter([Event::default().comment("open")])
+        .chain(events)
+        .map(Ok::<_, Infallible>);
+    (
+        [("x-accel-buffering", "no")],
+        Sse::new(events).keep_alive(KeepAlive::default()),
+    )
+        .into_response()
 }

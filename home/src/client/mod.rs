@@ -86,7 +86,13 @@ pub(crate) struct History {
 
 /// Parses the value of `--expires-in` into milliseconds.
 fn lifetime(text: &str) -> Result<i64, String> {
-    crate::period(text).and_then(|time| if time <= MAX_LIFETIME { Ok(time) } else { Err("use at most 60s".to_owned()) })
+    crate::period(text).and_then(|time| {
+        if time <= MAX_LIFETIME {
+            Ok(time)
+        } else {
+            Err("use at most 60s".to_owned())
+        }
+    })
 }
 
 /// A client of one home, with its direct path and an optional reserve path.
@@ -109,7 +115,9 @@ impl Client {
     /// Once both paths are in use, the first success is returned, and the call fails only if both fail.
     async fn call<T>(&self, call: impl AsyncFn(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
         let mut direct = std::pin::pin!(call(&self.direct));
-        let Some(reserve) = &self.reserve else { return direct.await };
+        let Some(reserve) = &self.reserve else {
+            return direct.await;
+        };
         let mut reserve = std::pin::pin!(call(reserve));
 
         let first = tokio::select! {
@@ -173,7 +181,9 @@ impl Client {
 
         let command = match result.unwrap_or_else(|_| Err(Failure::Unreachable("there is no response".to_owned()))) {
             Err(Failure::Unreachable(reason)) if submitted.get() => {
-                return Err(Error(format!("{reason}. The device may have acted: repeat this with --id {id} to see")));
+                return Err(Error(format!(
+                    "{reason}. The device may have acted: repeat this with --id {id} to see"
+                )));
             }
             result => result?,
         };
@@ -206,9 +216,17 @@ impl Client {
 /// Parses the value of `set` according to the type of its point. It never fails, because the module itself reports an
 /// unknown point or a value of the wrong type.
 fn parse_value(list: &DeviceList, set: &Set) -> Value {
-    let point = list.devices.iter().find(|device| device.id == set.device).and_then(|it| it.points.get(&set.point));
+    let point = list
+        .devices
+        .iter()
+        .find(|device| device.id == set.device)
+        .and_then(|it| it.points.get(&set.point));
     let number = set.value.parse().ok().filter(|number: &f64| number.is_finite());
-    match (point.map(|proto::Point { r#type, .. }| r#type.as_str()), set.value.to_lowercase().as_str(), number) {
+    match (
+        point.map(|proto::Point { r#type, .. }| r#type.as_str()),
+        set.value.to_lowercase().as_str(),
+        number,
+    ) {
         (Some("bool") | None, "true" | "on", _) | (Some("bool"), "1", _) => Value::Bool(true),
         (Some("bool") | None, "false" | "off", _) | (Some("bool"), "0", _) => Value::Bool(false),
         (Some("number") | None, _, Some(number)) => Value::Number(number),

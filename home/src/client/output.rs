@@ -40,7 +40,14 @@ impl Output {
         for Device { id, name, room, points, .. } in devices {
             for (point, details) in points {
                 let room = room.clone().unwrap_or_else(|| "-".to_owned());
-                let cells = [id.clone(), name.clone(), room, point, value_cell(&details), age_cell(&details, now)];
+                let cells = [
+                    id.clone(),
+                    name.clone(),
+                    room,
+                    point,
+                    value_cell(&details),
+                    age_cell(&details, now),
+                ];
                 rows.push(cells.map(|cell| printable(&cell)));
             }
         }
@@ -48,7 +55,16 @@ impl Output {
     }
 
     pub(super) fn command(&self, command: &Command) -> Result<(), Error> {
-        let Command { id, device, point, value, expires_at, state, by, reason } = command;
+        let Command {
+            id,
+            device,
+            point,
+            value,
+            expires_at,
+            state,
+            by,
+            reason,
+        } = command;
         if !self.json {
             return print(&format!("{} {}\n", printable(state), printable(id))).map(drop);
         }
@@ -81,8 +97,12 @@ pub(super) struct HistoryOutput {
 impl HistoryOutput {
     /// Prints one page. Returns false if the reader of the standard output has closed it.
     pub(super) fn page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
-        let readings = readings.into_iter().map(|reading| (reading.at, vec![model(reading.value)]));
-        let buckets = buckets.into_iter().map(|it| (it.at, [it.min, it.mean, it.max].map(|n| Some(Value::Number(n)))));
+        let readings = readings
+            .into_iter()
+            .map(|reading| (reading.at, vec![model(reading.value)]));
+        let buckets = buckets
+            .into_iter()
+            .map(|it| (it.at, [it.min, it.mean, it.max].map(|n| Some(Value::Number(n)))));
 
         let mut text = String::new();
         if !self.started {
@@ -96,7 +116,10 @@ impl HistoryOutput {
 
         for (at, values) in readings.chain(buckets.map(|(at, values)| (at, values.to_vec()))) {
             if self.json {
-                let row: Json = [json!(at)].into_iter().chain(values.iter().map(|value| json!(value))).collect();
+                let row: Json = [json!(at)]
+                    .into_iter()
+                    .chain(values.iter().map(|value| json!(value)))
+                    .collect();
                 let _ = write!(text, "{}{}", if self.started { "," } else { "" }, escape_controls(&row));
             } else {
                 let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at.max(0) as u64));
@@ -120,14 +143,29 @@ fn model(value: Option<proto::Value>) -> Option<Value> {
 
 /// Adds those fields of `optional` to `json` that are not null.
 fn with_optional(mut json: Json, optional: &Json) -> Json {
-    for (key, value) in optional.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
+    for (key, value) in optional
+        .as_object()
+        .into_iter()
+        .flatten()
+        .filter(|(_, value)| !value.is_null())
+    {
         json[key] = value.clone();
     }
     json
 }
 
 /// Returns a device in the JSON form of the REST API.
-fn device_json(Device { id, name, room, group, dead, confirm_within, points }: Device) -> Json {
+fn device_json(
+    Device {
+        id,
+        name,
+        room,
+        group,
+        dead,
+        confirm_within,
+        points,
+    }: Device,
+) -> Json {
     let point = |it: Point| {
         let json = json!({
             "name": it.name, "type": it.r#type, "value": model(it.value), "at": it.at, "available": it.available,
@@ -145,7 +183,10 @@ fn device_json(Device { id, name, room, group, dead, confirm_within, points }: D
     let points: Map<_, _> = points.into_iter().map(|(id, details)| (id, point(details))).collect();
     let group = group.map(|group| json!({ "id": group.id, "name": group.name }));
     let optional = json!({ "group": group, "dead": dead.then_some(true), "confirm_within": confirm_within });
-    with_optional(json!({ "id": id, "name": name, "room": room, "points": points }), &optional)
+    with_optional(
+        json!({ "id": id, "name": name, "room": room, "points": points }),
+        &optional,
+    )
 }
 
 /// Formats a value for people. An unknown value is `-`.
@@ -178,19 +219,32 @@ pub(crate) fn ago(age: i64) -> String {
 
 fn age_cell(point: &Point, now: i64) -> String {
     let age = point.at.map_or_else(|| "never".to_owned(), |at| ago(now - at));
-    if point.available { age } else { format!("{age}, unavailable") }
+    if point.available {
+        age
+    } else {
+        format!("{age}, unavailable")
+    }
 }
 
 /// Formats rows as aligned columns.
 pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
     // Cells of over 48 characters do not widen their column, so that one long name cannot push all other rows off the
     // screen.
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).filter(|&n| n <= 48).max();
+    let width = |column: usize| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .filter(|&n| n <= 48)
+            .max()
+    };
     let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
 
     let mut text = String::new();
     for row in rows {
-        let cells: Vec<_> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        let cells: Vec<_> = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}"))
+            .collect();
         let _ = writeln!(text, "{}", cells.join("  ").trim_end());
     }
     text
@@ -203,12 +257,26 @@ fn is_control(character: char) -> bool {
 
 /// Escapes the control characters of a text from a device.
 pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|it| if is_control(it) { it.escape_default().to_string() } else { it.to_string() }).collect()
+    text.chars()
+        .map(|it| {
+            if is_control(it) {
+                it.escape_default().to_string()
+            } else {
+                it.to_string()
+            }
+        })
+        .collect()
 }
 
 /// Serialises JSON with all control characters escaped. JSON itself would leave those from U+007F on unescaped.
 pub(crate) fn escape_controls(json: &Json) -> String {
-    let escape = |it: char| if is_control(it) { format!("\\u{:04x}", u32::from(it)) } else { it.to_string() };
+    let escape = |it: char| {
+        if is_control(it) {
+            format!("\\u{:04x}", u32::from(it))
+        } else {
+            it.to_string()
+        }
+    };
     json.to_string().chars().map(escape).collect()
 }
 

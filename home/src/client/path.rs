@@ -78,11 +78,13 @@ impl Path {
     }
 
     pub(super) async fn devices(&self) -> Result<DeviceList, Failure> {
-        self.unary(DEVICES_TIMEOUT, self.client.clone().devices(self.request(Empty {}))).await
+        self.unary(DEVICES_TIMEOUT, self.client.clone().devices(self.request(Empty {})))
+            .await
     }
 
     pub(super) async fn history(&self, range: Range) -> Result<Readings, Failure> {
-        self.unary(HISTORY_TIMEOUT, self.client.clone().history(self.request(range))).await
+        self.unary(HISTORY_TIMEOUT, self.client.clone().history(self.request(range)))
+            .await
     }
 
     /// Submits a command, and waits for its final state.
@@ -104,7 +106,9 @@ impl Path {
     /// Wraps a message in a request that carries the key.
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert("authorization", self.authorization.clone());
+        request
+            .metadata_mut()
+            .insert("authorization", self.authorization.clone());
         request
     }
 
@@ -115,7 +119,11 @@ impl Path {
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Failure> {
         let late = |_| Failure::Unreachable(format!("{} does not respond", self.url));
-        Ok(timeout(limit, call).await.map_err(late)?.map_err(|status| self.failure(&status))?.into_inner())
+        Ok(timeout(limit, call)
+            .await
+            .map_err(late)?
+            .map_err(|status| self.failure(&status))?
+            .into_inner())
     }
 
     /// Classifies a gRPC error, and words it for the user.
@@ -131,9 +139,9 @@ impl Path {
             | Code::ResourceExhausted => Failure::Refused(cause),
             // A status without a source was sent by the server, rather than caused by the connection.
             Code::Unavailable if status.source().is_none() => Failure::Unreachable(format!("{url}: {cause}")),
-            _ if cause.contains("certificate") => {
-                Failure::Unreachable(format!("cannot trust {url}: {cause}. Name its certificate.pem with --trust"))
-            }
+            _ if cause.contains("certificate") => Failure::Unreachable(format!(
+                "cannot trust {url}: {cause}. Name its certificate.pem with --trust"
+            )),
             _ => Failure::Unreachable(format!(
                 "cannot reach {url}: {}. Check that the server runs, and use the `grpc` URL that it prints",
                 cause.trim_end_matches('.')

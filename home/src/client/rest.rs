@@ -27,9 +27,18 @@ pub(crate) struct Rest {
 
 impl Rest {
     pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self, Error> {
-        let tls = (url.scheme_str() == Some("https")).then(|| Trust::read(trust)).transpose()?;
-        let http = Http::new(tls.map(Trust::connector).transpose().map_err(|error| Error(error.to_string()))?);
-        Ok(Self { origin: url.to_string().trim_end_matches('/').to_owned(), http })
+        let tls = (url.scheme_str() == Some("https"))
+            .then(|| Trust::read(trust))
+            .transpose()?;
+        let http = Http::new(
+            tls.map(Trust::connector)
+                .transpose()
+                .map_err(|error| Error(error.to_string()))?,
+        );
+        Ok(Self {
+            origin: url.to_string().trim_end_matches('/').to_owned(),
+            http,
+        })
     }
 
     /// Sends a request, with `body` unless that is null. Returns a successful response without reading its body, and
@@ -42,16 +51,30 @@ impl Rest {
         body: &Value,
     ) -> Result<Response<Body>, Error> {
         let request = Request::builder().method(&method).uri(format!("{}{path}", self.origin));
-        let request = request.header(header::AUTHORIZATION, format!("Bearer {}", base::text::strip_mark(key).trim()));
-        let request = request.body(if body.is_null() { Body::empty() } else { body.to_string().into() });
+        let request = request.header(
+            header::AUTHORIZATION,
+            format!("Bearer {}", base::text::strip_mark(key).trim()),
+        );
+        let request = request.body(if body.is_null() {
+            Body::empty()
+        } else {
+            body.to_string().into()
+        });
         let request = request.map_err(|error| Error(format!("invalid --key: {error}")))?;
 
-        let response = self.http.open(request, TIMEOUT).await.map_err(|Failure { was_sent, reason }| {
-            let may_have_acted = was_sent && !method.is_safe();
-            let remedy =
-                if may_have_acted { "The request may have been carried out" } else { "Check the URL and --trust" };
-            Error(format!("no response from {}: {reason}. {remedy}", self.origin))
-        })?;
+        let response = self
+            .http
+            .open(request, TIMEOUT)
+            .await
+            .map_err(|Failure { was_sent, reason }| {
+                let may_have_acted = was_sent && !method.is_safe();
+                let remedy = if may_have_acted {
+                    "The request may have been carried out"
+                } else {
+                    "Check the URL and --trust"
+                };
+                Error(format!("no response from {}: {reason}. {remedy}", self.origin))
+            })?;
 
         let status = response.status();
         if status.is_success() {
@@ -59,18 +82,34 @@ impl Rest {
         }
 
         let problem = self.read(response).await.unwrap_or_default();
-        Err(Error(format!("status {}: {}", status.as_u16(), problem["detail"].as_str().unwrap_or("no reason"))))
+        Err(Error(format!(
+            "status {}: {}",
+            status.as_u16(),
+            problem["detail"].as_str().unwrap_or("no reason")
+        )))
     }
 
     /// Sends a request, and returns the JSON of its successful response, or null for the status 204.
     pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         let response = self.open(key, method, path, body).await?;
-        if response.status() == 204 { Ok(Value::Null) } else { self.read(response).await }
+        if response.status() == 204 {
+            Ok(Value::Null)
+        } else {
+            self.read(response).await
+        }
     }
 
     async fn read(&self, response: Response<Body>) -> Result<Value, Error> {
-        let bytes = timeout(TIMEOUT, to_bytes(response.into_body(), RESPONSE_MAX)).await.ok().and_then(Result::ok);
+        let bytes = timeout(TIMEOUT, to_bytes(response.into_body(), RESPONSE_MAX))
+            .await
+            .ok()
+            .and_then(Result::ok);
         let json = bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        json.ok_or_else(|| Error(format!("the response of {} is incomplete or no JSON: check the URL", self.origin)))
+        json.ok_or_else(|| {
+            Error(format!(
+                "the response of {} is incomplete or no JSON: check the URL",
+                self.origin
+            ))
+        })
     }
 }

@@ -54,7 +54,13 @@ pub(super) fn zigbee_descriptions() -> Vec<Outgoing> {
         sensor("demo-thermometer", "Thermometer", "temperature", "°C"),
         sensor("demo-thermometer", "Thermometer", "humidity", "%"),
         zigbee("demo-door", "Front door", "binary_sensor", "contact", door),
-        zigbee("demo-button", "Wall button", "device_automation", "action_single", button),
+        zigbee(
+            "demo-button",
+            "Wall button",
+            "device_automation",
+            "action_single",
+            button,
+        ),
         zigbee("demo-radiator", "Radiator", "climate", "climate", radiator),
         zigbee("demo-blind", "Blind", "cover", "cover", blind),
     ]

@@ -58,7 +58,12 @@ fn setting(kind: &'static str, key: &'static str, value: Json, mut options: Json
 }
 
 fn number(key: &'static str, value: i32, min: i32, max: i32, unit: &str) -> Field {
-    setting("number", key, json!(value), json!({ "min": min, "max": max, "unit_of_measurement": unit }))
+    setting(
+        "number",
+        key,
+        json!(value),
+        json!({ "min": min, "max": max, "unit_of_measurement": unit }),
+    )
 }
 
 fn select(key: &'static str, options: &[&str]) -> Field {
@@ -77,7 +82,12 @@ fn diagnostic(key: &'static str, class: Option<&str>, value: i32, unit: &str) ->
 /// Returns a binary sensor of a device class, such as `motion`.
 fn detector(key: &'static str, class: &str) -> Field {
     let options = json!({ "device_class": class, "payload_on": true, "payload_off": false });
-    Field { key, value: json!(false), kind: "binary_sensor", options }
+    Field {
+        key,
+        value: json!(false),
+        kind: "binary_sensor",
+        options,
+    }
 }
 
 /// Builds a device from its `own` fields and those that all devices have. A `charge`, in percent, adds the fields of a
@@ -85,7 +95,12 @@ fn detector(key: &'static str, class: &str) -> Field {
 fn device(id: &'static str, name: &'static str, charge: Option<i32>, own: &[Field]) -> Device {
     let mut fields = own.to_vec();
     fields.push(diagnostic("linkquality", None, 120, "lqi"));
-    fields.push(setting("button", "identify", Json::Null, json!({ "device_class": "identify" })));
+    fields.push(setting(
+        "button",
+        "identify",
+        Json::Null,
+        json!({ "device_class": "identify" }),
+    ));
     if let Some(charge) = charge {
         fields.push(diagnostic("battery", Some("battery"), charge, "%"));
         fields.push(diagnostic("voltage", Some("voltage"), 2500 + 5 * charge, "mV"));
@@ -117,7 +132,11 @@ pub(super) fn devices() -> Vec<Device> {
         select("temperature_source", &["internal", "external"]),
         diagnostic("closing_steps", None, 310, "steps"),
     ];
-    let blind = [switch("calibration"), switch("motor_reversal"), number("travel_time", 5, 1, 120, "s")];
+    let blind = [
+        switch("calibration"),
+        switch("motor_reversal"),
+        number("travel_time", 5, 1, 120, "s"),
+    ];
     let motion = [
         detector("occupancy", "motion"),
         select("sensitivity", &["medium", "low", "high"]),
@@ -131,10 +150,20 @@ pub(super) fn devices() -> Vec<Device> {
         device("demo-lamp", "Desk lamp", None, &lamp),
         device("demo-thermometer", "Thermometer", Some(9), &thermometer),
         device("demo-door", "Front door", Some(86), std::slice::from_ref(&outages)),
-        device("demo-button", "Wall button", Some(100), &[select("click_mode", &["multi", "fast"])]),
+        device(
+            "demo-button",
+            "Wall button",
+            Some(100),
+            &[select("click_mode", &["multi", "fast"])],
+        ),
         device("demo-radiator", "Radiator", Some(64), &radiator),
         device("demo-blind", "Blind", None, &blind),
         device("demo-motion", "Hall motion", Some(71), &motion),
-        device("demo-leak", "Leak sensor", Some(93), &[detector("water_leak", "moisture"), outages]),
+        device(
+            "demo-leak",
+            "Leak sensor",
+            Some(93),
+            &[detector("water_leak", "moisture"), outages],
+        ),
     ]
 }

@@ -27,7 +27,11 @@ pub(super) struct Outgoing {
 }
 
 fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
-    Outgoing { topic: topic.to_owned(), payload: payload.to_string(), retain: false }
+    Outgoing {
+        topic: topic.to_owned(),
+        payload: payload.to_string(),
+        retain: false,
+    }
 }
 
 pub(super) fn retained(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
@@ -92,7 +96,10 @@ impl House {
 
         messages.extend([
             retained(&format!("tasmota/discovery/{KETTLE_MAC}/config"), &kettle_description()),
-            retained(&format!("tasmota/discovery/{KETTLE_MAC}/sensors"), &json!({ "sn": self.kettle_sensors() })),
+            retained(
+                &format!("tasmota/discovery/{KETTLE_MAC}/sensors"),
+                &json!({ "sn": self.kettle_sensors() }),
+            ),
             retained(BRIDGE, &json!({ "state": "online" })),
             retained("demo-pump/status", "online"),
             retained("demo-pump/switch/pump/state", "OFF"),
@@ -105,7 +112,13 @@ impl House {
             message("tele/demo-kettle/SENSOR", &self.kettle_sensors()),
         ]);
 
-        messages.extend([self.lamp(), self.thermometer(), self.door(), self.radiator(), self.blind()]);
+        messages.extend([
+            self.lamp(),
+            self.thermometer(),
+            self.door(),
+            self.radiator(),
+            self.blind(),
+        ]);
         messages.extend(["Wall button", "Hall motion", "Leak sensor"].map(|name| self.report(name, json!({}))));
         messages
     }
@@ -134,7 +147,10 @@ impl House {
         }
 
         let moves = seconds % 73 < 15;
-        if let Some(field) = self.field("Hall motion", "occupancy").filter(|field| field.value != moves) {
+        if let Some(field) = self
+            .field("Hall motion", "occupancy")
+            .filter(|field| field.value != moves)
+        {
             field.value = json!(moves);
             messages.push(self.report("Hall motion", json!({})));
         }
@@ -161,7 +177,9 @@ impl House {
     /// Passes a message to the devices, and returns their answers. The garden pump never answers, so that the demo
     /// shows a failing command.
     pub(super) fn receive(&mut self, topic: &str, payload: &[u8]) -> Vec<Outgoing> {
-        let Ok(text) = str::from_utf8(payload) else { return Vec::new() };
+        let Ok(text) = str::from_utf8(payload) else {
+            return Vec::new();
+        };
         let json = || serde_json::from_str(text).unwrap_or(Json::Null);
         let number = || text.parse::<f64>().ok().filter(|number| number.is_finite());
 
@@ -179,7 +197,9 @@ impl House {
                 self.blind_goal = match text {
                     "OPEN" => 100,
                     "CLOSE" => 0,
-                    _ => json()["position"].as_u64().map_or(self.blind, |position| position.min(100)),
+                    _ => json()["position"]
+                        .as_u64()
+                        .map_or(self.blind, |position| position.min(100)),
                 };
                 vec![self.blind()]
             }
@@ -195,7 +215,12 @@ impl House {
 
     /// Returns the field `key` of the Zigbee device `name`.
     fn field(&mut self, name: &str, key: &str) -> Option<&mut Field> {
-        self.zigbee.iter_mut().find(|device| device.name == name)?.fields.iter_mut().find(|field| field.key == key)
+        self.zigbee
+            .iter_mut()
+            .find(|device| device.name == name)?
+            .fields
+            .iter_mut()
+            .find(|field| field.key == key)
     }
 
     /// Handles a command for a field of a Zigbee device, and returns the device's report. Returns `None` if the topic
@@ -208,7 +233,12 @@ impl House {
 
     /// Returns the report of a Zigbee device: the state of its main function, and all its other fields.
     fn report(&self, name: &str, mut state: Json) -> Outgoing {
-        for field in self.zigbee.iter().filter(|device| device.name == name).flat_map(|device| &device.fields) {
+        for field in self
+            .zigbee
+            .iter()
+            .filter(|device| device.name == name)
+            .flat_map(|device| &device.fields)
+        {
             state[field.key] = field.value.clone();
         }
         message(&format!("zigbee2mqtt/{name}"), &state)
@@ -221,8 +251,12 @@ impl House {
 
     fn set_lamp(&mut self, command: &Json) -> Vec<Outgoing> {
         self.lamp_on = command["state"].as_str().map_or(self.lamp_on, |state| state == "ON");
-        self.brightness = command["brightness"].as_u64().map_or(self.brightness, |level| level.clamp(1, 254));
-        self.mireds = command["color_temp"].as_u64().map_or(self.mireds, |mireds| mireds.clamp(153, 454));
+        self.brightness = command["brightness"]
+            .as_u64()
+            .map_or(self.brightness, |level| level.clamp(1, 254));
+        self.mireds = command["color_temp"]
+            .as_u64()
+            .map_or(self.mireds, |mireds| mireds.clamp(153, 454));
         let color = command["color"]["x"].as_f64().zip(command["color"]["y"].as_f64());
         // Setting a colour temperature returns the lamp to white.
         self.color = color.or(self.color.filter(|_| command["color_temp"].is_null()));
@@ -263,7 +297,11 @@ impl House {
     }
 
     fn kettle_watts(&self) -> f64 {
-        if self.kettle_left > 0 { (1950.0 + 25.0 * self.wave(17)).round() } else { 0.0 }
+        if self.kettle_left > 0 {
+            (1950.0 + 25.0 * self.wave(17)).round()
+        } else {
+            0.0
+        }
     }
 
     fn kettle_state(&self) -> Json {
@@ -287,7 +325,11 @@ impl House {
     }
 
     fn washer_watts(&self) -> f64 {
-        if self.washer_on { rounded(260.0 + 170.0 * self.wave(300) + 40.0 * self.wave(37), 1) } else { 0.0 }
+        if self.washer_on {
+            rounded(260.0 + 170.0 * self.wave(300) + 40.0 * self.wave(37), 1)
+        } else {
+            0.0
+        }
     }
 
     fn washer_status(&self) -> Json {
@@ -305,7 +347,10 @@ impl House {
     /// Handles an RPC request to the washer, which is a Shelly.
     fn call_washer(&mut self, request: &Json) -> Vec<Outgoing> {
         // The caller's name becomes part of a topic, which must not contain these characters.
-        let Some(caller) = request["src"].as_str().filter(|caller| !caller.contains(['+', '#', '\0'])) else {
+        let Some(caller) = request["src"]
+            .as_str()
+            .filter(|caller| !caller.contains(['+', '#', '\0']))
+        else {
             return Vec::new();
         };
 
@@ -318,7 +363,10 @@ impl House {
             (Some("Shelly.GetStatus"), _) => vec![answer(self.washer_status())],
             (Some("Switch.Set"), Some(on)) => {
                 let was_on = std::mem::replace(&mut self.washer_on, on);
-                vec![answer(json!({ "was_on": was_on })), self.washer_notification("NotifyStatus")]
+                vec![
+                    answer(json!({ "was_on": was_on })),
+                    self.washer_notification("NotifyStatus"),
+                ]
             }
             _ => Vec::new(),
         }
@@ -378,8 +426,19 @@ mod tests {
         }
 
         assert_eq!(devices.skipped(), []);
-        assert_eq!(points.values().map(|point| &point.device).collect::<BTreeSet<_>>().len(), 12);
-        assert!(points.iter().all(|(handle, point)| reported.contains(handle) || point.kind == Kind::Action));
+        assert_eq!(
+            points
+                .values()
+                .map(|point| &point.device)
+                .collect::<BTreeSet<_>>()
+                .len(),
+            12
+        );
+        assert!(
+            points
+                .iter()
+                .all(|(handle, point)| reported.contains(handle) || point.kind == Kind::Action)
+        );
 
         for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
             let color = (point.kind == Kind::Text).then(|| "#ff0000".to_owned());
@@ -387,13 +446,20 @@ mod tests {
             let value = option.or(point.min.map(Value::Number)).unwrap_or(Value::Bool(true));
 
             let encoded = devices.encode(handle, &value).unwrap();
-            let commands = encoded.messages.iter().map(|command| message(&command.topic, &command.payload)).collect();
+            let commands = encoded
+                .messages
+                .iter()
+                .map(|command| message(&command.topic, &command.payload))
+                .collect();
             let mut changes = exchange(&mut house, &mut devices, commands);
             let later = (1100..1105).flat_map(|seconds| house.tick(seconds)).collect();
             changes.extend(exchange(&mut house, &mut devices, later));
 
-            let confirmed =
-                changes.contains(&Change::Report { point: handle, value: Some(encoded.expected), fresh: true });
+            let confirmed = changes.contains(&Change::Report {
+                point: handle,
+                value: Some(encoded.expected),
+                fresh: true,
+            });
             assert_eq!(confirmed, point.device != "demo-pump", "{point:?}");
         }
     }

@@ -39,7 +39,9 @@ async fn serve(house: &mut House, url: &BrokerUrl, retain: bool) -> io::Result<I
     let mut outgoing = house.announce();
     loop {
         for message in outgoing {
-            connection.publish(packet(&message.topic, message.payload.into(), retain && message.retain)).await?;
+            connection
+                .publish(packet(&message.topic, message.payload.into(), retain && message.retain))
+                .await?;
         }
 
         outgoing = tokio::select! {

@@ -41,12 +41,19 @@ pub(super) fn count_missing(
     }
 
     let lacks_any = mentions.iter().any(|mention| !mention.has_value);
-    if !lacks_any || !message.json(meter).and_then(Json::as_object).is_some_and(|it| is_complete(it, &mentions)) {
+    if !lacks_any
+        || !message
+            .json(meter)
+            .and_then(Json::as_object)
+            .is_some_and(|it| is_complete(it, &mentions))
+    {
         return;
     }
 
     for mention in mentions.iter().filter(|mention| !mention.has_value) {
-        let Some(point) = &mut points[mention.point.0] else { continue };
+        let Some(point) = &mut points[mention.point.0] else {
+            continue;
+        };
         let was_available = point.is_available();
 
         point.memory.missed_reports = point.memory.missed_reports.saturating_add(1);
@@ -66,7 +73,9 @@ pub(super) fn count_missing(
 /// the message is not JSON.
 fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter) -> Option<Mention> {
     let first = spec.inputs.first()?;
-    let Extract::Path(path) = &first.extract else { return None };
+    let Extract::Path(path) = &first.extract else {
+        return None;
+    };
     let Step::Key(sensor) = path.first()? else { return None };
 
     let has_sensor = message.json(meter)?.get(&**sensor).is_some_and(has_measurement);
@@ -91,5 +100,8 @@ fn is_complete(report: &Object, mentions: &[Mention]) -> bool {
 /// Returns whether a sensor's part of a report is a number or a list, or directly contains one.
 fn has_measurement(sensor: &Json) -> bool {
     let is_measurement = |value: &Json| value.is_number() || value.is_array();
-    is_measurement(sensor) || sensor.as_object().is_some_and(|values| values.values().any(is_measurement))
+    is_measurement(sensor)
+        || sensor
+            .as_object()
+            .is_some_and(|values| values.values().any(is_measurement))
 }

@@ -12,10 +12,16 @@ pub(super) const MODES: [&str; 5] = ["rgb", "rgbw", "rgbww", "hs", "xy"];
 pub(super) const SPACES: [Space; 5] = [Space::Rgb, Space::Rgbw, Space::Rgbww, Space::Hs, Space::Xy];
 
 /// The matrices that convert between linear RGB and CIE XYZ, for the wide gamut that Philips specifies for Hue lamps.
-const TO_XYZ: [[f64; 3]; 3] =
-    [[0.664_511, 0.154_324, 0.162_028], [0.283_881, 0.668_433, 0.047_685], [0.000_088, 0.072_31, 0.986_039]];
-const FROM_XYZ: [[f64; 3]; 3] =
-    [[1.656_492, -0.354_851, -0.255_038], [-0.707_196, 1.655_397, 0.036_152], [0.051_713, -0.121_364, 1.011_53]];
+const TO_XYZ: [[f64; 3]; 3] = [
+    [0.664_511, 0.154_324, 0.162_028],
+    [0.283_881, 0.668_433, 0.047_685],
+    [0.000_088, 0.072_31, 0.986_039],
+];
+const FROM_XYZ: [[f64; 3]; 3] = [
+    [1.656_492, -0.354_851, -0.255_038],
+    [-0.707_196, 1.655_397, 0.036_152],
+    [0.051_713, -0.121_364, 1.011_53],
+];
 
 /// A colour as its red, green and blue channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,15 +30,20 @@ pub(super) struct Color([u8; 3]);
 impl Color {
     /// Parses `#rrggbb`.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let digits =
-            text.strip_prefix('#').filter(|it| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+        let digits = text
+            .strip_prefix('#')
+            .filter(|it| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
         let [_, channels @ ..] = u32::from_str_radix(digits, 16).ok()?.to_be_bytes();
         Some(Self(channels))
     }
 
     /// Returns the largest difference between corresponding channels of two colours.
     pub(super) fn distance(self, other: Self) -> u8 {
-        self.0.into_iter().zip(other.0).map(|(one, other)| one.abs_diff(other)).fold(0, u8::max)
+        self.0
+            .into_iter()
+            .zip(other.0)
+            .map(|(one, other)| one.abs_diff(other))
+            .fold(0, u8::max)
     }
 }
 
@@ -64,7 +75,13 @@ impl Space {
         match self {
             Self::Rgb => &[("r", "red"), ("g", "green"), ("b", "blue")],
             Self::Rgbw => &[("r", "red"), ("g", "green"), ("b", "blue"), ("w", "white")],
-            Self::Rgbww => &[("r", "red"), ("g", "green"), ("b", "blue"), ("c", "cold_white"), ("w", "warm_white")],
+            Self::Rgbww => &[
+                ("r", "red"),
+                ("g", "green"),
+                ("b", "blue"),
+                ("c", "cold_white"),
+                ("w", "warm_white"),
+            ],
             Self::Hs | Self::Hsb => &[("h", "hue"), ("s", "sat")],
             Self::Xy => &[("x", "x"), ("y", "y")],
         }
@@ -102,7 +119,13 @@ impl Space {
             }
             Self::Xy => {
                 // Undo the gamma curve of sRGB.
-                let linear = |it: f64| if it > 0.04045 { ((it + 0.055) / 1.055).powf(2.4) } else { it / 12.92 };
+                let linear = |it: f64| {
+                    if it > 0.04045 {
+                        ((it + 0.055) / 1.055).powf(2.4)
+                    } else {
+                        it / 12.92
+                    }
+                };
                 let [x, y, z] = multiply(TO_XYZ, rgb.map(|channel| linear(channel / 255.0)));
                 rounded([x, y].map(|it| it / (x + y + z)), 1000.0)
             }
@@ -119,11 +142,20 @@ impl Space {
             }
             (Self::Hs | Self::Hsb, &[hue, saturation, ..]) if within(360.0) && saturation <= 100.0 => {
                 let sixths = [5.0, 3.0, 1.0].map(|start| (start + hue / 60.0) % 6.0);
-                stretch(sixths.map(|it| 100.0 - saturation * it.min(4.0 - it).clamp(0.0, 1.0)), 255.0)
+                stretch(
+                    sixths.map(|it| 100.0 - saturation * it.min(4.0 - it).clamp(0.0, 1.0)),
+                    255.0,
+                )
             }
             (Self::Xy, &[x, y]) if within(1.0) => {
                 let linear = multiply(FROM_XYZ, [x, y, 1.0 - x - y]).map(|channel| channel.max(0.0));
-                let gamma = |it: f64| if it > 0.003_130_8 { 1.055 * it.powf(1.0 / 2.4) - 0.055 } else { 12.92 * it };
+                let gamma = |it: f64| {
+                    if it > 0.003_130_8 {
+                        1.055 * it.powf(1.0 / 2.4) - 0.055
+                    } else {
+                        12.92 * it
+                    }
+                };
                 stretch(linear.map(|channel| gamma(channel / peak(&linear))), 255.0)
             }
             _ => return None,
@@ -153,11 +185,22 @@ pub(super) fn in_state(state: &Json) -> Option<String> {
         return Some("None".to_owned());
     }
 
-    MODES.into_iter().zip(SPACES).filter(|(name, _)| mode.is_none_or(|mode| mode == *name)).find_map(|(_, space)| {
-        let numbers = space.names().iter().map(|(key, _)| number(&scalar(&state["color"][key])?));
-        let numbers = numbers.collect::<Option<Vec<_>>>()?;
-        Some(space.read(&numbers).map_or_else(|| format!("{numbers:?}"), |color| color.to_string()))
-    })
+    MODES
+        .into_iter()
+        .zip(SPACES)
+        .filter(|(name, _)| mode.is_none_or(|mode| mode == *name))
+        .find_map(|(_, space)| {
+            let numbers = space
+                .names()
+                .iter()
+                .map(|(key, _)| number(&scalar(&state["color"][key])?));
+            let numbers = numbers.collect::<Option<Vec<_>>>()?;
+            Some(
+                space
+                    .read(&numbers)
+                    .map_or_else(|| format!("{numbers:?}"), |color| color.to_string()),
+            )
+        })
 }
 
 fn peak(numbers: &[f64]) -> f64 {
@@ -167,7 +210,13 @@ fn peak(numbers: &[f64]) -> f64 {
 /// Scales numbers so that the largest is `top`, and rounds them to whole numbers.
 fn stretch<const N: usize>(numbers: [f64; N], top: f64) -> [f64; N] {
     let largest = peak(&numbers);
-    numbers.map(|number| if largest > 0.0 { (number * top / largest).round_ties_even() } else { 0.0 })
+    numbers.map(|number| {
+        if largest > 0.0 {
+            (number * top / largest).round_ties_even()
+        } else {
+            0.0
+        }
+    })
 }
 
 fn multiply(matrix: [[f64; 3]; 3], vector: [f64; 3]) -> [f64; 3] {

@@ -43,11 +43,22 @@ impl Encode {
     /// Returns an encoding of a colour as comma-separated numbers between `start` and `end`.
     pub(super) fn channels(space: Space, start: &str, end: &str) -> Self {
         let commas = std::iter::repeat_n(",", space.names().len() - 1);
-        Self::Color(space, [start].into_iter().chain(commas).chain([end]).map(str::to_owned).collect())
+        Self::Color(
+            space,
+            [start]
+                .into_iter()
+                .chain(commas)
+                .chain([end])
+                .map(str::to_owned)
+                .collect(),
+        )
     }
 
     pub(super) fn on_off(on: &str, off: &str) -> Self {
-        Self::Words(vec![(Value::Bool(true), on.to_owned()), (Value::Bool(false), off.to_owned())])
+        Self::Words(vec![
+            (Value::Bool(true), on.to_owned()),
+            (Value::Bool(false), off.to_owned()),
+        ])
     }
 }
 
@@ -89,9 +100,15 @@ impl Command {
 
     /// Returns all topics on which the command may publish.
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
-        let actions = if let Encode::Topics(topics) = &self.encode { &topics[..] } else { &[] };
+        let actions = if let Encode::Topics(topics) = &self.encode {
+            &topics[..]
+        } else {
+            &[]
+        };
         let others = self.before.iter().chain(&self.after).map(|message| &*message.topic);
-        others.chain(actions.iter().map(|(_, topic)| &**topic)).chain([&*self.topic])
+        others
+            .chain(actions.iter().map(|(_, topic)| &**topic))
+            .chain([&*self.topic])
     }
 
     /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
@@ -102,7 +119,9 @@ impl Command {
         let is_off = *value == Value::Bool(false);
         let template = self.off_template.as_ref().filter(|_| is_off).or(self.template.as_ref());
         let mut render = |plain: &str, variables: minijinja::Value| {
-            let Some(template) = template else { return Ok(plain.to_owned()) };
+            let Some(template) = template else {
+                return Ok(plain.to_owned());
+            };
             template
                 .render(merge_maps([context! { state => !is_off }, variables]), meter)
                 .map_err(|miss| format!("The device's template for commands failed: {}.", miss.reason()))
@@ -140,7 +159,9 @@ impl Command {
 
             (Encode::Color(space, texts), Value::Text(text)) => {
                 let color = Color::parse(text).ok_or("A colour has the form #rrggbb, such as #ff8000.")?;
-                let numbers = space.write(color).ok_or("This lamp cannot show black: turn it off instead.")?;
+                let numbers = space
+                    .write(color)
+                    .ok_or("This lamp cannot show black: turn it off instead.")?;
                 let shown = space.read(&numbers).ok_or(UNFIT)?;
                 let (plain, variables) = print_color(*space, texts, &numbers, shown);
                 tolerance = space.tolerance();
@@ -152,22 +173,39 @@ impl Command {
                 (render(text, context! { value => text.as_str() })?, value.clone())
             }
 
-            (Encode::Quoted(start, end), Value::Text(text)) => {
-                (format!("{start}{}{end}", serde_json::Value::from(text.as_str())), value.clone())
-            }
+            (Encode::Quoted(start, end), Value::Text(text)) => (
+                format!("{start}{}{end}", serde_json::Value::from(text.as_str())),
+                value.clone(),
+            ),
 
             (Encode::Effect, Value::Text(text)) => (render(text, context! { effect => text.as_str() })?, value.clone()),
             _ => return Err(UNFIT.to_owned()),
         };
 
         let command = Publish { topic: topic.clone(), payload };
-        let messages = self.before.iter().cloned().chain([command]).chain(self.after.clone()).collect();
-        Ok(Encoded { messages, expected, tolerance, call: None, turns_on: self.turns_on.clone() })
+        let messages = self
+            .before
+            .iter()
+            .cloned()
+            .chain([command])
+            .chain(self.after.clone())
+            .collect();
+        Ok(Encoded {
+            messages,
+            expected,
+            tolerance,
+            call: None,
+            turns_on: self.turns_on.clone(),
+        })
     }
 
     /// Estimates the command's memory, in bytes.
     pub(super) fn weight(&self) -> usize {
-        let others = self.before.iter().chain(&self.after).map(|message| message.payload.len());
+        let others = self
+            .before
+            .iter()
+            .chain(&self.after)
+            .map(|message| message.payload.len());
         let payloads = match &self.encode {
             Encode::Words(words) => words.iter().map(|(_, word)| 64 + 2 * word.len()).sum(),
             Encode::Between(start, ..) | Encode::Quoted(start, _) => start.len(),
@@ -207,11 +245,19 @@ fn convert(scale: Scale, number: f64) -> Result<(f64, Value), &'static str> {
 /// Returns the payload for the numbers of a colour, and the variables for a template.
 fn print_color(space: Space, texts: &[String], numbers: &[f64], shown: Color) -> (String, minijinja::Value) {
     let printed = numbers.iter().map(|&number| print(number)).chain([String::new()]);
-    let plain: String = texts.iter().zip(printed).flat_map(|(text, number)| [text.clone(), number]).collect();
+    let plain: String = texts
+        .iter()
+        .zip(printed)
+        .flat_map(|(text, number)| [text.clone(), number])
+        .collect();
 
     // A light's template gets red, green and blue as well, even if the colour is sent in another space.
     let rgb = Space::Rgb.write(shown).unwrap_or_default();
-    let named = Space::Rgb.names().iter().zip(&rgb).chain(space.names().iter().zip(numbers));
+    let named = Space::Rgb
+        .names()
+        .iter()
+        .zip(&rgb)
+        .chain(space.names().iter().zip(numbers));
     let named = template::numbers(named.map(|(&(_, name), &number)| (name, number)));
     let variables = merge_maps([context! { value => plain.as_str() }, named]);
     (plain, variables)

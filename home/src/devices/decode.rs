@@ -44,9 +44,9 @@ impl Scale {
             Self::Position { closed, open } => {
                 Some(((raw - closed) * 100.0 / (open - closed)).round().clamp(0.0, 100.0))
             }
-            Self::Speed { off, steps } => {
-                (off..=off + steps).contains(&raw).then(|| ((raw - off) * 100.0 / steps).floor())
-            }
+            Self::Speed { off, steps } => (off..=off + steps)
+                .contains(&raw)
+                .then(|| ((raw - off) * 100.0 / steps).floor()),
             Self::Mireds => (raw > 0.0).then(|| raw.round()),
             Self::Kelvin => (raw > 0.0).then(|| (1e6 / raw).floor()),
         };
@@ -87,7 +87,10 @@ pub(super) enum Decode {
 
 impl Decode {
     pub(super) fn on_off(on: &str, off: &str) -> Self {
-        Self::Words(vec![(on.to_owned(), Some(Value::Bool(true))), (off.to_owned(), Some(Value::Bool(false)))])
+        Self::Words(vec![
+            (on.to_owned(), Some(Value::Bool(true))),
+            (off.to_owned(), Some(Value::Bool(false))),
+        ])
     }
 
     /// Decodes a text. Returns `None` if the point stays as it is, and `Some(None)` if its value becomes unknown.
@@ -95,26 +98,34 @@ impl Decode {
         let part = part.trim();
         let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
         let scaled = |scale: Scale, raw: f64| {
-            if raw.is_finite() { scale.read(raw).map(|number| Some(Value::Number(number))) } else { Some(None) }
+            if raw.is_finite() {
+                scale.read(raw).map(|number| Some(Value::Number(number)))
+            } else {
+                Some(None)
+            }
         };
 
         match self {
-            Self::Color(space) => {
-                space.parse(part).map(|color| color.map(|it| Value::Text(it.to_string()))).or_else(unknown)
-            }
+            Self::Color(space) => space
+                .parse(part)
+                .map(|color| color.map(|it| Value::Text(it.to_string())))
+                .or_else(unknown),
             Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(text(part))))),
             Self::Setting(_, reset) if part == reset => Some(None),
             Self::Setting(scale, _) => setting(part).map_or_else(unknown, |raw| scaled(*scale, raw)),
-            Self::Number(scale) => {
-                number(part).or_else(|| position(*scale, part)).map_or_else(unknown, |raw| scaled(*scale, raw))
-            }
+            Self::Number(scale) => number(part)
+                .or_else(|| position(*scale, part))
+                .map_or_else(unknown, |raw| scaled(*scale, raw)),
             Self::Words(words) => {
                 meter.spend(words.len());
                 let exact = words.iter().find(|(word, _)| word.trim() == part);
                 let found = exact.or_else(|| words.iter().find(|(word, _)| same(part, word)));
                 found.map(|(_, value)| value.clone()).or_else(unknown)
             }
-            Self::Trigger(word) => word.as_ref().is_none_or(|word| same(part, word)).then_some(Some(Value::Bool(true))),
+            Self::Trigger(word) => word
+                .as_ref()
+                .is_none_or(|word| same(part, word))
+                .then_some(Some(Value::Bool(true))),
         }
     }
 
@@ -130,8 +141,20 @@ impl Decode {
             },
             Self::Words(words) => {
                 let known = words.iter().filter(|(_, value)| value.is_some());
-                let shown: Vec<_> = known.clone().take(6).map(|(word, _)| format!("{:?}", cut(word, 40))).collect();
-                format!("one of {}{}", shown.join(", "), if known.count() > 6 { " and the other options" } else { "" })
+                let shown: Vec<_> = known
+                    .clone()
+                    .take(6)
+                    .map(|(word, _)| format!("{:?}", cut(word, 40)))
+                    .collect();
+                format!(
+                    "one of {}{}",
+                    shown.join(", "),
+                    if known.count() > 6 {
+                        " and the other options"
+                    } else {
+                        ""
+                    }
+                )
             }
             Self::Trigger(_) => "one of its event types".to_owned(),
             Self::Color(_) => "a colour".to_owned(),
@@ -164,8 +187,19 @@ pub(super) fn is_newer(latest: &str, installed: &str) -> bool {
     // by text.
     let rank = |version: &str| {
         let (release, preview) = version.split_once('-').unwrap_or((version, ""));
-        let numbers = release.trim_start_matches('v').split('.').map(|number| number.parse().ok());
-        Some((numbers.collect::<Option<Vec<u64>>>()?, preview.is_empty(), preview.len(), preview.to_owned()))
+        let numbers = release
+            .trim_start_matches('v')
+            .split('.')
+            .map(|number| number.parse().ok());
+        Some((
+            numbers.collect::<Option<Vec<u64>>>()?,
+            preview.is_empty(),
+            preview.len(),
+            preview.to_owned(),
+        ))
     };
-    latest != installed && rank(latest).zip(rank(installed)).is_none_or(|(latest, installed)| latest > installed)
+    latest != installed
+        && rank(latest)
+            .zip(rank(installed))
+            .is_none_or(|(latest, installed)| latest > installed)
 }

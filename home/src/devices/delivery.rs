@@ -78,8 +78,15 @@ enum Ignored {
 impl Point {
     pub(super) fn new(active: Claim) -> Self {
         let (waiting, unknown_signal, memory) = Default::default();
-        let mut point =
-            Self { active, waiting, online: 0, available: false, contact: Contact::Heard, unknown_signal, memory };
+        let mut point = Self {
+            active,
+            waiting,
+            online: 0,
+            available: false,
+            contact: Contact::Heard,
+            unknown_signal,
+            memory,
+        };
         point.reset_availability();
         point
     }
@@ -96,7 +103,13 @@ impl Point {
     /// Starts waiting for a sign of life, if the point has signals that can say offline.
     pub(super) fn doubt(&mut self) {
         if self.contact == Contact::Heard
-            && self.active.spec.availability.signals.iter().any(|it| it.online != it.offline)
+            && self
+                .active
+                .spec
+                .availability
+                .signals
+                .iter()
+                .any(|it| it.online != it.offline)
         {
             self.contact = Contact::Doubted;
         }
@@ -115,19 +128,30 @@ impl Point {
     pub(super) fn problem(&self) -> Option<String> {
         let spec = &self.active.spec;
         let id = &spec.description.point;
-        let mut commands = spec.command.iter().flat_map(|command| command.template.iter().chain(&command.off_template));
-        if spec.slots().any(|input| input.extract.has_template(Template::is_stopped))
+        let mut commands = spec
+            .command
+            .iter()
+            .flat_map(|command| command.template.iter().chain(&command.off_template));
+        if spec
+            .slots()
+            .any(|input| input.extract.has_template(Template::is_stopped))
             || commands.any(|it| it.is_stopped())
         {
-            return Some(format!("A template of {id} used more than its 10,000 units of fuel, and is not run again."));
+            return Some(format!(
+                "A template of {id} used more than its 10,000 units of fuel, and is not run again."
+            ));
         }
 
         if let Some(word) = self.unknown_signal.as_ref().filter(|_| !self.available) {
-            return Some(format!("The availability {word:?} was ignored: the description has other words for it."));
+            return Some(format!(
+                "The availability {word:?} was ignored: the description has other words for it."
+            ));
         }
 
         if self.is_missing() {
-            return Some(format!("{id} is missing from the device's reports: check the sensor and its wiring."));
+            return Some(format!(
+                "{id} is missing from the device's reports: check the sensor and its wiring."
+            ));
         }
 
         Some(match self.memory.ignored.as_ref()? {
@@ -135,8 +159,15 @@ impl Point {
             Ignored::Unfit(text) => {
                 let is_word = !text.contains(|letter: char| letter.is_ascii_digit());
                 let is_sensor = spec.decode == Decode::Number(Scale::Same) && spec.command.is_none();
-                let remedy = if is_sensor && is_word { " If it reports words, set its type to text." } else { "" };
-                format!("The last report of {id} was ignored: {text:?} is not {}.{remedy}", spec.decode.wanted(text)?)
+                let remedy = if is_sensor && is_word {
+                    " If it reports words, set its type to text."
+                } else {
+                    ""
+                };
+                format!(
+                    "The last report of {id} was ignored: {text:?} is not {}.{remedy}",
+                    spec.decode.wanted(text)?
+                )
             }
         })
     }
@@ -187,13 +218,24 @@ impl<'a, 'm> Delivery<'a, 'm> {
         changes: &'a mut Vec<Change>,
     ) -> Self {
         let (requests, inputs, offline, updates) = Default::default();
-        Self { points, message, fresh, changes, requests, inputs, offline, updates }
+        Self {
+            points,
+            message,
+            fresh,
+            changes,
+            requests,
+            inputs,
+            offline,
+            updates,
+        }
     }
 
     /// Applies the message to a listener that is a signal. An input is only queued, because its value must wait until
     /// all signals have been applied.
     pub(super) fn apply(&mut self, (handle, slot): Listener, meter: &mut Meter) {
-        let Some(point) = &mut self.points[handle.0] else { return };
+        let Some(point) = &mut self.points[handle.0] else {
+            return;
+        };
         let spec = &point.active.spec;
         meter.spend(4);
         if meter.is_spent() {
@@ -206,7 +248,9 @@ impl<'a, 'm> Delivery<'a, 'm> {
 
         let index = slot - spec.inputs.len();
         let signal = &spec.availability.signals[index];
-        let Ok(part) = signal.input.extract.apply(self.message, meter) else { return };
+        let Ok(part) = signal.input.extract.apply(self.message, meter) else {
+            return;
+        };
         let online = same(part.trim(), signal.online.trim());
         if !online && !same(part.trim(), signal.offline.trim()) {
             point.unknown_signal = (!part.is_empty()).then(|| cut(&part, 40).into());
@@ -227,7 +271,9 @@ impl<'a, 'm> Delivery<'a, 'm> {
 
     /// Reads the value of one input from the message, and reports it.
     fn read(&mut self, (handle, slot): Listener, meter: &mut Meter) {
-        let Some(point) = &mut self.points[handle.0] else { return };
+        let Some(point) = &mut self.points[handle.0] else {
+            return;
+        };
         let spec = &point.active.spec;
         // A value in the very message that makes the point unavailable is only a placeholder.
         let is_placeholder = !point.available && self.offline.contains(&handle);
@@ -296,7 +342,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
             self.updates.pop_if(|(last, _)| *last == handle);
             return self.updates.push((handle, update.map(Value::Bool)));
         }
-        self.changes.push(Change::Report { point: handle, value, fresh: self.fresh });
+        self.changes
+            .push(Change::Report { point: handle, value, fresh: self.fresh });
     }
 
     /// Reads the queued inputs, checks for missing sensors, and emits the collected updates and requests.
@@ -316,6 +363,10 @@ impl<'a, 'm> Delivery<'a, 'm> {
         for (point, value) in self.updates {
             self.changes.push(Change::Report { point, value, fresh: self.fresh });
         }
-        self.changes.extend(self.requests.into_iter().map(|(topic, payload)| Change::Ask(Publish { topic, payload })));
+        self.changes.extend(
+            self.requests
+                .into_iter()
+                .map(|(topic, payload)| Change::Ask(Publish { topic, payload })),
+        );
     }
 }

@@ -80,8 +80,12 @@ impl Owners {
     pub(super) fn settle(&mut self, topic: &str, found: &Found, registry: &Registry) -> BTreeSet<Arc<str>> {
         let mut losers = BTreeSet::new();
         for spec in &found.specs {
-            let Some(holder) = registry.holder(spec).filter(|holder| *holder.source != *topic) else { continue };
-            let Some((new, held)) = spec.origin.as_ref().zip(holder.spec.origin.as_ref()) else { continue };
+            let Some(holder) = registry.holder(spec).filter(|holder| *holder.source != *topic) else {
+                continue;
+            };
+            let Some((new, held)) = spec.origin.as_ref().zip(holder.spec.origin.as_ref()) else {
+                continue;
+            };
 
             // The same entity on another topic is no rival: it waits there until it is withdrawn from its first topic.
             let is_same =
@@ -99,7 +103,13 @@ impl Owners {
             } else {
                 (&*holder.source, held)
             };
-            self.owners.insert(key(spec), Owner { topic: topic.to_owned(), identity: origin.identity.clone() });
+            self.owners.insert(
+                key(spec),
+                Owner {
+                    topic: topic.to_owned(),
+                    identity: origin.identity.clone(),
+                },
+            );
             self.unsaved.insert(key(spec));
         }
         losers
@@ -116,9 +126,16 @@ impl Owners {
             if let Some(origin) = &spec.origin {
                 let is_other =
                     |it: &Owner| it.topic != topic && (it.identity.is_none() || it.identity != origin.identity);
-                let related = spec.command.iter_mut().flat_map(|it| it.turns_on.iter_mut().chain(&mut it.on_through));
+                let related = spec
+                    .command
+                    .iter_mut()
+                    .flat_map(|it| it.turns_on.iter_mut().chain(&mut it.on_through));
                 for id in related.chain([&mut spec.description.point]) {
-                    if self.owners.get(&(spec.description.device.clone(), id.clone())).is_some_and(is_other) {
+                    if self
+                        .owners
+                        .get(&(spec.description.device.clone(), id.clone()))
+                        .is_some_and(is_other)
+                    {
                         *id = origin.further(id);
                     }
                 }
@@ -129,7 +146,8 @@ impl Owners {
 
     /// Drops the owners of all ids of a device.
     pub(super) fn forget(&mut self, device: &str) {
-        self.unsaved.extend(self.owners.extract_if(.., |key, _| key.0 == device).map(|(key, _)| key));
+        self.unsaved
+            .extend(self.owners.extract_if(.., |key, _| key.0 == device).map(|(key, _)| key));
     }
 
     /// Emits a `Change::Save` for each owner that was set or removed, except during a restore.
@@ -138,8 +156,10 @@ impl Owners {
             && let Some(key) = self.unsaved.pop_first()
         {
             let payload = self.owners.get(&key).map(|owner| json!(owner).to_string().into_bytes());
-            changes
-                .push(Change::Save { topic: format!("{RECORD}{}", json!(key)), payload: payload.unwrap_or_default() });
+            changes.push(Change::Save {
+                topic: format!("{RECORD}{}", json!(key)),
+                payload: payload.unwrap_or_default(),
+            });
         }
     }
 }

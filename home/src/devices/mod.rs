@@ -174,8 +174,13 @@ impl Devices {
     /// device and point. Points that it omits return to their own type.
     pub(crate) fn set_types(&mut self, types: BTreeMap<(String, String), Kind>, changes: &mut Vec<Change>) {
         let former = std::mem::replace(&mut self.types, types);
-        let changed = former.keys().chain(self.types.keys()).filter(|key| former.get(key) != self.types.get(key));
-        let topics: BTreeSet<_> = changed.flat_map(|(device, _)| self.registry.sources_of(device)).collect();
+        let changed = former
+            .keys()
+            .chain(self.types.keys())
+            .filter(|key| former.get(key) != self.types.get(key));
+        let topics: BTreeSet<_> = changed
+            .flat_map(|(device, _)| self.registry.sources_of(device))
+            .collect();
 
         for topic in topics {
             self.meter.refill();
@@ -187,7 +192,9 @@ impl Devices {
     /// itself produces.
     pub(crate) fn begin_restore(&mut self, saved: &[(String, impl AsRef<[u8]>)]) {
         self.owners.is_restoring = true;
-        saved.iter().for_each(|(topic, payload)| self.owners.restore(topic, payload.as_ref()));
+        saved
+            .iter()
+            .for_each(|(topic, payload)| self.owners.restore(topic, payload.as_ref()));
     }
 
     /// Ends the replay of the saved messages. Returns a `Change::Save` for each contested point id that got an owner
@@ -248,7 +255,11 @@ impl Devices {
             && let Some(command) = self.registry.spec(dimmer).and_then(|spec| spec.command.as_ref())
         {
             let level = Value::Number(self.registry.last_number(dimmer).unwrap_or(100.0));
-            return Ok(Encoded { expected: value.clone(), turns_on: None, ..command.encode(&level, meter)? });
+            return Ok(Encoded {
+                expected: value.clone(),
+                turns_on: None,
+                ..command.encode(&level, meter)?
+            });
         }
 
         let mut encoded = command.encode(value, meter)?;
@@ -261,7 +272,10 @@ impl Devices {
     /// Returns the messages to publish after each connection to the broker: the devices' requests for state, and an
     /// `online` status under each additional discovery prefix.
     pub(crate) fn requests(&self) -> Vec<Publish> {
-        let birth = |prefix| Publish { topic: format!("{prefix}/status"), payload: "online".to_owned() };
+        let birth = |prefix| Publish {
+            topic: format!("{prefix}/status"),
+            payload: "online".to_owned(),
+        };
         self.sources
             .values()
             .flat_map(|source| source.requests.clone())
@@ -286,7 +300,11 @@ impl Devices {
 
         let mut topics = self.registry.sources_of(device);
         let tasmota = [tasmota::config_topic(device), tasmota::sensors_topic(device)];
-        topics.extend(tasmota.iter().filter_map(|topic| Some(self.sources.get_key_value(&**topic)?.0.clone())));
+        topics.extend(
+            tasmota
+                .iter()
+                .filter_map(|topic| Some(self.sources.get_key_value(&**topic)?.0.clone())),
+        );
 
         let mut retained = Vec::new();
         for topic in topics {
@@ -324,7 +342,10 @@ impl Devices {
         }
 
         let repeated = known.is_some();
-        match self.interpret(topic, payload).and_then(|found| self.install(topic, payload, found, changes)) {
+        match self
+            .interpret(topic, payload)
+            .and_then(|found| self.install(topic, payload, found, changes))
+        {
             Ok(true) if !repeated => {
                 changes.push(Change::Save { topic: topic.to_owned(), payload: payload.to_vec() });
                 return true;
@@ -355,8 +376,12 @@ impl Devices {
 
     /// Derives the points of a stored description again, because something that they depend on has changed.
     fn reinterpret(&mut self, topic: &str, changes: &mut Vec<Change>) {
-        let Some(payload) = self.sources.get(topic).map(|source| source.payload.clone()) else { return };
-        let installed = self.interpret(topic, &payload).and_then(|found| self.install(topic, &payload, found, changes));
+        let Some(payload) = self.sources.get(topic).map(|source| source.payload.clone()) else {
+            return;
+        };
+        let installed = self
+            .interpret(topic, &payload)
+            .and_then(|found| self.install(topic, &payload, found, changes));
         if let Err(reason) = installed {
             self.remove(topic, changes);
             self.reject(topic, &reason);
@@ -379,7 +404,10 @@ impl Devices {
         self.owners.rename(topic, &mut found);
 
         for spec in &mut found.specs {
-            if let Some(&kind) = self.types.get(&(spec.description.device.clone(), spec.description.point.clone())) {
+            if let Some(&kind) = self
+                .types
+                .get(&(spec.description.device.clone(), spec.description.point.clone()))
+            {
                 spec.retype(kind);
             }
         }
@@ -408,19 +436,34 @@ impl Devices {
             Some((topic, source)) => (topic, source.points),
             None => (Arc::from(topic), Box::default()),
         };
-        let points = self.registry.replace(&topic, &former, found.specs, &mut self.meter, changes);
+        let points = self
+            .registry
+            .replace(&topic, &former, found.specs, &mut self.meter, changes);
         let Found { problems, requests, .. } = found;
-        self.sources.insert(topic, Source { payload: payload.into(), points, problems, weight, partial, requests });
+        self.sources.insert(
+            topic,
+            Source {
+                payload: payload.into(),
+                points,
+                problems,
+                weight,
+                partial,
+                requests,
+            },
+        );
         Ok(true)
     }
 
     /// Removes the description on a topic. Returns whether there was one.
     fn remove(&mut self, topic: &str, changes: &mut Vec<Change>) -> bool {
         self.rejected.remove(topic);
-        let Some((topic, source)) = self.sources.remove_entry(topic) else { return false };
+        let Some((topic, source)) = self.sources.remove_entry(topic) else {
+            return false;
+        };
         self.clear_notices(&topic);
         self.weight -= source.weight;
-        self.registry.replace(&topic, &source.points, Vec::new(), &mut self.meter, changes);
+        self.registry
+            .replace(&topic, &source.points, Vec::new(), &mut self.meter, changes);
         changes.push(Change::Save { topic: topic.to_string(), payload: Vec::new() });
         true
     }
@@ -436,22 +479,35 @@ impl Devices {
             shelly::News::Answer(answer) if answer.can_make_points() || !known.is_empty() => {
                 let outline = answer.merge(device, known);
                 self.describe_shelly(&source, device, &outline, changes);
-                changes.extend(answer.next_page().map(|offset| Change::Ask(shelly::page_request(prefix, offset))));
+                changes.extend(
+                    answer
+                        .next_page()
+                        .map(|offset| Change::Ask(shelly::page_request(prefix, offset))),
+                );
             }
             shelly::News::Mentions(key) if !shelly::has_component(known, key) => {
-                if self.notice(topic, &format!("The component {key} reports, but the device has not listed it.")) {
+                if self.notice(
+                    topic,
+                    &format!("The component {key} reports, but the device has not listed it."),
+                ) {
                     changes.push(Change::Ask(shelly::page_request(prefix, 0)));
                 }
             }
             shelly::News::Error { call: Some(call), text } if fresh => {
                 // The error is also listed as skipped, because a command for an action has already ended when the
                 // answer comes.
-                self.notice(topic, &format!("The device answered its last command with an error: {text}"));
+                self.notice(
+                    topic,
+                    &format!("The device answered its last command with an error: {text}"),
+                );
                 let reason = format!("the device answered with an error: {text}");
                 changes.push(Change::Refused { device: device.to_owned(), call, reason });
             }
             shelly::News::Error { call: None, text } => {
-                self.reject(&source, &format!("The device answered the request for its status with an error: {text}"));
+                self.reject(
+                    &source,
+                    &format!("The device answered the request for its status with an error: {text}"),
+                );
             }
             shelly::News::Done => drop(self.notices.remove(topic)),
             shelly::News::Answer(_) | shelly::News::Mentions(_) | shelly::News::Error { .. } => {}

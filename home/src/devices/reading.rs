@@ -46,7 +46,11 @@ pub(super) fn scalar(json: &Json) -> Option<Cow<'_, str>> {
 
 /// Parses a number, which may be `nan` or infinite.
 pub(super) fn number(text: &str) -> Option<f64> {
-    if text.len() > NUMBER_BYTES { None } else { text.trim().parse().ok() }
+    if text.len() > NUMBER_BYTES {
+        None
+    } else {
+        text.trim().parse().ok()
+    }
 }
 
 /// Parses a number that may have been printed from a 32-bit float, as ESPHome does: `100.099998` becomes 100.1.
@@ -54,7 +58,11 @@ pub(super) fn setting(text: &str) -> Option<f64> {
     let (text, raw) = (text.trim(), number(text)?);
     let decimals = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     let single = raw as f32;
-    if decimals >= 6 && format!("{single:.decimals$}") == text { single.to_string().parse().ok() } else { Some(raw) }
+    if decimals >= 6 && format!("{single:.decimals$}") == text {
+        single.to_string().parse().ok()
+    } else {
+        Some(raw)
+    }
 }
 
 /// Compares two payloads, as numbers if both are numbers.
@@ -79,12 +87,22 @@ pub(super) struct Message<'a> {
 impl<'a> Message<'a> {
     pub(super) fn new(payload: &'a [u8]) -> Self {
         let (text, json, variables, shared) = Default::default();
-        Self { payload: trim(payload), text, json, variables, shared }
+        Self {
+            payload: trim(payload),
+            text,
+            json,
+            variables,
+            shared,
+        }
     }
 
     /// Returns the payload for remembering it, or an empty slice if it is too large ever to be read.
     pub(super) fn readable(&self) -> &'a [u8] {
-        if self.payload.len() > limits::STATE_BYTES { &[] } else { self.payload }
+        if self.payload.len() > limits::STATE_BYTES {
+            &[]
+        } else {
+            self.payload
+        }
     }
 
     /// Returns the payload, unless it is too large. Invalid UTF-8 is replaced.
@@ -114,7 +132,10 @@ impl<'a> Message<'a> {
     /// Returns the variables `value` and `value_json` for templates, unless the payload is too large.
     fn variables(&self, meter: &mut Meter) -> Option<&minijinja::Value> {
         let text = self.text(meter)?;
-        Some(self.variables.get_or_init(|| template::variables(text, self.json(meter))))
+        Some(
+            self.variables
+                .get_or_init(|| template::variables(text, self.json(meter))),
+        )
     }
 }
 
@@ -206,34 +227,45 @@ impl Extract {
     pub(super) fn apply<'m>(&self, message: &'m Message<'_>, meter: &mut Meter) -> Part<'m> {
         let part = match self {
             Self::Whole => Cow::Borrowed(message.text(meter).ok_or(TOO_LARGE)?),
-            Self::Path(path) => {
-                follow(message.json(meter).ok_or(NOT_JSON)?, path).and_then(leaf).ok_or(Miss::Absent)?
-            }
+            Self::Path(path) => follow(message.json(meter).ok_or(NOT_JSON)?, path)
+                .and_then(leaf)
+                .ok_or(Miss::Absent)?,
             Self::Template(template) => run(template, None, message, meter)?,
             Self::TemplateWith(template, further) => run(template, Some(further), message, meter)?,
             Self::Field { of, key, bare } => of.field(key, *bare, message, meter)?,
             Self::List(items) => {
                 let parts = items.iter().map(|item| item.apply(message, meter).and_then(filled));
                 let parts = parts.collect::<Result<Vec<_>, _>>()?;
-                if parts.iter().all(|part| part == "None") { "None".into() } else { parts.join(",").into() }
+                if parts.iter().all(|part| part == "None") {
+                    "None".into()
+                } else {
+                    parts.join(",").into()
+                }
             }
             Self::Unless(pair, modes) => match pair[0].apply(message, meter) {
                 Ok(mode) if modes.contains(&&*mode) => "None".into(),
                 _ => pair[1].apply(message, meter)?,
             },
-            Self::Color => color::in_state(message.json(meter).ok_or(NOT_JSON)?).ok_or(Miss::Absent)?.into(),
+            Self::Color => color::in_state(message.json(meter).ok_or(NOT_JSON)?)
+                .ok_or(Miss::Absent)?
+                .into(),
             Self::Listed { component, key } => {
-                let list =
-                    message.json(meter).ok_or(NOT_JSON)?["result"]["components"].as_array().ok_or(Miss::Absent)?;
+                let list = message.json(meter).ok_or(NOT_JSON)?["result"]["components"]
+                    .as_array()
+                    .ok_or(Miss::Absent)?;
                 meter.spend(list.len());
                 let item = list.iter().find(|item| item["key"] == **component);
-                item.and_then(|item| leaf(item["status"].get(key)?)).ok_or(Miss::Absent)?
+                item.and_then(|item| leaf(item["status"].get(key)?))
+                    .ok_or(Miss::Absent)?
             }
             Self::Event { component, button, event } => {
                 let events = events(message.json(meter).ok_or(NOT_JSON)?);
                 meter.spend(events.len());
-                let mut own = events.iter().filter(|item| item["component"] == **component && item["event"] == *event);
-                own.find(|item| item["idx"].as_u64().unwrap_or(0) == u64::from(*button)).ok_or(Miss::Absent)?;
+                let mut own = events
+                    .iter()
+                    .filter(|item| item["component"] == **component && item["event"] == *event);
+                own.find(|item| item["idx"].as_u64().unwrap_or(0) == u64::from(*button))
+                    .ok_or(Miss::Absent)?;
                 Cow::Borrowed(*event)
             }
         };
@@ -247,7 +279,12 @@ impl Extract {
         let whole = filled(if let Self::Template(template) = self {
             let mut shared = message.shared.borrow_mut();
             shared.take_if(|(last, _)| !Arc::ptr_eq(last, template));
-            let render = || (template.clone(), self.apply(message, meter).map(|part| part.into_owned().into()));
+            let render = || {
+                (
+                    template.clone(),
+                    self.apply(message, meter).map(|part| part.into_owned().into()),
+                )
+            };
             shared.get_or_insert_with(render).1.clone()?
         } else {
             self.apply(message, meter)?
@@ -288,7 +325,9 @@ impl Extract {
             Some(mut json) => fill(&mut json).then(|| json.to_string()),
             None => message.payload.is_empty().then(|| FILLER.to_owned()),
         }?;
-        self.apply(&Message::new(filled.as_bytes()), meter).ok().map(Cow::into_owned)
+        self.apply(&Message::new(filled.as_bytes()), meter)
+            .ok()
+            .map(Cow::into_owned)
     }
 
     /// Returns the extracts of which this one is composed.
@@ -311,14 +350,22 @@ impl Extract {
 
     /// Estimates the memory that is not shared, in bytes.
     pub(super) fn weight(&self) -> usize {
-        let Self::Path(path) = self else { return self.inner().iter().map(|inner| 64 + inner.weight()).sum() };
-        path.iter().map(|step| if let Step::Key(key) = step { 32 + key.len() } else { 16 }).sum()
+        let Self::Path(path) = self else {
+            return self.inner().iter().map(|inner| 64 + inner.weight()).sum();
+        };
+        path.iter()
+            .map(|step| if let Step::Key(key) = step { 32 + key.len() } else { 16 })
+            .sum()
     }
 }
 
 /// Treats a blank part as absent.
 fn filled(part: Cow<'_, str>) -> Part<'_> {
-    if part.trim().is_empty() { Err(Miss::Absent) } else { Ok(part) }
+    if part.trim().is_empty() {
+        Err(Miss::Absent)
+    } else {
+        Ok(part)
+    }
 }
 
 /// Runs a template on a message, with any `further` variables. A template that only prints a path into the JSON is
@@ -337,10 +384,16 @@ fn run<'m>(
         return template.render(variables, meter).map(Cow::Owned);
     };
 
-    let Some(root) = message.json(meter) else { return Err(NOT_JSON) };
+    let Some(root) = message.json(meter) else {
+        return Err(NOT_JSON);
+    };
     let Some(json) = follow(root, path) else {
         // As in Jinja, a missing last step is tolerated, but a missing earlier step is an error.
-        return Err(if follow(root, &path[..path.len() - 1]).is_some() { Miss::Absent } else { Miss::Undefined });
+        return Err(if follow(root, &path[..path.len() - 1]).is_some() {
+            Miss::Absent
+        } else {
+            Miss::Undefined
+        });
     };
     Ok(leaf(json).unwrap_or_else(|| {
         let printed = template::print(json);
@@ -384,5 +437,9 @@ fn follow<'j>(json: &'j Json, path: &[Step]) -> Option<&'j Json> {
 
 /// Returns a scalar as a text, and a null as the text `"None"`. Returns `None` for an array or an object.
 fn leaf(json: &Json) -> Option<Cow<'_, str>> {
-    if json.is_null() { Some(Cow::Borrowed("None")) } else { scalar(json) }
+    if json.is_null() {
+        Some(Cow::Borrowed("None"))
+    } else {
+        scalar(json)
+    }
 }

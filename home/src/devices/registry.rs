@@ -58,7 +58,10 @@ impl Registry {
     pub(super) fn sources_of(&self, device: &str) -> BTreeSet<Arc<str>> {
         let handles = self.ids.get(device).into_iter().flat_map(BTreeMap::values);
         let points = handles.filter_map(|&handle| self.point(handle));
-        points.flat_map(|point| point.waiting.iter().chain([&point.active])).map(|claim| claim.source.clone()).collect()
+        points
+            .flat_map(|point| point.waiting.iter().chain([&point.active]))
+            .map(|claim| claim.source.clone())
+            .collect()
     }
 
     /// Returns the topics of descriptions whose points are claimed by another description or cannot be read, each with
@@ -69,7 +72,11 @@ impl Registry {
             let id = &spec.description.point;
             let own = point.problem().map(|reason| (&**source, reason));
             let taken = move || format!("The point {id} is already described by {source}.");
-            point.waiting.iter().map(move |claim| (&*claim.source, taken())).chain(own)
+            point
+                .waiting
+                .iter()
+                .map(move |claim| (&*claim.source, taken()))
+                .chain(own)
         })
     }
 
@@ -83,7 +90,10 @@ impl Registry {
         changes: &mut Vec<Change>,
     ) {
         let mut delivery = Delivery::new(&mut self.points, message, fresh, changes);
-        self.topics.publish(topic, message.readable(), meter, |listener, meter| delivery.apply(listener, meter));
+        self.topics
+            .publish(topic, message.readable(), meter, |listener, meter| {
+                delivery.apply(listener, meter)
+            });
         delivery.finish(meter);
     }
 
@@ -107,13 +117,18 @@ impl Registry {
         let mut filters = BTreeSet::new();
         let count = found.specs.len();
         found.retain(|spec| {
-            spec.slots().filter(|input| self.topics.is_new_wildcard(&input.topic)).all(|input| {
-                filters.insert(input.topic.clone());
-                self.topics.wildcards() + filters.len() <= limits::WILDCARDS
-            })
+            spec.slots()
+                .filter(|input| self.topics.is_new_wildcard(&input.topic))
+                .all(|input| {
+                    filters.insert(input.topic.clone());
+                    self.topics.wildcards() + filters.len() <= limits::WILDCARDS
+                })
         });
         if found.specs.len() < count {
-            found.exceed(Limit::Wildcards, "There would be more than 1,000 different topics with wildcards.");
+            found.exceed(
+                Limit::Wildcards,
+                "There would be more than 1,000 different topics with wildcards.",
+            );
         }
 
         let room = limits::POINTS + former.len() - self.claims;
@@ -162,12 +177,20 @@ impl Registry {
     /// Registers a claim: it creates the point, updates the same description's earlier claim, or waits behind the
     /// active claim.
     fn claim(&mut self, claim: Claim, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) -> Handle {
-        let Some(handle) = self.handle_of(&claim.spec) else { return self.create(claim, replays, changes) };
-        let Some(point) = &mut self.points[handle.0] else { return handle };
+        let Some(handle) = self.handle_of(&claim.spec) else {
+            return self.create(claim, replays, changes);
+        };
+        let Some(point) = &mut self.points[handle.0] else {
+            return handle;
+        };
 
         if Arc::ptr_eq(&point.active.source, &claim.source) {
             self.activate(handle, claim, replays, changes);
-        } else if let Some(waiting) = point.waiting.iter_mut().find(|other| Arc::ptr_eq(&other.source, &claim.source)) {
+        } else if let Some(waiting) = point
+            .waiting
+            .iter_mut()
+            .find(|other| Arc::ptr_eq(&other.source, &claim.source))
+        {
             *waiting = claim;
         } else {
             point.waiting.push(claim);
@@ -202,7 +225,9 @@ impl Registry {
     /// Makes a claim the active one of an existing point. Only the inputs and signals that have changed are replayed,
     /// because remembered messages may be outdated.
     fn activate(&mut self, handle: Handle, claim: Claim, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) {
-        let Some(point) = &mut self.points[handle.0] else { return };
+        let Some(point) = &mut self.points[handle.0] else {
+            return;
+        };
         let old = std::mem::replace(&mut point.active, claim).spec;
         let new = &point.active.spec;
         if old == *new {
@@ -239,7 +264,9 @@ impl Registry {
     /// Withdraws a description's claim to a point. If the claim was active, the next one takes over, or else the point
     /// is removed.
     fn release(&mut self, handle: Handle, source: &Arc<str>, replays: &mut Vec<Listener>, changes: &mut Vec<Change>) {
-        let Some(point) = &mut self.points[handle.0] else { return };
+        let Some(point) = &mut self.points[handle.0] else {
+            return;
+        };
         if !Arc::ptr_eq(&point.active.source, source) {
             point.waiting.retain(|claim| !Arc::ptr_eq(&claim.source, source));
             point.waiting.shrink_to_fit();

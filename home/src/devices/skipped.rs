@@ -19,8 +19,14 @@ impl Devices {
     pub(crate) fn skipped(&self) -> Vec<(String, String)> {
         let [rejected, notices] =
             [&self.rejected, &self.notices].map(|list| list.iter().map(|(topic, reason)| (&**topic, reason.clone())));
-        let partly = self.sources.iter().filter_map(|(topic, source)| Some((&**topic, source.problems.clone()?)));
-        let described = rejected.chain(self.registry.problems()).chain(partly).chain(self.tasmota_problems());
+        let partly = self
+            .sources
+            .iter()
+            .filter_map(|(topic, source)| Some((&**topic, source.problems.clone()?)));
+        let described = rejected
+            .chain(self.registry.problems())
+            .chain(partly)
+            .chain(self.tasmota_problems());
 
         let mut skipped = BTreeMap::<&str, String>::new();
         for (topic, reason) in described.chain(notices) {
@@ -29,13 +35,17 @@ impl Devices {
             }
         }
 
-        skipped.into_iter().map(|(topic, reason)| (topic.to_owned(), reason)).collect()
+        skipped
+            .into_iter()
+            .map(|(topic, reason)| (topic.to_owned(), reason))
+            .collect()
     }
 
     /// Adds a description that is not used at all to the list.
     pub(super) fn reject(&mut self, topic: &str, reason: &str) {
         if self.rejected.len() < limits::SKIPPED {
-            self.rejected.insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned());
+            self.rejected
+                .insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned());
         } else {
             self.meter.exceed(Limit::Skipped);
         }
@@ -47,7 +57,9 @@ impl Devices {
             self.meter.exceed(Limit::Skipped);
             return false;
         }
-        self.notices.insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned()).is_none()
+        self.notices
+            .insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned())
+            .is_none()
     }
 
     /// Adds a message to the list if it comes from devices that would otherwise leave no trace: a description under an
@@ -56,12 +68,17 @@ impl Devices {
         if let Some(prefix) = discovery::prefix_of(topic) {
             if message.json(&mut self.meter).is_some_and(discovery::is_description) {
                 let remedy = format!("start the module with --discovery-prefix {prefix}");
-                self.notice(topic, &format!("This looks like a description under another prefix. To use it, {remedy}"));
+                self.notice(
+                    topic,
+                    &format!("This looks like a description under another prefix. To use it, {remedy}"),
+                );
             } else {
                 self.notices.remove(topic);
             }
         } else if topic.ends_with("/SENSOR")
-            && message.json(&mut self.meter).is_some_and(|json| json.get("ZbReceived").is_some())
+            && message
+                .json(&mut self.meter)
+                .is_some_and(|json| json.get("ZbReceived").is_some())
         {
             self.notice(topic, ZIGBEE);
         } else if topic.ends_with("/RESULT") && message.json(&mut self.meter).is_some_and(has_remote_code) {
@@ -76,7 +93,8 @@ impl Devices {
             self.notices.remove(source);
             self.notices.remove(&format!("{prefix}/events/rpc"));
         } else if matches!(tasmota::address(source), Some((_, tasmota::Part::Config))) {
-            self.notices.retain(|_, reason| reason != ZIGBEE && reason != REMOTE_CODES);
+            self.notices
+                .retain(|_, reason| reason != ZIGBEE && reason != REMOTE_CODES);
         }
     }
 
@@ -86,7 +104,9 @@ impl Devices {
         let mut problems = Vec::new();
         let mut by_topic = BTreeMap::new();
         for (topic, source) in &self.sources {
-            let (Some((mac, _)), [request]) = (tasmota::address(topic), &source.requests[..]) else { continue };
+            let (Some((mac, _)), [request]) = (tasmota::address(topic), &source.requests[..]) else {
+                continue;
+            };
             // Two devices whose requests for state go to the same topic have the same `Topic`.
             if let Some((other_topic, other)) = by_topic.insert(&request.topic, (&**topic, mac)) {
                 let reason = |mac| {
@@ -107,16 +127,22 @@ impl Devices {
     /// the reason to list.
     fn undescribed_sensor(&self, mac: &str, config: &[u8]) -> Option<(&str, String)> {
         let (topic, sensors) = self.sources.get_key_value(&*tasmota::sensors_topic(mac))?;
-        let report = self.registry.last_message(&tasmota::report_topic(mac, &reading::object(config).ok()?)?)?;
+        let report = self
+            .registry
+            .last_message(&tasmota::report_topic(mac, &reading::object(config).ok()?)?)?;
         let report = reading::object(report).ok()?;
         let described = reading::object(&sensors.payload).ok()?;
         let sample = described.get("sn")?;
 
-        let (key, _) =
-            report.iter().find(|(key, value)| value.is_object() && sample[key].is_null() && !key.starts_with("Zb"))?;
+        let (key, _) = report
+            .iter()
+            .find(|(key, value)| value.is_object() && sample[key].is_null() && !key.starts_with("Zb"))?;
         Some((
             topic,
-            format!("The sensor {} reports, but is not described: send SetOption19 0 to the device.", cut(key, 40)),
+            format!(
+                "The sensor {} reports, but is not described: send SetOption19 0 to the device.",
+                cut(key, 40)
+            ),
         ))
     }
 }

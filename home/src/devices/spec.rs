@@ -25,7 +25,10 @@ pub(super) struct Input {
 impl Input {
     /// Returns an input for one field of the JSON object that this input yields.
     pub(super) fn field(&self, key: &'static str, bare: Bare) -> Self {
-        Self { topic: self.topic.clone(), extract: Extract::Field { of: Box::new(self.extract.clone()), key, bare } }
+        Self {
+            topic: self.topic.clone(),
+            extract: Extract::Field { of: Box::new(self.extract.clone()), key, bare },
+        }
     }
 }
 
@@ -82,7 +85,9 @@ impl Spec {
     /// Returns the inputs for values, followed by the inputs of the signals. An input's index in this sequence is
     /// its *slot*.
     pub(super) fn slots(&self) -> impl Iterator<Item = &Input> {
-        self.inputs.iter().chain(self.availability.signals.iter().map(|signal| &signal.input))
+        self.inputs
+            .iter()
+            .chain(self.availability.signals.iter().map(|signal| &signal.input))
     }
 
     pub(super) fn with_unit(mut self, unit: Option<&str>) -> Self {
@@ -104,11 +109,22 @@ impl Spec {
     /// Marks the point as a sensor, for a family of devices that gives no categories. The class alone then decides
     /// whether the point is of minor interest, and so a diagnostic.
     pub(super) fn measuring(mut self, class: &str, is_counter: bool) -> Self {
-        let electrical = ["voltage", "current", "frequency", "apparent_power", "reactive_power", "power_factor"];
+        let electrical = [
+            "voltage",
+            "current",
+            "frequency",
+            "apparent_power",
+            "reactive_power",
+            "power_factor",
+        ];
         let is_minor = electrical.contains(&class) || matches!(class, "battery" | "signal_strength");
         self.description.traits.category = is_minor.then_some(Category::Diagnostic);
         self.description.traits.counter = is_counter.then_some(Counter::Increasing);
-        let component = if self.description.kind == Kind::Bool { "binary_sensor" } else { "sensor" };
+        let component = if self.description.kind == Kind::Bool {
+            "binary_sensor"
+        } else {
+            "sensor"
+        };
         self.with_component(component).with_class(class)
     }
 
@@ -159,18 +175,46 @@ impl Spec {
             }
         }
         self.slots().try_for_each(|input| topics::check_filter(&input.topic))?;
-        self.command.iter().flat_map(|command| command.topics()).try_for_each(topics::check_name)
+        self.command
+            .iter()
+            .flat_map(|command| command.topics())
+            .try_for_each(topics::check_name)
     }
 
     /// Estimates the memory of the point, in bytes.
     fn weight(&self) -> usize {
-        let Description { device, device_name, point, name, options, traits, group, .. } = &self.description;
-        let texts = [device, point, name].into_iter().chain(device_name).chain(options).chain(&traits.class);
-        let texts = texts.chain(group.iter().flat_map(|group| [&group.id, &group.name])).chain(&self.passing);
-        let inputs = self.slots().map(|input| 128 + 2 * input.topic.len() + input.extract.weight());
-        let words = self.availability.signals.iter().map(|signal| signal.online.len() + signal.offline.len());
+        let Description {
+            device,
+            device_name,
+            point,
+            name,
+            options,
+            traits,
+            group,
+            ..
+        } = &self.description;
+        let texts = [device, point, name]
+            .into_iter()
+            .chain(device_name)
+            .chain(options)
+            .chain(&traits.class);
+        let texts = texts
+            .chain(group.iter().flat_map(|group| [&group.id, &group.name]))
+            .chain(&self.passing);
+        let inputs = self
+            .slots()
+            .map(|input| 128 + 2 * input.topic.len() + input.extract.weight());
+        let words = self
+            .availability
+            .signals
+            .iter()
+            .map(|signal| signal.online.len() + signal.offline.len());
 
-        512 + texts.map(|text| 24 + 2 * text.len()).chain(inputs).chain(words).sum::<usize>()
+        512 + texts
+            .map(|text| 24 + 2 * text.len())
+            .chain(inputs)
+            .chain(words)
+            .sum::<usize>()
             + self.decode.weight()
             + self.origin.as_ref().map_or(0, |origin| origin.weight())
             + self.command.as_ref().map_or(0, |command| command.weight())
@@ -193,9 +237,14 @@ impl Device {
     /// dot becomes its component.
     pub(super) fn point(&self, point: String, name: &str, kind: Kind) -> Spec {
         let device_name = self.name.as_deref().filter(|name| !name.trim().is_empty()).map(text);
-        let group =
-            self.connection.clone().map(|id| Group { id, name: device_name.as_ref().unwrap_or(&self.id).clone() });
-        let traits = Traits { component: point.split('.').next().map(text), ..Traits::default() };
+        let group = self.connection.clone().map(|id| Group {
+            id,
+            name: device_name.as_ref().unwrap_or(&self.id).clone(),
+        });
+        let traits = Traits {
+            component: point.split('.').next().map(text),
+            ..Traits::default()
+        };
 
         let description = Description {
             device: self.id.clone(),
@@ -268,8 +317,14 @@ impl Found {
         } else if self.specs.len() >= limits::POINTS {
             self.exceed(Limit::Points, "There would be more than 10,000 points.");
         } else if self.weight > limits::FOUND_BYTES {
-            self.exceed(Limit::DescriptionMemory, "The points of the description take too much memory.");
-        } else if !self.ids.insert((spec.description.device.clone(), spec.description.point.clone())) {
+            self.exceed(
+                Limit::DescriptionMemory,
+                "The points of the description take too much memory.",
+            );
+        } else if !self
+            .ids
+            .insert((spec.description.device.clone(), spec.description.point.clone()))
+        {
             self.note(&format!("The point {} is described twice.", spec.description.point));
         } else {
             self.weight += spec.weight();
@@ -325,5 +380,7 @@ pub(super) fn text(text: &str) -> String {
 pub(super) fn readable(id: &str) -> String {
     let spaced = cut(id, TEXT_MAX).replace('_', " ");
     let mut letters = spaced.trim().chars();
-    letters.next().map_or_else(|| text(id), |first| first.to_uppercase().chain(letters).collect())
+    letters
+        .next()
+        .map_or_else(|| text(id), |first| first.to_uppercase().chain(letters).collect())
 }

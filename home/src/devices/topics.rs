@@ -130,7 +130,8 @@ impl Topics {
 
         if let Some(topic) = self.exact.get_mut(name) {
             topic.listeners.iter().for_each(|&listener| visit(listener, meter));
-            self.usage.store(name, topic, payload, listened || !topic.listeners.is_empty(), meter);
+            self.usage
+                .store(name, topic, payload, listened || !topic.listeners.is_empty(), meter);
             if topic.payload.is_empty() && topic.listeners.is_empty() {
                 self.exact.remove(name);
             }
@@ -151,7 +152,11 @@ impl Topics {
             Vec::new()
         } else {
             meter.spend(self.exact.len() * (1 + filter.len() / 8));
-            self.exact.iter().filter(|(name, _)| matches(filter, name)).map(|(_, topic)| topic).collect()
+            self.exact
+                .iter()
+                .filter(|(name, _)| matches(filter, name))
+                .map(|(_, topic)| topic)
+                .collect()
         };
 
         let kept = topics.into_iter().filter(|topic| !topic.payload.is_empty());
@@ -204,7 +209,10 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
 /// Checks that a topic is valid to publish commands on.
 pub(super) fn check_name(name: &str) -> Result<(), String> {
     if has_wildcard(name) || name.starts_with('$') {
-        return Err(format!("The topic {:?} for commands has a wildcard or starts with $.", cut(name, 80)));
+        return Err(format!(
+            "The topic {:?} for commands has a wildcard or starts with $.",
+            cut(name, 80)
+        ));
     }
     check_filter(name)
 }
@@ -213,12 +221,23 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
 mod tests {
     #[test]
     fn wildcards_match_as_in_mqtt() {
-        for (filter, name) in [("a/+/c", "a/b/c"), ("a/+", "a/"), ("a/#", "a"), ("+/#", "a/b/c"), ("$SYS/#", "$SYS/a")]
-        {
+        for (filter, name) in [
+            ("a/+/c", "a/b/c"),
+            ("a/+", "a/"),
+            ("a/#", "a"),
+            ("+/#", "a/b/c"),
+            ("$SYS/#", "$SYS/a"),
+        ] {
             assert!(super::matches(filter, name), "{filter} {name}");
         }
 
-        for (filter, name) in [("a/+", "a"), ("a/+", "a/b/c"), ("a/#", "ab"), ("+/b", "a/bc"), ("#", "$SYS/a")] {
+        for (filter, name) in [
+            ("a/+", "a"),
+            ("a/+", "a/b/c"),
+            ("a/#", "ab"),
+            ("+/b", "a/bc"),
+            ("#", "$SYS/a"),
+        ] {
             assert!(!super::matches(filter, name), "{filter} {name}");
         }
     }

@@ -47,7 +47,10 @@ pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: O
 /// Copies the export to `output`, and returns its last line, which counts the exported items. Fails if that closing
 /// line is missing.
 async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Result<Value, Error> {
-    let response = operator.rest.open(&operator.key, Method::GET, path, &Value::Null).await?;
+    let response = operator
+        .rest
+        .open(&operator.key, Method::GET, path, &Value::Null)
+        .await?;
     let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
 
     let mut chunks = response.into_body().into_data_stream();
@@ -60,6 +63,9 @@ async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Re
         tail.drain(..tail.len().saturating_sub(TAIL));
     }
 
-    let last = String::from_utf8_lossy(&tail).lines().next_back().and_then(|line| line.parse::<Value>().ok());
+    let last = String::from_utf8_lossy(&tail)
+        .lines()
+        .next_back()
+        .and_then(|line| line.parse::<Value>().ok());
     last.filter(|line| line["type"] == "end").ok_or_else(incomplete)
 }

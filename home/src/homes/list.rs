@@ -8,8 +8,9 @@ use crate::client::output::{ago, print, print_json, table};
 use crate::client::printable;
 use crate::{Error, clock};
 
-const COLUMNS: [&str; 10] =
-    ["NAME", "REGION", "STATE", "CONTACT", "VERSION", "RATE", "BACKLOG", "READINGS", "SIZE", "NOTE"];
+const COLUMNS: [&str; 10] = [
+    "NAME", "REGION", "STATE", "CONTACT", "VERSION", "RATE", "BACKLOG", "READINGS", "SIZE", "NOTE",
+];
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(super) enum Order {
@@ -65,7 +66,9 @@ fn row(home: &Value, now: i64) -> [String; 10] {
         None => "unknown",
     };
     // `held` is the reason why the provider slows or refuses the home's readings.
-    let note = text("moving_to").map(|region| format!("moving to {region}")).or_else(|| text("held"));
+    let note = text("moving_to")
+        .map(|region| format!("moving to {region}"))
+        .or_else(|| text("held"));
 
     let cells = [
         text("name"),
@@ -84,6 +87,11 @@ fn row(home: &Value, now: i64) -> [String; 10] {
 
 /// Formats a number of bytes with a decimal unit.
 fn bytes(count: f64) -> String {
-    let unit = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")].into_iter().find(|&(size, _)| count >= size);
-    unit.map_or_else(|| format!("{count} B"), |(size, unit)| format!("{:.1} {unit}", count / size))
+    let unit = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")]
+        .into_iter()
+        .find(|&(size, _)| count >= size);
+    unit.map_or_else(
+        || format!("{count} B"),
+        |(size, unit)| format!("{:.1} {unit}", count / size),
+    )
 }

@@ -39,7 +39,9 @@ struct Operator {
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let (rest, key) = options.connect()?;
     let operator = Operator { rest, key, json: options.json };
-    let result = operator.act(options.action.unwrap_or(Action::List { sort: None }), options.sort).await;
+    let result = operator
+        .act(options.action.unwrap_or(Action::List { sort: None }), options.sort)
+        .await;
     result.map_err(|Error(text)| Error(FLAGS.iter().fold(text, |text, (word, flag)| text.replace(word, flag))))
 }
 
@@ -51,7 +53,9 @@ fn say(text: &str) {
 impl Operator {
     /// Sends a request to `path` below `/api/homes`, and returns the JSON response.
     async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
-        self.rest.call(&self.key, method, &format!("/api/homes{path}"), body).await
+        self.rest
+            .call(&self.key, method, &format!("/api/homes{path}"), body)
+            .await
     }
 
     /// Carries out a subcommand. `order` is the `--sort` that was given outside the subcommand.
@@ -60,18 +64,24 @@ impl Operator {
             async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
 
         match action {
-            Action::List { sort } => {
-                list::show(self.call(Method::GET, "", &Value::Null).await?, sort.or(order), self.json)
-            }
-            Action::Add { home, region } => {
-                self.token(&self.call(Method::POST, "", &json!({ "name": home.name, "region": region })).await?)
-            }
+            Action::List { sort } => list::show(
+                self.call(Method::GET, "", &Value::Null).await?,
+                sort.or(order),
+                self.json,
+            ),
+            Action::Add { home, region } => self.token(
+                &self
+                    .call(Method::POST, "", &json!({ "name": home.name, "region": region }))
+                    .await?,
+            ),
             Action::Token(home) => self.token(&post(&home.name, "token").await?),
             Action::Suspend(home) => self.done(&post(&home.name, "suspend").await?, &home.name, "suspended"),
             Action::Resume(home) => self.done(&post(&home.name, "resume").await?, &home.name, "resumed"),
-            Action::Resync(home) => {
-                self.done(&post(&home.name, "resync").await?, &home.name, "asked to send everything again")
-            }
+            Action::Resync(home) => self.done(
+                &post(&home.name, "resync").await?,
+                &home.name,
+                "asked to send everything again",
+            ),
             Action::Export { home, file, partial } => export::save(self, &home.name, partial, file.as_deref()).await,
             Action::Move { home, region, without_history, overwrite, partial } => {
                 let body = json!({
@@ -84,7 +94,9 @@ impl Operator {
                     let Some(readings) = response["readings"].as_i64() else {
                         return self.done(&response, &home.name, &format!("in the region {region}"));
                     };
-                    say(&format!("Copied {readings} readings. The move goes on if you interrupt this."));
+                    say(&format!(
+                        "Copied {readings} readings. The move goes on if you interrupt this."
+                    ));
                     self.follow(&home.name, &region).await?;
                 }
             }
@@ -100,7 +112,11 @@ impl Operator {
         let homes = self.call(Method::GET, "", &Value::Null).await?;
         let is_bound = |home: &Value| home["name"] == name && (home["moving_to"] == region || home["region"] == region);
         let goes_on = homes.as_array().is_some_and(|homes| homes.iter().any(is_bound));
-        if goes_on { Ok(()) } else { Err(Error("another request has cancelled the move".to_owned())) }
+        if goes_on {
+            Ok(())
+        } else {
+            Err(Error("another request has cancelled the move".to_owned()))
+        }
     }
 
     /// Prints a home's new token. Fails if standard output is closed, because the token cannot be shown again.
@@ -110,9 +126,17 @@ impl Operator {
             say("Start the module with --provider and this token. It is shown only once, and replaces any other.");
         }
 
-        let text = if self.json { escape_controls(credentials) } else { printable(token) };
+        let text = if self.json {
+            escape_controls(credentials)
+        } else {
+            printable(token)
+        };
         let lost = "the output is closed, so the new token is lost: get another with `homes token NAME`";
-        if print(&(text + "\n"))? { Ok(()) } else { Err(Error(lost.to_owned())) }
+        if print(&(text + "\n"))? {
+            Ok(())
+        } else {
+            Err(Error(lost.to_owned()))
+        }
     }
 
     /// Prints `result` for the home `name`, after checking that the provider's response is empty as expected.
@@ -125,20 +149,37 @@ impl Operator {
     }
 
     async fn delete(&self, Deletion { home, device, yes, retire, rewrite }: Deletion) -> Result<(), Error> {
-        let history = device.as_ref().map(|device| format!("the history of the device {device:?}"));
+        let history = device
+            .as_ref()
+            .map(|device| format!("the history of the device {device:?}"));
         if !yes {
-            confirm(&home.name, history.as_deref().unwrap_or("the token, the settings and the history"))?;
+            confirm(
+                &home.name,
+                history.as_deref().unwrap_or("the token, the settings and the history"),
+            )?;
         }
 
         let route = if device.is_some() { "/history" } else { "" };
-        let query = [("device", device), ("retire", retire), ("rewrite", rewrite.then(|| "true".to_owned()))];
+        let query = [
+            ("device", device),
+            ("retire", retire),
+            ("rewrite", rewrite.then(|| "true".to_owned())),
+        ];
         let pair = |(name, value): (_, Option<String>)| {
             Some(format!("{name}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
         };
-        let path = format!("/{}{route}?{}", home.name, Vec::from_iter(query.into_iter().filter_map(pair)).join("&"));
+        let path = format!(
+            "/{}{route}?{}",
+            home.name,
+            Vec::from_iter(query.into_iter().filter_map(pair)).join("&")
+        );
 
         let result = history.map_or_else(|| "deleted".to_owned(), |history| format!("deleted {history}"));
-        self.done(&self.call(Method::DELETE, &path, &Value::Null).await?, &home.name, &result)
+        self.done(
+            &self.call(Method::DELETE, &path, &Value::Null).await?,
+            &home.name,
+            &result,
+        )
     }
 }
 
@@ -155,5 +196,9 @@ fn confirm(name: &str, data: &str) -> Result<(), Error> {
 
     let _ = write!(io::stderr(), "{warning}.\nType the home's name to confirm: ");
     let answer = io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
-    if answer.trim() == name { Ok(()) } else { Err(Error("the name differs, so nothing was deleted".to_owned())) }
+    if answer.trim() == name {
+        Ok(())
+    } else {
+        Err(Error("the name differs, so nothing was deleted".to_owned()))
+    }
 }

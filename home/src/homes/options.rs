@@ -31,10 +31,22 @@ pub(crate) struct Options {
     #[arg(long, global = true, env = "HEARSAY_HOME_URL", value_parser = parse_url, help_heading = "Provider")]
     url: Option<Uri>,
     /// The operator's key; the variable keeps it out of the process list
-    #[arg(long, global = true, env = "HEARSAY_HOME_KEY", hide_env_values = true, help_heading = "Provider")]
+    #[arg(
+        long,
+        global = true,
+        env = "HEARSAY_HOME_KEY",
+        hide_env_values = true,
+        help_heading = "Provider"
+    )]
     key: Option<String>,
     /// Certificates to trust besides the system's, such as the provider's certificate.pem
-    #[arg(long, global = true, env = "HEARSAY_HOME_TRUST", value_name = "PEM", help_heading = "Provider")]
+    #[arg(
+        long,
+        global = true,
+        env = "HEARSAY_HOME_TRUST",
+        value_name = "PEM",
+        help_heading = "Provider"
+    )]
     trust: Vec<PathBuf>,
 }
 
@@ -119,7 +131,10 @@ pub(super) struct Deletion {
 
 /// Validates the name of a home. It also accepts the id of a history that has no home, which contains a dot.
 fn name(text: &str) -> Result<String, String> {
-    text.splitn(2, '.').try_for_each(|part| check_id("", part)).map(|()| text.to_owned()).map_err(|it| it.detail)
+    text.splitn(2, '.')
+        .try_for_each(|part| check_id("", part))
+        .map(|()| text.to_owned())
+        .map_err(|it| it.detail)
 }
 
 impl Options {
@@ -136,10 +151,19 @@ impl Options {
             })
         };
 
-        let key = self.key.clone().map_or_else(|| read(OPERATOR_KEY, "--url and --key"), Ok)?;
-        let url = self.url.clone().map_or_else(|| parse_url(&read(URL, "--url")?).map_err(Error), Ok)?;
+        let key = self
+            .key
+            .clone()
+            .map_or_else(|| read(OPERATOR_KEY, "--url and --key"), Ok)?;
+        let url = self
+            .url
+            .clone()
+            .map_or_else(|| parse_url(&read(URL, "--url")?).map_err(Error), Ok)?;
 
         let own = Some(self.data.join(CERTIFICATE)).filter(|file| self.trust.is_empty() && read_text(file).is_ok());
-        Ok((Rest::new(&url, &own.map_or_else(|| self.trust.clone(), |file| vec![file]))?, key))
+        Ok((
+            Rest::new(&url, &own.map_or_else(|| self.trust.clone(), |file| vec![file]))?,
+            key,
+        ))
     }
 }

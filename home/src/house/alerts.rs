@@ -43,22 +43,34 @@ impl House {
     }
 
     pub(super) fn is_dead(&self, device: &Device, now: Now) -> bool {
-        is_dead(self.points_of(device).map(|it| (&it.description, it.series.at, it.is_available(now))), now.wall)
+        is_dead(
+            self.points_of(device)
+                .map(|it| (&it.description, it.series.at, it.is_available(now))),
+            now.wall,
+        )
     }
 
     /// Checks a point's current value: sends its alarm or battery alert if that is new, or forgets the alert if it has
     /// ended.
     pub(super) fn check_alert(&mut self, handle: Handle, now: Now) {
-        let Some(Point { description, series, .. }) = self.point(handle).filter(|it| it.can_alert) else { return };
+        let Some(Point { description, series, .. }) = self.point(handle).filter(|it| it.can_alert) else {
+            return;
+        };
         let device = description.device.clone();
         let point = description.point.clone();
         let value = series.value.clone();
         let (concern, words) = match (description.alarm(), &value) {
             (Some(words), _) => ((Alert::Alarm, device.clone(), point.clone()), words.to_owned()),
             (None, level) => {
-                let level =
-                    if let Some(Value::Number(level)) = level { format!(" ({level} %)") } else { String::new() };
-                ((Alert::Battery, device.clone(), String::new()), format!("Low battery{level}"))
+                let level = if let Some(Value::Number(level)) = level {
+                    format!(" ({level} %)")
+                } else {
+                    String::new()
+                };
+                (
+                    (Alert::Battery, device.clone(), String::new()),
+                    format!("Low battery{level}"),
+                )
             }
         };
 
@@ -72,19 +84,36 @@ impl House {
         let channels = self.channels.tell(&concern);
         if !channels.is_empty() {
             let title = self.device_title(&device);
-            let alike = self.points_of(&self.devices[&device]).filter(|it| it.description.alarm() == Some(&words));
+            let alike = self
+                .points_of(&self.devices[&device])
+                .filter(|it| it.description.alarm() == Some(&words));
             let needs_point = alike.count() > 1 || words == "Problem";
-            let text = format!("{words}: {}", if needs_point { self.title(&device, &point) } else { title.clone() });
+            let text = format!(
+                "{words}: {}",
+                if needs_point {
+                    self.title(&device, &point)
+                } else {
+                    title.clone()
+                }
+            );
 
             let notification = Notification::new(Cause::Alert(concern.0), title, text, now.wall);
-            let notification = Notification { device: Some(device), point: Some(point), value, ..notification };
-            self.channels.post(&notification, |name, _| channels.iter().any(|it| it == name));
+            let notification = Notification {
+                device: Some(device),
+                point: Some(point),
+                value,
+                ..notification
+            };
+            self.channels
+                .post(&notification, |name, _| channels.iter().any(|it| it == name));
         }
     }
 
     /// Returns whether the cause of an alert has ended, so that the alert may be sent again.
     fn is_over(&self, (alert, device, point): &Concern, now: Now) -> bool {
-        let Some(found) = self.devices.get(device) else { return device != BROKER || self.connected };
+        let Some(found) = self.devices.get(device) else {
+            return device != BROKER || self.connected;
+        };
 
         match alert {
             Alert::Battery => {
@@ -128,14 +157,20 @@ impl House {
         }
 
         for (channel, devices) in news {
-            self.channels.post(&self.about_dead(&devices, now), |name, _| name == channel);
+            self.channels
+                .post(&self.about_dead(&devices, now), |name, _| name == channel);
         }
     }
 
     /// Updates the set of dead devices. While the broker is disconnected, only the broker counts as dead.
     fn find_dead(&mut self, now: Now) {
-        let dead = self.devices.iter().filter(|(_, it)| self.connected && self.is_dead(it, now));
-        let dead = dead.map(|(id, _)| id.as_str()).chain((!self.connected).then_some(BROKER));
+        let dead = self
+            .devices
+            .iter()
+            .filter(|(_, it)| self.connected && self.is_dead(it, now));
+        let dead = dead
+            .map(|(id, _)| id.as_str())
+            .chain((!self.connected).then_some(BROKER));
         let since = |id: &str| (id.to_owned(), self.alerts.dead.get(id).copied().unwrap_or(now.ticks));
         self.alerts.dead = dead.map(since).collect();
 
@@ -143,20 +178,39 @@ impl House {
         // streams.
         for (id, _) in self.alerts.dead.iter().filter(|(_, since)| **since == now.ticks) {
             self.revision += 1;
-            self.devices.get_mut(id).into_iter().for_each(|device| device.changed = self.revision);
+            self.devices
+                .get_mut(id)
+                .into_iter()
+                .for_each(|device| device.changed = self.revision);
         }
     }
 
     /// Builds one notification that lists the given dead devices.
     fn about_dead(&self, devices: &[String], now: Now) -> Notification {
-        let title = |id: &String| if id == BROKER { "The MQTT broker".to_owned() } else { self.device_title(id) };
+        let title = |id: &String| {
+            if id == BROKER {
+                "The MQTT broker".to_owned()
+            } else {
+                self.device_title(id)
+            }
+        };
         let names = Vec::from_iter(devices.iter().map(title).collect::<BTreeSet<_>>());
 
-        let title = if let [name] = &names[..] { name.clone() } else { format!("{} devices", names.len()) };
+        let title = if let [name] = &names[..] {
+            name.clone()
+        } else {
+            format!("{} devices", names.len())
+        };
         let listed = Vec::from_iter(names.iter().take(NAMES_MAX).map(|name| format!("{name:.80}"))).join(", ");
-        let text = format!("Not responding: {listed}{}", if names.len() > NAMES_MAX { ", and others" } else { "" });
+        let text = format!(
+            "Not responding: {listed}{}",
+            if names.len() > NAMES_MAX { ", and others" } else { "" }
+        );
 
         let device = devices.first().filter(|id| names.len() == 1 && *id != BROKER).cloned();
-        Notification { device, ..Notification::new(Cause::Alert(Alert::Dead), title, text, now.wall) }
+        Notification {
+            device,
+            ..Notification::new(Cause::Alert(Alert::Dead), title, text, now.wall)
+        }
     }
 }

@@ -65,7 +65,11 @@ impl Causes {
 
         // Devices carry out commands in order, so a change also settles the commands that were sent before its own.
         let index = self.awaited.iter().position(|it| it.command.is_reached_by(value));
-        let cause = index.and_then(|index| self.awaited.drain(if is_change { 0 } else { index }..=index).next_back());
+        let cause = index.and_then(|index| {
+            self.awaited
+                .drain(if is_change { 0 } else { index }..=index)
+                .next_back()
+        });
         self.awaited.retain(|it| now.ticks < it.until);
 
         let source = match &cause {
@@ -93,18 +97,31 @@ impl House {
 
         for (id, value) in lamp.into_iter().chain([(&command.point, encoded.expected.clone())]) {
             let handle = self.find(&command.device, id).map(|(handle, _)| handle);
-            let Some(point) = handle.ok().and_then(|handle| self.points[handle.0].as_mut()) else { continue };
+            let Some(point) = handle.ok().and_then(|handle| self.points[handle.0].as_mut()) else {
+                continue;
+            };
 
             let mut awaited = encoded.clone();
             (awaited.expected, awaited.messages) = (value, Vec::new());
-            let is_change = point.series.value.as_ref().is_none_or(|present| !awaited.is_reached_by(present));
-            point.causes.expect(awaited, if is_change { chain.to_vec() } else { Chain::new() }, until);
+            let is_change = point
+                .series
+                .value
+                .as_ref()
+                .is_none_or(|present| !awaited.is_reached_by(present));
+            point
+                .causes
+                .expect(awaited, if is_change { chain.to_vec() } else { Chain::new() }, until);
         }
     }
 
     /// Returns the chain of a command that has just changed any point of a device.
     pub(super) fn recent_cause(&self, device: &str, now: Now) -> Option<&Chain> {
-        let causes = self.devices.get(device)?.points.values().filter_map(|&it| self.point(it)?.causes.last.as_ref());
+        let causes = self
+            .devices
+            .get(device)?
+            .points
+            .values()
+            .filter_map(|&it| self.point(it)?.causes.last.as_ref());
         let (ticks, chain) = causes.max_by_key(|(ticks, _)| *ticks)?;
         (now.ticks - ticks < FOLLOW_TIME).then_some(chain)
     }
@@ -117,7 +134,12 @@ impl House {
         let point = self.point(handle)?;
         match point.description.traits.class.as_deref() {
             Some("power" | "current") => self.recent_cause(&point.description.device, now),
-            _ => point.causes.last.as_ref().filter(|(ticks, _)| *ticks == now.ticks).map(|(_, chain)| chain),
+            _ => point
+                .causes
+                .last
+                .as_ref()
+                .filter(|(ticks, _)| *ticks == now.ticks)
+                .map(|(_, chain)| chain),
         }
     }
 }

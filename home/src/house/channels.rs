@@ -145,7 +145,11 @@ impl Notification {
     }
 
     fn rate(&self) -> Rate {
-        if self.is_urgent() { URGENT_SUBJECT_RATE } else { SUBJECT_RATE }
+        if self.is_urgent() {
+            URGENT_SUBJECT_RATE
+        } else {
+            SUBJECT_RATE
+        }
     }
 }
 
@@ -167,7 +171,12 @@ impl Queue {
         let times = same.fold(1, |times, it| it.times.saturating_add(times));
         waiting.push(Notification { times, ..new });
 
-        let least = waiting.iter().enumerate().rev().filter(|(_, it)| is_free(it)).max_by_key(|(_, it)| it.rank());
+        let least = waiting
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, it)| is_free(it))
+            .max_by_key(|(_, it)| it.rank());
         let index = least.filter(|_| waiting.len() > QUEUE_MAX)?.0;
         self.stored.dropped += 1;
         Some(waiting.remove(index))
@@ -181,7 +190,11 @@ impl Queue {
 
         let free = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
         let time = |it: &Notification| free.max(it.rate().earliest(self.subjects.get(&it.subject()).copied()));
-        let allowed = self.stored.waiting.iter().filter(|it| it.is_urgent() || !self.is_on_reserve);
+        let allowed = self
+            .stored
+            .waiting
+            .iter()
+            .filter(|it| it.is_urgent() || !self.is_on_reserve);
         let first = allowed.map(|it| (time(it).unwrap_or(now).max(now), it));
         let first = first.min_by_key(|(time, it)| (*time, it.rank()));
 
@@ -208,7 +221,13 @@ impl Channels {
     pub(super) fn load(states: &BTreeMap<String, String>, boot: u64) -> Self {
         let queues = states.iter().filter_map(|(key, json)| {
             let name = key.strip_prefix(STATE_PREFIX)?.to_owned();
-            Some((name, Queue { stored: serde_json::from_str(json).ok()?, ..Queue::default() }))
+            Some((
+                name,
+                Queue {
+                    stored: serde_json::from_str(json).ok()?,
+                    ..Queue::default()
+                },
+            ))
         });
         Self { queues: queues.collect(), boot, ..Self::default() }
     }
@@ -240,11 +259,18 @@ impl Channels {
     /// Updates `is_on_reserve` for each queue. The channels at one server share its quota.
     fn review_quotas(&mut self, wall: i64) {
         let is_used_up = |allowance: &Allowance| {
-            let at_server = self.queues.values().filter(|queue| queue.allowance.as_ref() == Some(allowance));
+            let at_server = self
+                .queues
+                .values()
+                .filter(|queue| queue.allowance.as_ref() == Some(allowance));
             let sent = at_server.map(|queue| queue.stored.daily_count.today(wall));
             sent.sum::<u32>() >= allowance.messages
         };
-        let verdicts = Vec::from_iter(self.queues.values().map(|it| it.allowance.as_ref().is_some_and(is_used_up)));
+        let verdicts = Vec::from_iter(
+            self.queues
+                .values()
+                .map(|it| it.allowance.as_ref().is_some_and(is_used_up)),
+        );
 
         for (queue, is_on_reserve) in self.queues.values_mut().zip(verdicts) {
             if mem::replace(&mut queue.is_on_reserve, is_on_reserve) != is_on_reserve {
@@ -272,7 +298,11 @@ impl Channels {
         let id = format!("{:016x}-{}", self.boot, self.last_id);
         let mut is_taken = false;
 
-        for (_, queue) in self.queues.iter_mut().filter(|(name, queue)| is_chosen(name, &queue.channel)) {
+        for (_, queue) in self
+            .queues
+            .iter_mut()
+            .filter(|(name, queue)| is_chosen(name, &queue.channel))
+        {
             let dropped = queue.push(Notification { id: id.clone(), ..notification.clone() });
             self.dropped += u64::from(dropped.is_some());
             is_taken |= dropped.is_none_or(|dropped| dropped.id != id);
@@ -283,8 +313,13 @@ impl Channels {
     /// Marks an alert as given to every channel that wants its kind. Returns the names of the channels to which it is
     /// new, for which the caller must post the notification.
     pub(super) fn tell(&mut self, concern: &Concern) -> Vec<String> {
-        let wanting = self.queues.iter_mut().filter(|(_, queue)| queue.channel.wants(concern.0));
-        wanting.filter_map(|(name, queue)| queue.stored.told.insert(concern.clone()).then(|| name.clone())).collect()
+        let wanting = self
+            .queues
+            .iter_mut()
+            .filter(|(_, queue)| queue.channel.wants(concern.0));
+        wanting
+            .filter_map(|(name, queue)| queue.stored.told.insert(concern.clone()).then(|| name.clone()))
+            .collect()
     }
 
     /// Forgets the alerts for which `is_over` returns true, so that they can be sent again.
@@ -302,7 +337,11 @@ impl Channels {
 
         let next = |(name, queue): (&String, &mut Queue)| {
             let notification = queue.next(now.ticks)?;
-            Some(Delivery { name: name.clone(), channel: queue.channel.clone(), notification })
+            Some(Delivery {
+                name: name.clone(),
+                channel: queue.channel.clone(),
+                notification,
+            })
         };
         self.queues.iter_mut().filter_map(next).collect()
     }
@@ -325,11 +364,19 @@ impl Channels {
             Err(Undelivered::Status(status @ (413 | 422), _)) => {
                 queue.remove(&id, now.ticks);
                 (queue.stored.dropped, self.dropped) = (queue.stored.dropped + 1, self.dropped + 1);
-                Some(format!("the server refused a notification with the status {status}, so it was dropped"))
+                Some(format!(
+                    "the server refused a notification with the status {status}, so it was dropped"
+                ))
             }
             Err(failure) => {
-                let asked = if let Undelivered::Status(_, Some(pause)) = failure { pause } else { 0 };
-                let pause = (BACKOFF[0] << queue.failures.min(16)).min(BACKOFF[1]).max(asked.min(RETRY_AFTER_MAX));
+                let asked = if let Undelivered::Status(_, Some(pause)) = failure {
+                    pause
+                } else {
+                    0
+                };
+                let pause = (BACKOFF[0] << queue.failures.min(16))
+                    .min(BACKOFF[1])
+                    .max(asked.min(RETRY_AFTER_MAX));
                 (queue.failures, queue.retry) = (queue.failures.saturating_add(1), Some(now.ticks + pause));
                 Some(failure.explain())
             }
@@ -346,10 +393,16 @@ impl Channels {
                 queued: stored.waiting.len(),
                 dropped: stored.dropped,
                 delivered_at: stored.delivered_at,
-                error: stored.error.clone().or_else(|| is_held_back.then(|| quota::RESERVED.to_owned())),
+                error: stored
+                    .error
+                    .clone()
+                    .or_else(|| is_held_back.then(|| quota::RESERVED.to_owned())),
             }
         };
-        self.queues.iter().map(|(name, queue)| (name.as_str(), status(queue))).collect()
+        self.queues
+            .iter()
+            .map(|(name, queue)| (name.as_str(), status(queue)))
+            .collect()
     }
 }
 

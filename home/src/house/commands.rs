@@ -65,7 +65,11 @@ impl House {
         }
 
         order.check_expiry(now.wall)?;
-        self.issue(order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall), None, now)?;
+        self.issue(
+            order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall),
+            None,
+            now,
+        )?;
         self.run_rules(now);
         Ok(true)
     }
@@ -73,21 +77,48 @@ impl House {
     /// Handles a command from the provider. If a command with its id already exists, returns that command and does
     /// nothing else.
     pub(crate) fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
-        let Remote { id, device, point, value, by, boot, deadline, issued, at } = remote;
+        let Remote {
+            id,
+            device,
+            point,
+            value,
+            by,
+            boot,
+            deadline,
+            issued,
+            at,
+        } = remote;
         if let Some(known) = self.unsaved_command(&id).or(stored) {
             return Some(known.clone());
         }
 
         // The deadline is on this module's monotonic clock, so it is void if the module has restarted since.
-        let lifetime = if boot == self.boot() { deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME) } else { 0 };
-        let order = Order { device, point, value, expires_at: Some(now.wall + lifetime) };
+        let lifetime = if boot == self.boot() {
+            deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME)
+        } else {
+            0
+        };
+        let order = Order {
+            device,
+            point,
+            value,
+            expires_at: Some(now.wall + lifetime),
+        };
         let command = order.into_command(id, State::Sent, by, now.wall);
 
         // A provider older than release 0.1.4 does not say when it accepted a command.
-        let time = IssueTime { ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)), provider_time: at };
+        let time = IssueTime {
+            ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)),
+            provider_time: at,
+        };
 
         if lifetime == 0 {
-            self.finish(command, None, State::Expired, if boot == self.boot() { TOO_LATE } else { RESTARTED });
+            self.finish(
+                command,
+                None,
+                State::Expired,
+                if boot == self.boot() { TOO_LATE } else { RESTARTED },
+            );
         } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
             self.finish(command, None, State::Refused, &problem.detail);
         }
@@ -104,7 +135,9 @@ impl House {
     pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Problem> {
         let (handle, found) = self.find(device, point)?;
         found.description.check_command(value)?;
-        self.translator.encode(handle, value).map_err(|reason| invalid("value", reason))
+        self.translator
+            .encode(handle, value)
+            .map_err(|reason| invalid("value", reason))
     }
 
     /// Returns the reason why a point cannot be reached, or `None` if it can.
@@ -118,8 +151,13 @@ impl House {
 
     /// Returns the value that a point will have once its open commands have had their effect.
     pub(super) fn intended(&self, device: &str, point: &str) -> Option<&Value> {
-        let open = self.open.iter().map(|open| &open.command).rfind(|it| it.device == device && it.point == point);
-        open.map(|command| &command.value).or(self.find(device, point).ok()?.1.series.value.as_ref())
+        let open = self
+            .open
+            .iter()
+            .map(|open| &open.command)
+            .rfind(|it| it.device == device && it.point == point);
+        open.map(|command| &command.value)
+            .or(self.find(device, point).ok()?.1.series.value.as_ref())
     }
 
     /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
@@ -145,8 +183,14 @@ impl House {
             return Ok(());
         }
 
-        if let Some(by) = self.precedence.overruled_by(&command, encoded.turns_on.as_deref(), time) {
-            let reason = format!("{} has sent a later command for this point", by.replace("rule:", "the rule "));
+        if let Some(by) = self
+            .precedence
+            .overruled_by(&command, encoded.turns_on.as_deref(), time)
+        {
+            let reason = format!(
+                "{} has sent a later command for this point",
+                by.replace("rule:", "the rule ")
+            );
             self.finish(command, origin, State::Refused, &reason);
             return Ok(());
         }
@@ -165,12 +209,30 @@ impl House {
             let command = self.settings.timed(command);
             let turns_on = encoded.turns_on.clone();
             let is_dark = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
-            self.expect(&command, &encoded, origin.as_ref().map_or(&[], |origin| &origin.chain), now);
+            self.expect(
+                &command,
+                &encoded,
+                origin.as_ref().map_or(&[], |origin| &origin.chain),
+                now,
+            );
             self.unsaved.command(command.clone());
-            self.events.push(Event::Issued { command: command.clone(), turns_on, origin: origin.clone() });
+            self.events.push(Event::Issued {
+                command: command.clone(),
+                turns_on,
+                origin: origin.clone(),
+            });
             let published = None;
             let is_reached = false;
-            self.open.push(Open { command, origin, deadline, encoded, reports, published, is_reached, is_dark });
+            self.open.push(Open {
+                command,
+                origin,
+                deadline,
+                encoded,
+                reports,
+                published,
+                is_reached,
+                is_dark,
+            });
         }
         Ok(())
     }
@@ -179,7 +241,8 @@ impl House {
     pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, state: State, reason: &str) {
         let reason = (state != State::Confirmed).then(|| reason.to_owned());
         let command = Command { state, reason, confirm_by: None, ..command };
-        self.events.extend(origin.map(|origin| Event::Ended(command.clone(), origin)));
+        self.events
+            .extend(origin.map(|origin| Event::Ended(command.clone(), origin)));
         self.unsaved.command(command);
     }
 
@@ -207,9 +270,12 @@ impl House {
             open.published = Some(now.ticks);
             let deadline = Some(open.deadline);
             // A slow device has until `confirm_by` to confirm, but the messages keep the earlier deadline.
-            open.deadline = open.deadline.after(open.command.confirm_by.map_or(0, |end| end - open.command.expires_at));
+            open.deadline = open
+                .deadline
+                .after(open.command.confirm_by.map_or(0, |end| end - open.command.expires_at));
             let messages = open.encoded.messages.drain(..);
-            self.outbox.extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
+            self.outbox
+                .extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
         }
 
         let silent = (State::Unconfirmed, NEVER_REPORTS);
@@ -219,7 +285,11 @@ impl House {
     /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
     /// published.
     pub(crate) fn not_saved(&mut self) {
-        self.finish_where(|open| open.published.is_none().then_some((State::Refused, "the database cannot write")));
+        self.finish_where(|open| {
+            open.published
+                .is_none()
+                .then_some((State::Refused, "the database cannot write"))
+        });
     }
 
     /// Ends a command as refused because its device has answered with an error. `call` is the number by which the
@@ -245,9 +315,13 @@ impl House {
     ///
     /// This is called when the device returns from an absence, during which it may have lost those commands.
     pub(super) fn cut_short(&mut self, handle: Handle) {
-        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else { return };
-        for Open { command, deadline, .. } in
-            self.open.iter_mut().filter(|it| it.origin.is_some() && it.published.is_some())
+        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+            return;
+        };
+        for Open { command, deadline, .. } in self
+            .open
+            .iter_mut()
+            .filter(|it| it.origin.is_some() && it.published.is_some())
         {
             let is_own = (&command.device, &command.point) == (&description.device, &description.point);
             if let Some(end) = command.confirm_by.take_if(|_| is_own) {
@@ -258,8 +332,14 @@ impl House {
 
     /// Compares a fresh report with the open commands, and records which of them it satisfies.
     pub(super) fn compare(&mut self, handle: Handle, value: &Value, now: Now) {
-        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else { return };
-        for open in self.open.iter_mut().filter(|open| open.command.device == description.device) {
+        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+            return;
+        };
+        for open in self
+            .open
+            .iter_mut()
+            .filter(|open| open.command.device == description.device)
+        {
             if open.command.point == description.point {
                 let is_published = open.published.is_some_and(|ticks| ticks <= now.ticks);
                 open.is_reached = is_published && open.encoded.is_reached_by(value);

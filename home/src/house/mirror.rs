@@ -26,7 +26,10 @@ impl House {
             return items;
         }
 
-        for (id, points) in mirror.descriptions.extract_if(.., |id, _| !self.devices.contains_key(id)) {
+        for (id, points) in mirror
+            .descriptions
+            .extract_if(.., |id, _| !self.devices.contains_key(id))
+        {
             items.extend(points.into_keys().map(|point| Item::Removed(id.clone(), point)));
         }
 
@@ -41,7 +44,10 @@ impl House {
             items.extend(removed.map(|(point, _)| Item::Removed(id.clone(), point)));
 
             for point in points() {
-                let description = Description { device_name: device.name.clone(), ..point.description.clone() };
+                let description = Description {
+                    device_name: device.name.clone(),
+                    ..point.description.clone()
+                };
                 let point_id = description.point.clone();
                 if known.get(&point_id) != Some(&description) {
                     known.insert(point_id.clone(), description.clone());

@@ -108,10 +108,20 @@ pub(crate) struct House {
 impl House {
     /// Restores a home from its saved state. The new house is not connected to a broker.
     pub(crate) fn new(saved: Saved, boot: u64, now: Now) -> Self {
-        let Saved { settings, prefixes, points, descriptions, retained, states } = saved;
+        let Saved {
+            settings,
+            prefixes,
+            points,
+            descriptions,
+            retained,
+            states,
+        } = saved;
         let mut house = Self {
             last_series: points.iter().filter_map(|saved| saved.series.id).max().unwrap_or(0),
-            dormant: points.into_iter().map(|saved| ((saved.device, saved.point), saved.series)).collect(),
+            dormant: points
+                .into_iter()
+                .map(|saved| ((saved.device, saved.point), saved.series))
+                .collect(),
             settings: Arc::new(settings),
             boot,
             started: now.ticks,
@@ -119,7 +129,9 @@ impl House {
         };
 
         house.channels = Channels::load(&states, boot);
-        house.channels.update(&house.settings.extended.channels, &mut house.unsaved);
+        house
+            .channels
+            .update(&house.settings.extended.channels, &mut house.unsaved);
         house.load_rules(&states, now);
 
         // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are
@@ -133,7 +145,11 @@ impl House {
             house.restore(topic, payload, true, now);
         }
         house.unsaved = unsaved;
-        house.translator.end_restore().into_iter().for_each(|change| house.apply(change, now));
+        house
+            .translator
+            .end_restore()
+            .into_iter()
+            .for_each(|change| house.apply(change, now));
 
         for (topic, payload) in &retained {
             house.restore(topic, payload, false, now);
@@ -175,8 +191,10 @@ impl House {
             // A replayed value arms the rules that it would trigger, so that the next fresh report runs them. The
             // replays after a start do not, because they show what happened while the module was down.
             if let Change::Report { point, value: Some(value), fresh: false } = &change
-                && let Some(previous) =
-                    self.point(*point).filter(|it| fresh || it.heard).map(|it| it.series.value.clone())
+                && let Some(previous) = self
+                    .point(*point)
+                    .filter(|it| fresh || it.heard)
+                    .map(|it| it.series.value.clone())
             {
                 self.arm(*point, previous.as_ref(), value);
             }
@@ -195,7 +213,10 @@ impl House {
 
     /// Returns the milliseconds until a command ends or a rule is due.
     pub(crate) fn next_deadline(&self, now: Now) -> i64 {
-        self.open.iter().map(|open| now.until(open.deadline)).fold(self.next_timer(now), i64::min)
+        self.open
+            .iter()
+            .map(|open| now.until(open.deadline))
+            .fold(self.next_timer(now), i64::min)
     }
 
     /// Applies a change that the translator has derived from a message.
@@ -226,8 +247,14 @@ impl House {
 
         self.translator.doubt();
         self.rules.wake_all();
-        self.points.iter_mut().flatten().for_each(|point| point.causes.is_current = false);
-        self.translator.requests().into_iter().for_each(|message| self.ask(message));
+        self.points
+            .iter_mut()
+            .flatten()
+            .for_each(|point| point.causes.is_current = false);
+        self.translator
+            .requests()
+            .into_iter()
+            .for_each(|message| self.ask(message));
     }
 
     /// Records that an external broker has sent all its retained messages.
@@ -288,7 +315,8 @@ impl House {
         }
 
         self.settings = Arc::new(settings);
-        self.channels.update(&self.settings.extended.channels, &mut self.unsaved);
+        self.channels
+            .update(&self.settings.extended.channels, &mut self.unsaved);
         self.alerts.scan_due = now.ticks;
 
         self.configure_translator(now);

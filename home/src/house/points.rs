@@ -62,7 +62,10 @@ impl Point {
 
         series.stored_value = value.cloned();
         // Each reading is at least a millisecond later than the previous one, unless the clock has stepped back.
-        let earliest = series.stored_at.filter(|_| !stepped_back).map_or(wall, |stored| stored + 1);
+        let earliest = series
+            .stored_at
+            .filter(|_| !stepped_back)
+            .map_or(wall, |stored| stored + 1);
         if value.is_some() || stepped_back {
             series.stored_at = Some(wall.max(earliest));
         }
@@ -98,8 +101,15 @@ impl House {
     pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Problem> {
         check_text("device", device)?;
         check_text("point", point)?;
-        let handle = self.devices.get(device).ok_or_else(|| no_device(device))?.points.get(point);
-        handle.and_then(|&handle| Some((handle, self.point(handle)?))).ok_or_else(|| no_point(point))
+        let handle = self
+            .devices
+            .get(device)
+            .ok_or_else(|| no_device(device))?
+            .points
+            .get(point);
+        handle
+            .and_then(|&handle| Some((handle, self.point(handle)?)))
+            .ok_or_else(|| no_point(point))
     }
 
     /// Returns whether a point has reported `false`.
@@ -129,12 +139,16 @@ impl House {
         device.name = description.device_name.clone().or(device.name.take());
 
         let former_unit = self.point(handle).and_then(|old| old.description.unit.as_ref());
-        let has_other_unit = former_unit.zip(description.unit.as_ref()).is_some_and(|(old, new)| old != new);
+        let has_other_unit = former_unit
+            .zip(description.unit.as_ref())
+            .is_some_and(|(old, new)| old != new);
 
         let (mut series, restored, heard, online) = match self.points[handle.0].take() {
             Some(old) => (old.series, old.restored, old.heard, old.online),
             None => {
-                let series = self.dormant.remove(&(description.device.clone(), description.point.clone()));
+                let series = self
+                    .dormant
+                    .remove(&(description.device.clone(), description.point.clone()));
                 let restored = series.is_some();
                 (series.unwrap_or_default(), restored, false, false)
             }
@@ -144,8 +158,17 @@ impl House {
         let changed = self.revision;
         let causes = Causes::default();
         let can_alert = description.alarm().is_some() || description.is_battery();
-        self.points[handle.0] =
-            Some(Point { description, series, restored, heard, online, silent: false, changed, causes, can_alert });
+        self.points[handle.0] = Some(Point {
+            description,
+            series,
+            restored,
+            heard,
+            online,
+            silent: false,
+            changed,
+            causes,
+            can_alert,
+        });
 
         // The last value is in the former unit, so it becomes unknown.
         if has_other_unit {
@@ -181,11 +204,15 @@ impl House {
 
     /// Adds the current state of a point's series to the next transaction.
     pub(super) fn save_series(&mut self, handle: Handle) {
-        let Some(Point { description, series, .. }) = self.point(handle) else { return };
+        let Some(Point { description, series, .. }) = self.point(handle) else {
+            return;
+        };
         let Some(id) = series.id else { return };
         let device = description.device.clone();
         let point = description.point.clone();
-        self.unsaved.points.insert(id, SavedPoint { device, point, series: series.clone() });
+        self.unsaved
+            .points
+            .insert(id, SavedPoint { device, point, series: series.clone() });
     }
 
     pub(super) fn set_online(&mut self, handle: Handle, online: bool) {
@@ -213,7 +240,9 @@ impl House {
     /// Handles a fresh report: updates the point, informs alerts, rules and open commands, and stores a reading if
     /// needed.
     pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
-        let Some(point) = self.change_series(handle) else { return };
+        let Some(point) = self.change_series(handle) else {
+            return;
+        };
 
         let was_silent = point.is_silent(now);
         let was_stale = !point.heard || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
@@ -222,7 +251,9 @@ impl House {
 
         let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
-        let source = value.as_ref().and_then(|value| point.causes.on_report(previous.as_ref(), value, now));
+        let source = value
+            .as_ref()
+            .and_then(|value| point.causes.on_report(previous.as_ref(), value, now));
 
         if point.can_alert && previous != value {
             self.check_alert(handle, now);
@@ -243,10 +274,16 @@ impl House {
     /// life from the device.
     fn turn_off(&mut self, now: Now) {
         for handle in (0..self.points.len()).map(Handle) {
-            let Some(Point { description, series, .. }) = self.point(handle) else { continue };
+            let Some(Point { description, series, .. }) = self.point(handle) else {
+                continue;
+            };
             let at = series.at;
             let is_on = series.value == Some(Value::Bool(true));
-            if is_on && description.off_delay.is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay)) {
+            if is_on
+                && description
+                    .off_delay
+                    .is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay))
+            {
                 // A value that only a replay has set must not cause a reading or run a rule.
                 if series.stored_value == series.value {
                     self.report(handle, Some(Value::Bool(false)), now);

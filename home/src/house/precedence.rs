@@ -32,7 +32,11 @@ impl IssueTime {
     /// The estimates for two quick commands from the provider may be in the wrong order, and the provider's clock may
     /// step back. So for two such commands, both the estimates and the provider's times must say so.
     fn is_before(self, other: Self) -> bool {
-        self.ticks < other.ticks && self.provider_time.zip(other.provider_time).is_none_or(|(own, other)| own < other)
+        self.ticks < other.ticks
+            && self
+                .provider_time
+                .zip(other.provider_time)
+                .is_none_or(|(own, other)| own < other)
     }
 }
 
@@ -58,11 +62,13 @@ impl Precedence {
 
     /// Remembers a command as the latest for the points that it sets, unless a later command is already known.
     pub(super) fn note(&mut self, command: &Command, turns_on: Option<&str>, time: IssueTime) {
-        self.0.retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < MEMORY);
+        self.0
+            .retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < MEMORY);
 
         for (point, value) in effects(command, turns_on) {
             if self.0.get(&point).is_none_or(|latest| !time.is_before(latest.time)) {
-                self.0.insert(point, LatestCommand { time, value, by: command.by.clone() });
+                self.0
+                    .insert(point, LatestCommand { time, value, by: command.by.clone() });
             }
         }
     }
@@ -73,5 +79,8 @@ fn effects(command: &Command, turns_on: Option<&str>) -> impl Iterator<Item = ((
     let own = (command.point.clone(), command.value.clone());
     let lamp = turns_on.map(|lamp| (lamp.to_owned(), Value::Bool(true)));
 
-    [own].into_iter().chain(lamp).map(|(point, value)| ((command.device.clone(), point), value))
+    [own]
+        .into_iter()
+        .chain(lamp)
+        .map(|(point, value)| ((command.device.clone(), point), value))
 }

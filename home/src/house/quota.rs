@@ -34,7 +34,10 @@ impl DailyCount {
     }
 
     pub(super) fn add(&mut self, wall: i64) {
-        *self = Self { day: wall.div_euclid(DAY), sent: self.today(wall).saturating_add(1) };
+        *self = Self {
+            day: wall.div_euclid(DAY),
+            sent: self.today(wall).saturating_add(1),
+        };
     }
 }
 
@@ -54,8 +57,13 @@ impl Allowance {
         let url = channel.url().ok()?;
         let host = url.host()?.to_ascii_lowercase();
 
-        let limit = daily_limit.or((host == PUBLIC_SERVER).then_some(PUBLIC_DAILY_LIMIT)).filter(|&limit| limit > 0)?;
+        let limit = daily_limit
+            .or((host == PUBLIC_SERVER).then_some(PUBLIC_DAILY_LIMIT))
+            .filter(|&limit| limit > 0)?;
         let server = format!("{host}:{}", url.port_u16().unwrap_or_default());
-        Some(Self { server, messages: limit - limit.div_ceil(RESERVE_DIVISOR) })
+        Some(Self {
+            server,
+            messages: limit - limit.div_ceil(RESERVE_DIVISOR),
+        })
     }
 }

@@ -37,13 +37,19 @@ impl House {
             now: now.wall,
             connected: self.connected,
             devices: visible.map(|(id, device)| self.view(id, device, now)).collect(),
-            skipped: if key.role > Role::Guest { self.skipped() } else { Vec::new() },
+            skipped: if key.role > Role::Guest {
+                self.skipped()
+            } else {
+                Vec::new()
+            },
         }
     }
 
     pub(crate) fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Problem> {
         let device = self.devices.get(id).filter(|_| key.sees(id));
-        device.map(|device| self.view(id, device, now)).ok_or_else(|| no_device(id))
+        device
+            .map(|device| self.view(id, device, now))
+            .ok_or_else(|| no_device(id))
     }
 
     /// Returns the devices that have changed or been removed since the cursor's position, and advances the cursor. A
@@ -68,16 +74,25 @@ impl House {
     }
 
     fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
-        let states = self
-            .points_of(device)
-            .map(|it| (&it.description, it.series.value.as_ref(), it.series.at, it.is_available(now)));
+        let states = self.points_of(device).map(|it| {
+            (
+                &it.description,
+                it.series.value.as_ref(),
+                it.series.at,
+                it.is_available(now),
+            )
+        });
         let view = view::Device::new(id, device.name.as_ref(), &self.settings);
         view.with_points(&Vec::from_iter(states), &self.settings, now.wall)
     }
 
     /// Returns the topics whose messages were ignored, each with the reason.
     fn skipped(&self) -> Vec<Skipped> {
-        self.translator.skipped().into_iter().map(|(topic, reason)| Skipped { topic, reason }).collect()
+        self.translator
+            .skipped()
+            .into_iter()
+            .map(|(topic, reason)| Skipped { topic, reason })
+            .collect()
     }
 
     /// Answers a request about the status of rules, channels or skipped messages. Two kinds of request also act: one
@@ -98,7 +113,11 @@ impl House {
 
                 let status = self.channels.statuses().remove(name.as_str()).ok_or_else(no_channel)?;
                 if !is_queued {
-                    return Err(Problem::new(409, "queue full", "alarms fill the channel's queue: check its address"));
+                    return Err(Problem::new(
+                        409,
+                        "queue full",
+                        "alarms fill the channel's queue: check its address",
+                    ));
                 }
                 json!(status)
             }
@@ -109,7 +128,9 @@ impl House {
     /// Returns the name of a device for messages to people, with its room if it has one.
     pub(super) fn device_title(&self, id: &str) -> String {
         let own = self.devices.get(id).and_then(|device| {
-            let group = self.points_of(device).find_map(|point| point.description.group.as_ref());
+            let group = self
+                .points_of(device)
+                .find_map(|point| point.description.group.as_ref());
             group.map(|group| &group.name).or(device.name.as_ref())
         });
         let view::Device { name, room, .. } = view::Device::new(id, own, &self.settings);
@@ -119,9 +140,19 @@ impl House {
     /// Returns "POINT of DEVICE" for messages to people, or only the device's title if the device has no other point.
     pub(super) fn title(&self, device: &str, point: &str) -> String {
         let title = self.device_title(device);
-        let Ok((_, found)) = self.find(device, point) else { return format!("{point} of {title}") };
-        let custom = self.settings.extended.custom(device, point).and_then(|custom| custom.name.as_ref());
+        let Ok((_, found)) = self.find(device, point) else {
+            return format!("{point} of {title}");
+        };
+        let custom = self
+            .settings
+            .extended
+            .custom(device, point)
+            .and_then(|custom| custom.name.as_ref());
         let is_alone = self.devices[device].points.len() == 1 && found.description.group.is_none() && custom.is_none();
-        if is_alone { title } else { format!("{} of {title}", custom.unwrap_or(&found.description.name)) }
+        if is_alone {
+            title
+        } else {
+            format!("{} of {title}", custom.unwrap_or(&found.description.name))
+        }
     }
 }

@@ -51,7 +51,10 @@ pub(super) struct Home {
 
 /// Returns the device id and point id of a sensor. Each device has five sensors.
 pub(super) fn sensor(index: i64) -> (String, String) {
-    (format!("0x00158d00{:08x}", index / 5), format!("sensor.value_{}", index % 5))
+    (
+        format!("0x00158d00{:08x}", index / 5),
+        format!("sensor.value_{}", index % 5),
+    )
 }
 
 fn description((device, point): (String, String), kind: Kind) -> Item {
@@ -77,7 +80,12 @@ fn description((device, point): (String, String), kind: Kind) -> Item {
 
 impl Home {
     pub(super) fn new(key: String, sensors: i64) -> Self {
-        Self { key, sensors, epoch: clock::now().wall, ..Self::default() }
+        Self {
+            key,
+            sensors,
+            epoch: clock::now().wall,
+            ..Self::default()
+        }
     }
 
     /// Advances `produced` to the number of readings that are due at the configured rate.
@@ -92,13 +100,20 @@ impl Home {
         self.is_joined |= seen.is_some_and(|seen| seen.version > 0);
         self.errors.extend(error);
 
-        let Some(Remote { id, device, point, value, by, deadline, .. }) = command else { return };
+        let Some(Remote { id, device, point, value, by, deadline, .. }) = command else {
+            return;
+        };
         let now = clock::now();
         if deadline > now.ticks {
             self.arrivals.entry(id.clone()).or_insert_with(Instant::now);
         }
-        let state = if self.arrivals.contains_key(&id) { State::Confirmed } else { State::Expired };
-        self.reports.push(Order { device, point, value, expires_at: None }.into_command(id, state, by, now.wall));
+        let state = if self.arrivals.contains_key(&id) {
+            State::Confirmed
+        } else {
+            State::Expired
+        };
+        self.reports
+            .push(Order { device, point, value, expires_at: None }.into_command(id, state, by, now.wall));
     }
 }
 

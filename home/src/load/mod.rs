@@ -84,10 +84,16 @@ type Homes = [Arc<Mutex<Home>>];
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let signalled = server::prepare()?;
     let rest = Rest::new(&options.url, &options.trust)?;
-    let test = Test { options, rest, prefix: format!("load-{:.8}-", random_text()?) };
+    let test = Test {
+        options,
+        rest,
+        prefix: format!("load-{:.8}-", random_text()?),
+    };
 
     let refused = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
-    test.operate(Method::GET, "/api/homes", &Value::Null).await.map_err(refused)?;
+    test.operate(Method::GET, "/api/homes", &Value::Null)
+        .await
+        .map_err(refused)?;
 
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
@@ -119,14 +125,24 @@ impl Test {
 
     /// Creates the homes, runs the test, and returns its results.
     async fn measure(&self) -> Result<Report, Error> {
-        let Options { homes: count, points, rate, seconds, ref region, .. } = self.options;
+        let Options {
+            homes: count, points, rate, seconds, ref region, ..
+        } = self.options;
 
         let create = async |index| {
             let home = json!({ "name": format!("{}{index}", self.prefix), "region": region });
             let created = self.operate(Method::POST, "/api/homes", &home).await?;
-            created["token"].as_str().unwrap_or_default().parse().map_err(|error: &str| Error(error.to_owned()))
+            created["token"]
+                .as_str()
+                .unwrap_or_default()
+                .parse()
+                .map_err(|error: &str| Error(error.to_owned()))
         };
-        let tokens: Vec<_> = stream::iter(0..count).map(create).buffered(PARALLEL).try_collect().await?;
+        let tokens: Vec<_> = stream::iter(0..count)
+            .map(create)
+            .buffered(PARALLEL)
+            .try_collect()
+            .await?;
 
         let mut homes = Vec::new();
         let mut modules = JoinSet::new();
@@ -139,15 +155,25 @@ impl Test {
         }
 
         if !settle(&homes, |home| home.is_joined).await {
-            let reason = homes.iter().find_map(|home| lock(home).errors.pop()).unwrap_or_default();
-            return Err(Error(format!("the homes cannot join: {reason}. Check the provider's --uplink")));
+            let reason = homes
+                .iter()
+                .find_map(|home| lock(home).errors.pop())
+                .unwrap_or_default();
+            return Err(Error(format!(
+                "the homes cannot join: {reason}. Check the provider's --uplink"
+            )));
         }
 
         info!("{count} homes have joined: running for {seconds} s");
         let start = Instant::now();
         let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
         homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
-        let mut report = Report { homes: homes.len(), points, seconds: seconds as f64, ..Report::default() };
+        let mut report = Report {
+            homes: homes.len(),
+            points,
+            seconds: seconds as f64,
+            ..Report::default()
+        };
         let end = start + Duration::from_secs(seconds);
         let (stored, ()) = tokio::join!(stop_at(&homes, end), self.command(&homes, end, &mut report));
         report.stored_per_second = stored as f64 / report.seconds;
@@ -155,8 +181,10 @@ impl Test {
         info!("waiting for the last readings");
         settle(&homes, |home| home.stored == home.produced).await;
         for mut home in homes.iter().map(|home| lock(home)) {
-            (report.readings, report.unstored) =
-                (report.readings + home.produced, report.unstored + home.produced - home.stored);
+            (report.readings, report.unstored) = (
+                report.readings + home.produced,
+                report.unstored + home.produced - home.stored,
+            );
             home.errors.drain(..).for_each(|error| report.count_error(error));
         }
 
@@ -169,7 +197,9 @@ impl Test {
         let start = Instant::now();
         let order = json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true });
         let interval = Duration::from_secs(1).checked_div(self.options.commands);
-        let times = (0..).map_while(|index| Some(start + interval? * index)).take_while(|time| *time < end);
+        let times = (0..)
+            .map_while(|index| Some(start + interval? * index))
+            .take_while(|time| *time < end);
 
         let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
             sleep_until(time).await;
@@ -180,12 +210,17 @@ impl Test {
                 .await
                 .map(|_| (id, time, Arc::clone(home)))
         };
-        let sent: Vec<_> =
-            stream::iter(times.zip(homes.iter().cycle()).enumerate()).map(send).buffer_unordered(500).collect().await;
+        let sent: Vec<_> = stream::iter(times.zip(homes.iter().cycle()).enumerate())
+            .map(send)
+            .buffer_unordered(500)
+            .collect()
+            .await;
 
         let mut latencies = Vec::new();
         for result in sent {
-            let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else { continue };
+            let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else {
+                continue;
+            };
             let arrival = || lock(&home).arrivals.get(&id).copied();
             while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
                 sleep(POLL_INTERVAL).await;
@@ -210,7 +245,13 @@ impl Test {
             while !from.is_null() {
                 let path = format!("/api/history?device={device}&point={point}&from={from}");
                 let page = self.rest.call(&key, Method::GET, &path, &Value::Null).await?;
-                found.extend(page["readings"].as_array().into_iter().flatten().filter_map(|it| it[1].as_i64()));
+                found.extend(
+                    page["readings"]
+                        .as_array()
+                        .into_iter()
+                        .flatten()
+                        .filter_map(|it| it[1].as_i64()),
+                );
                 from = page["next"].clone();
             }
 
@@ -226,9 +267,16 @@ impl Test {
     /// Deletes the homes of this run.
     async fn clean(&self) -> Result<(), Error> {
         let homes = self.operate(Method::GET, "/api/homes", &Value::Null).await?;
-        let names = homes.as_array().into_iter().flatten().filter_map(|home| home["name"].as_str());
-        let delete =
-            async |name| self.operate(Method::DELETE, &format!("/api/homes/{name}"), &Value::Null).await.map(drop);
+        let names = homes
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|home| home["name"].as_str());
+        let delete = async |name| {
+            self.operate(Method::DELETE, &format!("/api/homes/{name}"), &Value::Null)
+                .await
+                .map(drop)
+        };
         let ours = stream::iter(names.filter(|name| name.starts_with(&self.prefix)));
         ours.map(delete).buffer_unordered(PARALLEL).try_collect().await
     }

@@ -44,18 +44,30 @@ impl Report {
     /// lost.
     pub(super) fn set_latencies(&mut self, mut milliseconds: Vec<f64>) {
         milliseconds.sort_by(f64::total_cmp);
-        let percentile = |rank: usize| milliseconds.get((milliseconds.len() * rank).div_ceil(100).max(1) - 1).copied();
+        let percentile = |rank: usize| {
+            milliseconds
+                .get((milliseconds.len() * rank).div_ceil(100).max(1) - 1)
+                .copied()
+        };
         (self.command_p50_ms, self.command_p99_ms) = (percentile(50), percentile(99));
         self.commands_lost = self.commands - milliseconds.len();
     }
 
     /// Prints the report. Fails if the test lost readings or commands, or met an error.
     pub(super) fn print(&self, as_json: bool) -> Result<(), Error> {
-        let text = if as_json { format!("{}\n", serde_json::json!(self)) } else { self.table() };
-        io::stdout().write_all(text.as_bytes()).map_err(|error| Error(format!("cannot print the report: {error}")))?;
+        let text = if as_json {
+            format!("{}\n", serde_json::json!(self))
+        } else {
+            self.table()
+        };
+        io::stdout()
+            .write_all(text.as_bytes())
+            .map_err(|error| Error(format!("cannot print the report: {error}")))?;
 
         if self.unstored > 0 || self.missing + self.commands_lost + self.errors.len() > 0 {
-            return Err(Error("the provider lost readings or commands, or reported errors: see the report".to_owned()));
+            return Err(Error(
+                "the provider lost readings or commands, or reported errors: see the report".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -63,15 +75,37 @@ impl Report {
     fn table(&self) -> String {
         let time = |it: Option<f64>| it.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} ms"));
         let rows = [
-            ("homes", format!("{} of {} points, for {:.1} s", self.homes, self.points, self.seconds)),
-            ("readings", format!("{} produced, {} not acknowledged", self.readings, self.unstored)),
+            (
+                "homes",
+                format!("{} of {} points, for {:.1} s", self.homes, self.points, self.seconds),
+            ),
+            (
+                "readings",
+                format!("{} produced, {} not acknowledged", self.readings, self.unstored),
+            ),
             ("ingest", format!("{:.0} readings per second", self.stored_per_second)),
-            ("history", format!("{} readings looked up, {} missing", self.verified, self.missing)),
-            ("commands", format!("{} accepted, {} lost", self.commands, self.commands_lost)),
-            ("latency", format!("p50 {}, p99 {}", time(self.command_p50_ms), time(self.command_p99_ms))),
+            (
+                "history",
+                format!("{} readings looked up, {} missing", self.verified, self.missing),
+            ),
+            (
+                "commands",
+                format!("{} accepted, {} lost", self.commands, self.commands_lost),
+            ),
+            (
+                "latency",
+                format!("p50 {}, p99 {}", time(self.command_p50_ms), time(self.command_p99_ms)),
+            ),
         ];
 
-        let errors = self.errors.iter().map(|(error, count)| ("error", format!("{count} times: {}", printable(error))));
-        rows.into_iter().chain(errors).map(|(name, text)| format!("{name:<10}{text}\n")).collect::<Vec<_>>().concat()
+        let errors = self
+            .errors
+            .iter()
+            .map(|(error, count)| ("error", format!("{count} times: {}", printable(error))));
+        rows.into_iter()
+            .chain(errors)
+            .map(|(name, text)| format!("{name:<10}{text}\n"))
+            .collect::<Vec<_>>()
+            .concat()
     }
 }

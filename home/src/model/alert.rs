@@ -14,7 +14,11 @@ pub(crate) const SILENCE_MAX: i64 = 25 * 3_600_000;
 impl Description {
     /// Returns the name of the alarm that the value `true` signals, or `None` if the point is not an alarm.
     pub(crate) fn alarm(&self) -> Option<&'static str> {
-        let class = self.traits.class.as_deref().filter(|_| self.kind == Kind::Bool && !self.writable)?;
+        let class = self
+            .traits
+            .class
+            .as_deref()
+            .filter(|_| self.kind == Kind::Bool && !self.writable)?;
         Some(match (class, self.traits.category) {
             ("moisture", _) => "Leak",
             ("smoke", _) => "Smoke",
@@ -55,8 +59,15 @@ pub(crate) fn is_dead<'a>(
 ) -> bool {
     // Triggers and diagnostic points often have no availability messages, so they count only if the device has no other
     // points.
-    let rank = |it: &Description| (matches!(it.kind, Kind::Event | Kind::Action), it.traits.category.is_some());
-    let Some(best) = points.clone().map(|(it, ..)| rank(it)).min() else { return false };
+    let rank = |it: &Description| {
+        (
+            matches!(it.kind, Kind::Event | Kind::Action),
+            it.traits.category.is_some(),
+        )
+    };
+    let Some(best) = points.clone().map(|(it, ..)| rank(it)).min() else {
+        return false;
+    };
 
     let measures = |it: &Description| it.kind == Kind::Number && it.traits.category.is_none() && !it.is_battery();
     let last = points.clone().filter_map(|(_, at, _)| at).max();
@@ -64,5 +75,8 @@ pub(crate) fn is_dead<'a>(
         && points.clone().any(|(it, ..)| it.is_battery())
         && points.clone().any(|(it, ..)| measures(it));
 
-    is_silent || !points.into_iter().any(|(it, _, available)| available && rank(it) == best)
+    is_silent
+        || !points
+            .into_iter()
+            .any(|(it, _, available)| available && rank(it) == best)
 }

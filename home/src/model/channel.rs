@@ -81,7 +81,18 @@ impl Notification {
     /// Creates a notification with an empty id. It gets its id when it is queued.
     pub(crate) fn new(kind: Cause, title: String, text: String, at: i64) -> Self {
         let (rule, device, point, value) = Default::default();
-        Self { id: String::new(), at, kind, title, text, times: 1, rule, device, point, value }
+        Self {
+            id: String::new(),
+            at,
+            kind,
+            title,
+            text,
+            times: 1,
+            rule,
+            device,
+            point,
+            value,
+        }
     }
 }
 
@@ -95,16 +106,26 @@ impl Channel {
         let (field, text) = match (&self.webhook, &self.ntfy) {
             (Some(url), None) => ("webhook", url),
             (None, Some(url)) => ("ntfy", url),
-            _ => return Err(Problem::new(400, "not valid", "use exactly one of `webhook` and `ntfy`")),
+            _ => {
+                return Err(Problem::new(
+                    400,
+                    "not valid",
+                    "use exactly one of `webhook` and `ntfy`",
+                ));
+            }
         };
 
         let url = text.trim().parse::<Uri>().ok().filter(|url| {
-            let authority = url.authority().map_or("", |it| it.as_str().rsplit('@').next().unwrap_or_default());
+            let authority = url
+                .authority()
+                .map_or("", |it| it.as_str().rsplit('@').next().unwrap_or_default());
             let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(authority) == url.host();
             matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
         });
         let remedy = format!("use a URL of up to {URL_MAX} bytes that starts with https:// or http://, without spaces");
-        let url = url.filter(|_| text.len() <= URL_MAX).ok_or_else(|| invalid(field, remedy))?;
+        let url = url
+            .filter(|_| text.len() <= URL_MAX)
+            .ok_or_else(|| invalid(field, remedy))?;
 
         if field == "ntfy" && !is_topic(url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default()) {
             let remedy = "end it with a topic of up to 64 letters, digits, _ and -, as in https://ntfy.sh/TOPIC";
@@ -115,11 +136,17 @@ impl Channel {
 
     pub(crate) fn check(&self, name: &str) -> Result<(), Problem> {
         check_name(name, self.name.as_ref())?;
-        let has_login = self.url()?.authority().is_some_and(|authority| authority.as_str().contains('@'));
+        let has_login = self
+            .url()?
+            .authority()
+            .is_some_and(|authority| authority.as_str().contains('@'));
         match self.token.as_deref().map(str::trim) {
             Some(_) if has_login => Err(invalid("token", "the URL has a login already: use only one of them")),
             Some(token) if !(1..=URL_MAX).contains(&token.len()) || !token.bytes().all(|it| it.is_ascii_graphic()) => {
-                Err(invalid("token", format!("use 1 to {URL_MAX} ASCII characters, without spaces or `Bearer`")))
+                Err(invalid(
+                    "token",
+                    format!("use 1 to {URL_MAX} ASCII characters, without spaces or `Bearer`"),
+                ))
             }
             _ => Ok(()),
         }
@@ -128,5 +155,8 @@ impl Channel {
 
 /// Returns whether a text is a valid name for an ntfy topic.
 fn is_topic(text: &str) -> bool {
-    (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+    (1..=64).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }

@@ -60,7 +60,18 @@ impl Order {
     pub(crate) fn into_command(self, id: String, state: State, by: String, now: i64) -> Command {
         let Self { device, point, value, expires_at } = self;
         let expires_at = expires_at.unwrap_or(now + DEFAULT_LIFETIME);
-        Command { id, device, point, value, at: now, expires_at, confirm_by: None, state, by, reason: None }
+        Command {
+            id,
+            device,
+            point,
+            value,
+            at: now,
+            expires_at,
+            confirm_by: None,
+            state,
+            by,
+            reason: None,
+        }
     }
 }
 
@@ -87,7 +98,14 @@ pub(crate) enum State {
 impl State {
     /// Parses a state's name from the database. `Unknown` is never stored, so it is not recognised.
     pub(crate) fn parse(name: &str) -> Option<Self> {
-        let stored = [Self::Accepted, Self::Sent, Self::Confirmed, Self::Unconfirmed, Self::Expired, Self::Refused];
+        let stored = [
+            Self::Accepted,
+            Self::Sent,
+            Self::Confirmed,
+            Self::Unconfirmed,
+            Self::Expired,
+            Self::Refused,
+        ];
         stored.into_iter().find(|state| state.name() == name)
     }
 
@@ -134,7 +152,11 @@ pub(crate) struct Command {
 impl Command {
     /// Returns the point and the value that the command sets.
     pub(crate) fn target(&self) -> Target {
-        Target { device: self.device.clone(), point: self.point.clone(), value: self.value.clone() }
+        Target {
+            device: self.device.clone(),
+            point: self.point.clone(),
+            value: self.value.clone(),
+        }
     }
 }
 

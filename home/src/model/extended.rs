@@ -108,14 +108,22 @@ pub(super) fn retext(old: &mut Option<String>, new: Option<String>) {
 
 impl Tuning {
     fn check(&self) -> Result<(), Problem> {
-        if self.confirm_within.is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time)) {
-            return Err(invalid("confirm_within", format!("use milliseconds, from 1000 to {CONFIRM_MAX}")));
+        if self
+            .confirm_within
+            .is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time))
+        {
+            return Err(invalid(
+                "confirm_within",
+                format!("use milliseconds, from 1000 to {CONFIRM_MAX}"),
+            ));
         }
 
         for (point, Custom { name, kind, unit }) in &self.points {
             check_text("points", point)?;
-            name.iter().try_for_each(|name| check_text(&format!("points.{point}.name"), name))?;
-            unit.iter().try_for_each(|unit| check_text(&format!("points.{point}.unit"), unit))?;
+            name.iter()
+                .try_for_each(|name| check_text(&format!("points.{point}.name"), name))?;
+            unit.iter()
+                .try_for_each(|unit| check_text(&format!("points.{point}.unit"), unit))?;
             if !matches!(kind, None | Some(Kind::Number | Kind::Text)) {
                 return Err(invalid(&format!("points.{point}.type"), "use `number` or `text`"));
             }
@@ -145,8 +153,13 @@ impl Extended {
 
     /// Returns the types that the owner has chosen for points, by device id and point id.
     pub(crate) fn types(&self) -> BTreeMap<(String, String), Kind> {
-        let points = self.devices.iter().flat_map(|(device, it)| it.points.iter().map(move |point| (device, point)));
-        points.filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?))).collect()
+        let points = self
+            .devices
+            .iter()
+            .flat_map(|(device, it)| it.points.iter().map(move |point| (device, point)));
+        points
+            .filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?)))
+            .collect()
     }
 
     /// Applies a change to the owner's overrides for a device. `known` gives the points that exist.
@@ -162,8 +175,9 @@ impl Extended {
 
         for (point, Customize { name, kind, unit }) in points {
             let description = known.description(device, &point);
-            let can_change =
-                description.as_ref().is_ok_and(|it| !it.writable && matches!(it.kind, Kind::Number | Kind::Text));
+            let can_change = description
+                .as_ref()
+                .is_ok_and(|it| !it.writable && matches!(it.kind, Kind::Number | Kind::Text));
             if let (Err(problem), false) = (description, tuning.points.contains_key(&point)) {
                 return Err(invalid("points", problem.detail));
             }
@@ -180,27 +194,35 @@ impl Extended {
 
         tuning.points.retain(|_, custom| *custom != Custom::default());
         tuning.check()?;
-        self.devices.extend((tuning != Tuning::default()).then(|| (device.to_owned(), tuning)));
+        self.devices
+            .extend((tuning != Tuning::default()).then(|| (device.to_owned(), tuning)));
         Ok(())
     }
 
     pub(crate) fn set_place(&mut self, place: Place) -> Result<Place, Problem> {
         self.place = place.checked()?;
-        self.check_users(|rule| rule.check_references(self)).map(|()| self.place.clone())
+        self.check_users(|rule| rule.check_references(self))
+            .map(|()| self.place.clone())
     }
 
     /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
     pub(crate) fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Problem> {
         scene.check(name, points)?;
-        let is_new = self.scenes.insert(name.to_owned(), Scene { name: None, ..scene }).is_none();
+        let is_new = self
+            .scenes
+            .insert(name.to_owned(), Scene { name: None, ..scene })
+            .is_none();
 
         let uses = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
         let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
-        self.check_users(|rule| if uses(rule) { check(rule) } else { Ok(()) }).map(|()| is_new)
+        self.check_users(|rule| if uses(rule) { check(rule) } else { Ok(()) })
+            .map(|()| is_new)
     }
 
     pub(crate) fn scene(&self, name: &str) -> Result<&Scene, Problem> {
-        self.scenes.get(name).ok_or_else(|| Problem::new(404, "no such scene", "no scene has this name"))
+        self.scenes
+            .get(name)
+            .ok_or_else(|| Problem::new(404, "no such scene", "no scene has this name"))
     }
 
     pub(crate) fn remove_scene(&mut self, name: &str) -> Result<(), Problem> {
@@ -212,8 +234,15 @@ impl Extended {
     /// Adds or replaces a channel. Returns whether the name is new.
     pub(crate) fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Problem> {
         channel.check(name)?;
-        let is_new = self.channels.insert(name.to_owned(), Channel { name: None, ..channel }).is_none();
-        if is_new { self.check_channels().map(|()| true) } else { Ok(false) }
+        let is_new = self
+            .channels
+            .insert(name.to_owned(), Channel { name: None, ..channel })
+            .is_none();
+        if is_new {
+            self.check_channels().map(|()| true)
+        } else {
+            Ok(false)
+        }
     }
 
     pub(super) fn check_channels(&self) -> Result<(), Problem> {
@@ -267,9 +296,15 @@ impl Extended {
 
     /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
     pub(super) fn check_form(&self) -> Result<(), Problem> {
-        self.scenes.iter().try_for_each(|(name, scene)| scene.check_form(name))?;
-        self.channels.iter().try_for_each(|(name, channel)| channel.check(name))?;
-        self.devices.iter().try_for_each(|(device, it)| check_text("devices", device).and_then(|()| it.check()))?;
+        self.scenes
+            .iter()
+            .try_for_each(|(name, scene)| scene.check_form(name))?;
+        self.channels
+            .iter()
+            .try_for_each(|(name, channel)| channel.check(name))?;
+        self.devices
+            .iter()
+            .try_for_each(|(device, it)| check_text("devices", device).and_then(|()| it.check()))?;
         self.place.clone().checked().map(drop)
     }
 }

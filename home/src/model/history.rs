@@ -84,7 +84,10 @@ impl Query {
 
         let shortest = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
         if step < shortest {
-            return Err(invalid("step", format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms")));
+            return Err(invalid(
+                "step",
+                format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms"),
+            ));
         }
         Ok(Period { from, to: end, step: Some(step) })
     }

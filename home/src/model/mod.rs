@@ -40,12 +40,18 @@ pub(crate) struct Now {
 impl Now {
     /// Returns the moment that is some milliseconds later.
     pub(crate) fn after(self, milliseconds: i64) -> Self {
-        Self { wall: self.wall.saturating_add(milliseconds), ticks: self.ticks.saturating_add(milliseconds) }
+        Self {
+            wall: self.wall.saturating_add(milliseconds),
+            ticks: self.ticks.saturating_add(milliseconds),
+        }
     }
 
     /// Returns the milliseconds left until a deadline, measured on whichever clock reaches it first.
     pub(crate) fn until(self, deadline: Self) -> i64 {
-        deadline.wall.saturating_sub(self.wall).min(deadline.ticks.saturating_sub(self.ticks))
+        deadline
+            .wall
+            .saturating_sub(self.wall)
+            .min(deadline.ticks.saturating_sub(self.ticks))
     }
 }
 
@@ -58,7 +64,11 @@ pub(crate) struct Named<T> {
 }
 
 pub(crate) fn named<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
-    entries.clone().into_iter().map(|(name, entry)| Named { name, entry }).collect()
+    entries
+        .clone()
+        .into_iter()
+        .map(|(name, entry)| Named { name, entry })
+        .collect()
 }
 
 /// Returns the error for an invalid field.
@@ -69,8 +79,12 @@ pub(crate) fn invalid(field: &str, detail: impl Display) -> Problem {
 /// Returns the error for a device that does not exist, or that the caller must not know about.
 pub(crate) fn no_device(device: &str) -> Problem {
     let device: String = device.chars().take(TEXT_MAX).collect();
-    Problem::new(404, "no such device", format!("there is no device {device:?}: use an id from the list of devices"))
-        .at("device")
+    Problem::new(
+        404,
+        "no such device",
+        format!("there is no device {device:?}: use an id from the list of devices"),
+    )
+    .at("device")
 }
 
 pub(crate) fn no_point(point: &str) -> Problem {
@@ -101,5 +115,8 @@ pub(crate) fn check_text(field: &str, text: &str) -> Result<(), Problem> {
     if text.len() <= TEXT_MAX {
         return Ok(());
     }
-    Err(invalid(field, format!("it has {} bytes: use at most {TEXT_MAX}", text.len())))
+    Err(invalid(
+        field,
+        format!("it has {} bytes: use at most {TEXT_MAX}", text.len()),
+    ))
 }

@@ -41,7 +41,9 @@ impl Place {
     /// Validates the place, and returns it with the canonical spelling of its time zone.
     pub(crate) fn checked(mut self) -> Result<Self, Problem> {
         if let Some(name) = &mut self.zone {
-            let usual = TimeZone::get(name.trim()).ok().and_then(|zone| zone.iana_name().map(str::to_owned));
+            let usual = TimeZone::get(name.trim())
+                .ok()
+                .and_then(|zone| zone.iana_name().map(str::to_owned));
             *name = usual.ok_or_else(|| invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin"))?;
         }
 
@@ -60,7 +62,10 @@ impl Place {
 
     /// Returns the calendar for this place, or `None` if it has no known time zone.
     pub(crate) fn calendar(&self) -> Option<Calendar> {
-        let position = self.latitude.zip(self.longitude).and_then(|(north, east)| Coordinates::new(north, east));
+        let position = self
+            .latitude
+            .zip(self.longitude)
+            .and_then(|(north, east)| Coordinates::new(north, east));
         Some(Calendar { zone: self.zone()?, position })
     }
 }
@@ -98,7 +103,9 @@ impl From<Time> for String {
 impl Display for Time {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Clock(time) => time.strftime(if time.second() == 0 { "%H:%M" } else { "%H:%M:%S" }).fmt(f),
+            Self::Clock(time) => time
+                .strftime(if time.second() == 0 { "%H:%M" } else { "%H:%M:%S" })
+                .fmt(f),
             Self::Sunrise => f.write_str("sunrise"),
             Self::Sunset => f.write_str("sunset"),
         }
@@ -128,7 +135,10 @@ pub(crate) enum Day {
 pub(crate) type Days = Option<BTreeSet<Day>>;
 
 fn is_among(date: Date, days: &Days) -> bool {
-    days.as_ref().is_none_or(|days| days.iter().any(|&day| day as i8 == date.weekday().to_monday_zero_offset()))
+    days.as_ref().is_none_or(|days| {
+        days.iter()
+            .any(|&day| day as i8 == date.weekday().to_monday_zero_offset())
+    })
 }
 
 /// A time of day that recurs on certain weekdays.
@@ -182,18 +192,25 @@ impl Calendar {
     /// Formats a Unix time as a local date and time.
     pub(crate) fn show(&self, time: i64) -> String {
         let local = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time));
-        local.map_or_else(|_| time.to_string(), |local| local.strftime("%Y-%m-%d %H:%M").to_string())
+        local.map_or_else(
+            |_| time.to_string(),
+            |local| local.strftime("%Y-%m-%d %H:%M").to_string(),
+        )
     }
 
     /// Returns the first occurrence of a moment after the time `after`.
     pub(crate) fn next_moment(&self, Moment { at, offset, days }: &Moment, after: i64) -> Option<i64> {
         let dates = self.dates_from(after - 2 * DAY).filter(|&date| is_among(date, days));
-        dates.filter_map(|date| Some(self.on(date, *at)? + offset)).find(|&time| time > after)
+        dates
+            .filter_map(|date| Some(self.on(date, *at)? + offset))
+            .find(|&time| time > after)
     }
 
     /// Returns the first time after `after` at which the window begins.
     pub(crate) fn next_window(&self, window: &Window, after: i64) -> Option<i64> {
-        let periods = self.dates_from(after - DAY).filter_map(|date| self.period(window, date));
+        let periods = self
+            .dates_from(after - DAY)
+            .filter_map(|date| self.period(window, date));
         periods.map(|(start, _)| start).find(|&start| start > after)
     }
 
@@ -201,7 +218,10 @@ impl Calendar {
     ///
     /// Consecutive whole days form one period. A window that is always open has the start 0.
     pub(crate) fn window_at(&self, window: &Window, time: i64) -> Option<i64> {
-        let mut periods = self.dates_from(time - 2 * DAY).take(4).filter_map(|date| self.period(window, date));
+        let mut periods = self
+            .dates_from(time - 2 * DAY)
+            .take(4)
+            .filter_map(|date| self.period(window, date));
         let (start, _) = periods.find(|&(start, end)| (start..end).contains(&time))?;
         match (window.after.or(window.before), &window.days) {
             (None, Some(days)) if days.len() < 7 => self.window_at(window, start - 1).or(Some(start)),
@@ -213,7 +233,10 @@ impl Calendar {
     /// Returns `SEARCH_DAYS` consecutive local dates, beginning with the date of `time`.
     fn dates_from(&self, time: i64) -> impl Iterator<Item = Date> + use<> {
         let first = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time).date());
-        first.into_iter().flat_map(|first| first.series(1.day())).take(SEARCH_DAYS)
+        first
+            .into_iter()
+            .flat_map(|first| first.series(1.day()))
+            .take(SEARCH_DAYS)
     }
 
     /// Returns the start and the end of the window's period that begins on `date`, unless there is none or it is empty.
@@ -226,7 +249,11 @@ impl Calendar {
             let time = time.unwrap_or(Time::Clock(civil::Time::midnight()));
             self.on(date, time).or_else(|| self.polar(date, time))
         };
-        let last = if window.ends_next_day() { date.tomorrow().ok()? } else { date };
+        let last = if window.ends_next_day() {
+            date.tomorrow().ok()?
+        } else {
+            date
+        };
         Some((bound(date, window.after)?, bound(last, window.before)?)).filter(|(start, end)| start < end)
     }
 
@@ -240,7 +267,11 @@ impl Calendar {
                 let wanted = date.to_datetime(time);
                 let earlier = self.zone.to_ambiguous_timestamp(wanted).earlier().ok()?;
                 let exists = self.zone.to_datetime(earlier) == wanted;
-                let time = if exists { earlier } else { self.zone.following(earlier).next()?.timestamp() };
+                let time = if exists {
+                    earlier
+                } else {
+                    self.zone.following(earlier).next()?.timestamp()
+                };
                 return Some(time.as_millisecond());
             }
             Time::Sunrise => SolarEvent::Sunrise,
@@ -276,7 +307,11 @@ mod tests {
     use super::*;
 
     fn calendar(zone: &str, latitude: f64, longitude: f64) -> Calendar {
-        let place = Place { zone: Some(zone.to_owned()), latitude: Some(latitude), longitude: Some(longitude) };
+        let place = Place {
+            zone: Some(zone.to_owned()),
+            latitude: Some(latitude),
+            longitude: Some(longitude),
+        };
         place.checked().unwrap().calendar().unwrap()
     }
 
@@ -289,7 +324,11 @@ mod tests {
     }
 
     fn window(after: &str, before: &str) -> Window {
-        Window { after: Some(time(after)), before: Some(time(before)), days: None }
+        Window {
+            after: Some(time(after)),
+            before: Some(time(before)),
+            days: None,
+        }
     }
 
     #[test]
@@ -306,9 +345,15 @@ mod tests {
     #[test]
     fn a_window_belongs_to_the_day_on_which_it_begins() {
         let berlin = calendar("Europe/Berlin", 52.5, 13.4);
-        let night = Window { days: Some([Day::Fri].into()), ..window("22:00", "06:00") };
+        let night = Window {
+            days: Some([Day::Fri].into()),
+            ..window("22:00", "06:00")
+        };
 
-        assert_eq!(berlin.window_at(&night, at("2027-01-02T05:59+01")), Some(at("2027-01-01T22:00+01")));
+        assert_eq!(
+            berlin.window_at(&night, at("2027-01-02T05:59+01")),
+            Some(at("2027-01-01T22:00+01"))
+        );
         for outside in ["2027-01-01T05:00+01", "2027-01-02T06:00+01", "2027-01-02T23:00+01"] {
             assert_eq!(berlin.window_at(&night, at(outside)), None, "{outside}");
         }
@@ -318,9 +363,18 @@ mod tests {
     fn a_window_is_empty_when_the_sun_passes_its_other_end() {
         let oslo = calendar("Europe/Oslo", 59.9, 10.75);
 
-        for (window, winter) in [(window("sunset", "22:00"), "20:00"), (window("06:30", "sunrise"), "07:00")] {
-            assert!(oslo.window_at(&window, at(&format!("2027-01-10T{winter}+01"))).is_some());
-            assert!((0..24).all(|hour| oslo.window_at(&window, at(&format!("2027-06-21T{hour:02}:00Z"))).is_none()));
+        for (window, winter) in [
+            (window("sunset", "22:00"), "20:00"),
+            (window("06:30", "sunrise"), "07:00"),
+        ] {
+            assert!(
+                oslo.window_at(&window, at(&format!("2027-01-10T{winter}+01")))
+                    .is_some()
+            );
+            assert!((0..24).all(|hour| {
+                oslo.window_at(&window, at(&format!("2027-06-21T{hour:02}:00Z")))
+                    .is_none()
+            }));
         }
     }
 
@@ -330,20 +384,39 @@ mod tests {
         let dark = window("sunset", "sunrise");
 
         for hour in 0..24 {
-            assert!(north.window_at(&dark, at(&format!("2027-12-21T{hour:02}:00Z"))).is_some());
-            assert!(north.window_at(&dark, at(&format!("2027-06-21T{hour:02}:00Z"))).is_none());
+            assert!(
+                north
+                    .window_at(&dark, at(&format!("2027-12-21T{hour:02}:00Z")))
+                    .is_some()
+            );
+            assert!(
+                north
+                    .window_at(&dark, at(&format!("2027-06-21T{hour:02}:00Z")))
+                    .is_none()
+            );
         }
 
-        let next = north.next_moment(&Moment { at: Time::Sunset, offset: 0, days: None }, at("2027-12-01T00:00Z"));
+        let next = north.next_moment(
+            &Moment { at: Time::Sunset, offset: 0, days: None },
+            at("2027-12-01T00:00Z"),
+        );
         assert!(north.show(next.unwrap()).starts_with("2028-02-1"));
     }
 
     #[test]
     fn the_sun_sets_on_the_legal_date() {
         let apia = calendar("Pacific/Apia", -13.8, -171.8);
-        let monday = Moment { at: Time::Sunset, offset: 0, days: Some([Day::Mon].into()) };
+        let monday = Moment {
+            at: Time::Sunset,
+            offset: 0,
+            days: Some([Day::Mon].into()),
+        };
         let sunset = apia.next_moment(&monday, at("2027-01-01T00:00Z")).unwrap();
 
-        assert!((sunset - at("2027-01-04T19:00+13")).abs() < 120_000, "{}", apia.show(sunset));
+        assert!(
+            (sunset - at("2027-01-04T19:00+13")).abs() < 120_000,
+            "{}",
+            apia.show(sunset)
+        );
     }
 }

@@ -187,7 +187,10 @@ impl Description {
     /// Checks that the point is writable, and that it accepts the value.
     pub(crate) fn check_command(&self, value: &Value) -> Result<(), Problem> {
         if !self.writable {
-            return Err(invalid("point", format!("{} is read-only: use a writable point", self.point)));
+            return Err(invalid(
+                "point",
+                format!("{} is read-only: use a writable point", self.point),
+            ));
         }
         self.check(value).map_err(|reason| invalid("value", reason))
     }

@@ -34,7 +34,11 @@ pub(crate) struct Replaced {
 /// `level` is the level of the other side.
 pub(crate) fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings {
     let module_wins = provider.yields_to(module) || (module.version > provider.version && !module.yields_to(provider));
-    let (winner, loser) = if module_wins { (module, provider) } else { (provider, module) };
+    let (winner, loser) = if module_wins {
+        (module, provider)
+    } else {
+        (provider, module)
+    };
 
     let mut settings = winner.clone();
     if let Some(owner) = module.owner().filter(|&owner| Some(owner) != winner.owner()) {
@@ -76,7 +80,10 @@ impl Settings {
         self.extended.origin = own.or(other);
 
         // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
-        let taken: Vec<_> = self.rules.extract_if(.., |name, _| self.extended.rules.contains_key(name)).collect();
+        let taken: Vec<_> = self
+            .rules
+            .extract_if(.., |name, _| self.extended.rules.contains_key(name))
+            .collect();
         for (name, rule) in taken {
             let mut names = (2..u32::MAX).map(|number| format!("{name:.56}-{number}"));
             let free = names.find(|name| !self.all_rules().contains_key(name));
@@ -107,15 +114,24 @@ impl Settings {
         self.extended.check_channels()?;
 
         for (device, Label { name, room }) in labels {
-            name.iter().chain(&room).chain([&device]).try_for_each(|text| check_text("labels", text))?;
+            name.iter()
+                .chain(&room)
+                .chain([&device])
+                .try_for_each(|text| check_text("labels", text))?;
             let present = self.labels.remove(&device).unwrap_or_default();
-            let label = Label { name: name.or(present.name), room: room.or(present.room) };
-            self.labels.extend((label != Label::default()).then_some((device, label)));
+            let label = Label {
+                name: name.or(present.name),
+                room: room.or(present.room),
+            };
+            self.labels
+                .extend((label != Label::default()).then_some((device, label)));
         }
 
         for (name, rule) in rules {
             let rule = Rule { name: None, ..rule };
-            let checked = rule.check_form(&name).and_then(|()| rule.check_references(&self.extended));
+            let checked = rule
+                .check_form(&name)
+                .and_then(|()| rule.check_references(&self.extended));
             checked.map_err(|problem| invalid("rules", format!("{name:.64}: {}", problem.detail)))?;
             self.insert_rule(&name, rule);
         }
@@ -154,7 +170,10 @@ mod tests {
     use super::*;
 
     fn settings(owner: &str, version: i64, device: Option<&str>) -> Settings {
-        let labels = device.map(|device| (device.to_owned(), Label::default())).into_iter().collect();
+        let labels = device
+            .map(|device| (device.to_owned(), Label::default()))
+            .into_iter()
+            .collect();
         let mut settings = Settings { version, labels, ..Settings::default() };
         settings.set_owner(owner.to_owned());
         settings
@@ -170,7 +189,10 @@ mod tests {
 
                 assert_eq!((&both.labels, both.owner()), (&edited.labels, module.owner()));
                 assert!(both.version > provider.version);
-                assert_eq!([&reconcile(&both, provider, LEVEL), &reconcile(&both, &both, LEVEL)], [&both; 2]);
+                assert_eq!(
+                    [&reconcile(&both, provider, LEVEL), &reconcile(&both, &both, LEVEL)],
+                    [&both; 2]
+                );
             }
         }
     }

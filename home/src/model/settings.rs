@@ -117,14 +117,26 @@ impl Key {
         if self.role >= role {
             return Ok(());
         }
-        let needed = if role == Role::Owner { "an owner" } else { "a member or an owner" };
-        Err(Problem::new(403, "not allowed", format!("this needs the key of {needed}")))
+        let needed = if role == Role::Owner {
+            "an owner"
+        } else {
+            "a member or an owner"
+        };
+        Err(Problem::new(
+            403,
+            "not allowed",
+            format!("this needs the key of {needed}"),
+        ))
     }
 
     /// Fails unless the key may change `device`. A guest gets the same error for an unlisted device as for a missing
     /// one, and so cannot learn which devices exist.
     pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
-        if self.sees(device) { self.require(Role::Owner) } else { Err(no_device(device)) }
+        if self.sees(device) {
+            self.require(Role::Owner)
+        } else {
+            Err(no_device(device))
+        }
     }
 }
 
@@ -134,8 +146,10 @@ impl Settings {
         match self.keys.get(hash) {
             None => Err(unknown_key()),
             Some(key) if key.expires_at.is_some_and(|end| end <= now) => {
-                Err(Problem::new(401, "no valid key", "the key has expired: ask the owner for a new one")
-                    .at("authorization"))
+                Err(
+                    Problem::new(401, "no valid key", "the key has expired: ask the owner for a new one")
+                        .at("authorization"),
+                )
             }
             Some(key) => Ok(key),
         }
@@ -144,12 +158,23 @@ impl Settings {
     /// Installs the key with `hash` under the name `owner`, replacing any earlier key of that name.
     pub(crate) fn set_owner(&mut self, hash: String) {
         self.keys.retain(|_, key| key.name != OWNER);
-        self.keys.insert(hash, Key { name: OWNER.to_owned(), role: Role::Owner, devices: None, expires_at: None });
+        self.keys.insert(
+            hash,
+            Key {
+                name: OWNER.to_owned(),
+                role: Role::Owner,
+                devices: None,
+                expires_at: None,
+            },
+        );
     }
 
     /// Returns the hash of the key named `owner`.
     pub(crate) fn owner(&self) -> Option<&String> {
-        self.keys.iter().find(|(_, key)| key.name == OWNER).map(|(hash, _)| hash)
+        self.keys
+            .iter()
+            .find(|(_, key)| key.name == OWNER)
+            .map(|(hash, _)| hash)
     }
 
     pub(crate) fn list_keys(&self) -> Vec<Key> {
@@ -164,7 +189,10 @@ impl Settings {
     }
 
     pub(crate) fn list_rules(&self) -> Vec<Named<Rule>> {
-        self.all_rules().into_iter().map(|(name, rule)| Named { name: name.clone(), entry: rule.clone() }).collect()
+        self.all_rules()
+            .into_iter()
+            .map(|(name, rule)| Named { name: name.clone(), entry: rule.clone() })
+            .collect()
     }
 
     /// Validates a rule, and adds or replaces it. Returns whether its name is new.
@@ -174,7 +202,11 @@ impl Settings {
         let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
             rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, ..rule.clone() }
         });
-        if is_pause { rule.check_form(name) } else { rule.check(name, &self.extended, points) }?;
+        if is_pause {
+            rule.check_form(name)
+        } else {
+            rule.check(name, &self.extended, points)
+        }?;
 
         Ok(self.insert_rule(name, rule))
     }
@@ -182,26 +214,44 @@ impl Settings {
     /// Adds or replaces a rule without validating it. Returns whether its name is new.
     pub(crate) fn insert_rule(&mut self, name: &str, rule: Rule) -> bool {
         let is_new = self.remove_rule(name).is_err();
-        let rules = if rule.is_basic() { &mut self.rules } else { &mut self.extended.rules };
+        let rules = if rule.is_basic() {
+            &mut self.rules
+        } else {
+            &mut self.extended.rules
+        };
         rules.insert(name.to_owned(), Rule { name: None, ..rule });
         is_new
     }
 
     pub(crate) fn remove_rule(&mut self, name: &str) -> Result<(), Problem> {
-        self.rules.remove(name).or_else(|| self.extended.rules.remove(name)).map(drop).ok_or_else(no_rule)
+        self.rules
+            .remove(name)
+            .or_else(|| self.extended.rules.remove(name))
+            .map(drop)
+            .ok_or_else(no_rule)
     }
 
     /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
     /// does not get the extended settings.
     pub(crate) fn for_level(self, level: u32) -> Self {
-        if level >= LEVEL { self } else { Self { extended: Extended::default(), ..self } }
+        if level >= LEVEL {
+            self
+        } else {
+            Self { extended: Extended::default(), ..self }
+        }
     }
 
     /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
     /// ends after the command's deadline. Otherwise clears the field.
     pub(crate) fn timed(&self, command: Command) -> Command {
-        let end = self.extended.confirm_within(&command.device).map(|time| command.at.saturating_add(time));
-        Command { confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()), ..command }
+        let end = self
+            .extended
+            .confirm_within(&command.device)
+            .map(|time| command.at.saturating_add(time));
+        Command {
+            confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()),
+            ..command
+        }
     }
 
     pub(crate) fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Problem> {
@@ -210,13 +260,19 @@ impl Settings {
             (Role::Guest, None) => return Err(invalid("devices", "list the devices that the guest may use")),
             (Role::Guest, Some(devices)) => devices.iter().try_for_each(|device| check_text("devices", device))?,
             (_, Some(_)) => {
-                return Err(invalid("devices", "this role uses all devices: omit the list, or use `guest`"));
+                return Err(invalid(
+                    "devices",
+                    "this role uses all devices: omit the list, or use `guest`",
+                ));
             }
             (_, None) => {}
         }
 
         if key.expires_at.is_some_and(|end| end <= now) {
-            return Err(invalid("expires_at", format!("it has passed: use Unix milliseconds after {now}")));
+            return Err(invalid(
+                "expires_at",
+                format!("it has passed: use Unix milliseconds after {now}"),
+            ));
         }
         if self.keys.values().any(|other| other.name == key.name) {
             return Err(Problem::new(409, "name taken", "a key has this name: delete it, or use another").at("name"));
@@ -232,7 +288,11 @@ impl Settings {
             return Err(Problem::new(409, "the owner's key stays", remedy));
         }
         let is_found = self.revoke(|_, key| key.name == name);
-        if is_found { Ok(()) } else { Err(Problem::new(404, "no such key", "no key has this name")) }
+        if is_found {
+            Ok(())
+        } else {
+            Err(Problem::new(404, "no such key", "no key has this name"))
+        }
     }
 
     /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
@@ -250,7 +310,11 @@ impl Settings {
     /// Revokes the keys that `is_chosen` selects. Returns whether there were any.
     fn revoke(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
         let before = self.keys.len();
-        self.revoked.extend(self.keys.extract_if(.., |hash, key| is_chosen(hash, key)).map(|(hash, _)| hash));
+        self.revoked.extend(
+            self.keys
+                .extract_if(.., |hash, key| is_chosen(hash, key))
+                .map(|(hash, _)| hash),
+        );
         self.revoked.drain(..self.revoked.len().saturating_sub(REVOKED_MAX));
         self.keys.len() < before
     }
@@ -258,12 +322,16 @@ impl Settings {
     /// Applies a change to the name, the room and the other overrides of `device`.
     pub(crate) fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Problem> {
         let mut label = self.labels.get(device).cloned().unwrap_or_default();
-        for (field, old, new) in [("name", &mut label.name, change.name), ("room", &mut label.room, change.room)] {
+        for (field, old, new) in [
+            ("name", &mut label.name, change.name),
+            ("room", &mut label.room, change.room),
+        ] {
             new.iter().try_for_each(|new| check_text(field, new))?;
             retext(old, new);
         }
 
-        self.extended.tune(device, change.confirm_within, change.points, points)?;
+        self.extended
+            .tune(device, change.confirm_within, change.points, points)?;
 
         if label == Label::default() {
             self.labels.remove(device);

@@ -34,7 +34,11 @@ pub(crate) enum Inquiry {
 impl Inquiry {
     /// Returns the lowest role that may make this inquiry.
     pub(crate) fn role(&self) -> Role {
-        if *self == Self::Skipped { Role::Member } else { Role::Owner }
+        if *self == Self::Skipped {
+            Role::Member
+        } else {
+            Role::Owner
+        }
     }
 }
 

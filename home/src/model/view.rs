@@ -20,7 +20,11 @@ use super::settings::{Role, Settings};
 pub(crate) const STREAMS_MAX: usize = 32;
 
 pub(crate) fn too_many_streams() -> Problem {
-    Problem::new(429, "too many streams", format!("{STREAMS_MAX} streams are open: close one"))
+    Problem::new(
+        429,
+        "too many streams",
+        format!("{STREAMS_MAX} streams are open: close one"),
+    )
 }
 
 pub(crate) fn stream_too_slow() -> Problem {
@@ -127,14 +131,30 @@ impl Device {
         let label = settings.labels.get(id).cloned().unwrap_or_default();
         let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
         let (id, confirm_within) = (id.to_owned(), settings.extended.confirm_within(id));
-        Self { id, name, room: label.room, group: None, dead: false, confirm_within, points: BTreeMap::new() }
+        Self {
+            id,
+            name,
+            room: label.room,
+            group: None,
+            dead: false,
+            confirm_within,
+            points: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn with_points(self, states: &[PointState<'_>], settings: &Settings, now: i64) -> Self {
         Self {
             group: states.iter().find_map(|(description, ..)| description.group.clone()),
-            dead: is_dead(states.iter().map(|&(description, _, at, available)| (description, at, available)), now),
-            points: states.iter().map(|&state| (state.0.point.clone(), Point::new(state, settings))).collect(),
+            dead: is_dead(
+                states
+                    .iter()
+                    .map(|&(description, _, at, available)| (description, at, available)),
+                now,
+            ),
+            points: states
+                .iter()
+                .map(|&state| (state.0.point.clone(), Point::new(state, settings)))
+                .collect(),
             ..self
         }
     }
@@ -146,7 +166,10 @@ pub(crate) type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64
 impl Point {
     fn new((description, value, at, available): PointState<'_>, settings: &Settings) -> Self {
         let &Description { kind, writable, min, max, step, .. } = description;
-        let custom = settings.extended.custom(&description.device, &description.point).cloned();
+        let custom = settings
+            .extended
+            .custom(&description.device, &description.point)
+            .cloned();
         let Custom { name, unit, .. } = custom.clone().unwrap_or_default();
 
         Self {

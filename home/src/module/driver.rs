@@ -208,7 +208,10 @@ impl Driver {
     fn receive(&mut self, Message { publish, fresh, arrival, retained, committed }: Message) {
         self.messages += 1;
         if committed.is_none() && self.failure.is_some() && self.house.pending().size() > BACKLOG_MAX {
-            return self.limits.exceed("backlog", "dropped a message with QoS 0, because the database cannot write");
+            return self.limits.exceed(
+                "backlog",
+                "dropped a message with QoS 0, because the database cannot write",
+            );
         }
 
         if let Some(Kept { payload, properties }) = retained {
@@ -253,16 +256,28 @@ impl Driver {
 
         // An alarm is sent even if the database cannot write.
         self.send_notifications(now);
-        self.house.warnings.drain(..).for_each(|warning| warn!("{}", printable(&warning)));
+        self.house
+            .warnings
+            .drain(..)
+            .for_each(|warning| warn!("{}", printable(&warning)));
 
         if now.ticks >= self.prune_due {
             let pruned = self.store.prune(&mut self.retention, now);
             // A pause between batches leaves time for messages.
-            self.prune_due = now.ticks + if self.check(pruned) == Ok(true) { 50 } else { self.retention.interval() };
+            self.prune_due = now.ticks
+                + if self.check(pruned) == Ok(true) {
+                    50
+                } else {
+                    self.retention.interval()
+                };
         }
 
         let now = clock::now();
-        let due = self.tick_due.min(self.prune_due).min(self.commit_due.unwrap_or(i64::MAX)).min(self.poll_uplink(now));
+        let due = self
+            .tick_due
+            .min(self.prune_due)
+            .min(self.commit_due.unwrap_or(i64::MAX))
+            .min(self.poll_uplink(now));
         (due - now.ticks).min(self.house.next_deadline(now))
     }
 
@@ -272,7 +287,11 @@ impl Driver {
         self.house.expire_points(now);
 
         for (limit, count) in self.house.exceeded() {
-            self.limits.set(limit, count, "a limit was exceeded: see `skipped` in /api/devices, and the guide");
+            self.limits.set(
+                limit,
+                count,
+                "a limit was exceeded: see `skipped` in /api/devices, and the guide",
+            );
         }
         self.limits.set(
             "notification_dropped",
@@ -280,7 +299,11 @@ impl Driver {
             "dropped a notification: check the channels",
         );
         let (count, rule) = self.house.suppressed();
-        self.limits.set("rule_rate", count, format_args!("the rule {rule} did not run: it runs at most once a second"));
+        self.limits.set(
+            "rule_rate",
+            count,
+            format_args!("the rule {rule} did not run: it runs at most once a second"),
+        );
 
         if self.failure.is_some() {
             let probed = self.store.probe();
@@ -299,7 +322,8 @@ impl Driver {
         while self.house.has_unsaved() {
             let saved = self.store.save(self.house.unsaved());
             if self.check(saved).inspect_err(|_| self.house.not_saved())? {
-                self.limits.exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
+                self.limits
+                    .exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
             }
 
             self.announce();
@@ -328,13 +352,17 @@ impl Driver {
         }
 
         let revision = self.house.revision();
-        self.notices.revision.send_if_modified(|old| std::mem::replace(old, revision) != revision);
+        self.notices
+            .revision
+            .send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }
 
     /// Converts the result of a database write. An error is recorded, so that the database counts as failing.
     fn check<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
-            let failure = self.failure.insert(format!("the database cannot write: {error}. Check the module's disk"));
+            let failure = self
+                .failure
+                .insert(format!("the database cannot write: {error}. Check the module's disk"));
             self.limits.exceed("database", &failure);
             Problem::new(503, "database failure", failure)
         })
@@ -342,14 +370,20 @@ impl Driver {
 
     /// Fails while the database cannot write.
     pub(crate) fn writable(&self) -> Result<(), Problem> {
-        self.failure.as_ref().map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
+        self.failure
+            .as_ref()
+            .map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
     }
 
     /// Returns the latest state of the command with `id`, whether or not that state is committed.
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>, Problem> {
         match self.house.unsaved_command(id) {
             Some(command) => Ok(Some(command.clone())),
-            None => Ok(self.store.command(id).map_err(unreadable)?.map(|it| self.house.settings().timed(it))),
+            None => Ok(self
+                .store
+                .command(id)
+                .map_err(unreadable)?
+                .map(|it| self.house.settings().timed(it))),
         }
     }
 
@@ -358,14 +392,19 @@ impl Driver {
         self.writable()?;
 
         let stored = self.store.command(id).map_err(unreadable)?;
-        let is_new = self.house.order(id, order, key, stored.as_ref(), clock::now()).inspect_err(|problem| {
-            if problem.status == 429 {
-                self.limits.exceed("open_commands", &problem.detail);
-            }
-        })?;
+        let is_new = self
+            .house
+            .order(id, order, key, stored.as_ref(), clock::now())
+            .inspect_err(|problem| {
+                if problem.status == 429 {
+                    self.limits.exceed("open_commands", &problem.detail);
+                }
+            })?;
 
         let committed = self.commit();
-        let command = self.command(id)?.ok_or_else(|| unreadable(rusqlite::Error::QueryReturnedNoRows))?;
+        let command = self
+            .command(id)?
+            .ok_or_else(|| unreadable(rusqlite::Error::QueryReturnedNoRows))?;
         // A command that could not be saved is refused. If only a later transaction failed, the command has been
         // published, and the error is not reported.
         if command.state == State::Refused {
@@ -382,7 +421,10 @@ impl Driver {
     ) -> Result<T, Problem> {
         if let Some(joined) = &self.joined {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
-            let age = joined.outdated().map(|side| format!("; {}", too_old(side).detail)).unwrap_or_default();
+            let age = joined
+                .outdated()
+                .map(|side| format!("; {}", too_old(side).detail))
+                .unwrap_or_default();
             return Err(Problem::new(409, "managed by the provider", format!("{detail}{age}")));
         }
 
@@ -407,7 +449,9 @@ impl Driver {
 
     /// Commits the settings, and then puts them into effect.
     pub(super) fn install(&mut self, settings: Settings) -> Result<(), Problem> {
-        let json = settings.json().inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
+        let json = settings
+            .json()
+            .inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
         let saved = self.store.save_settings(&json);
         self.check(saved)?;
 
@@ -419,5 +463,9 @@ impl Driver {
 
 /// Returns the API's error for a failed read of the database.
 pub(super) fn unreadable(error: impl std::fmt::Display) -> Problem {
-    Problem::new(503, "database failure", format!("the database cannot be read: {error}. Check the module's disk"))
+    Problem::new(
+        503,
+        "database failure",
+        format!("the database cannot be read: {error}. Check the module's disk"),
+    )
 }

@@ -70,7 +70,16 @@ impl Joined {
         let (journal, position) = store.journal()?;
         let sender = Sender::new(house.boot(), journal, position);
         let (mirror, reports, answers, level) = Default::default();
-        Ok(Self { sender, link: None, is_heard: false, agreement: Agreement::Unknown, mirror, reports, answers, level })
+        Ok(Self {
+            sender,
+            link: None,
+            is_heard: false,
+            agreement: Agreement::Unknown,
+            mirror,
+            reports,
+            answers,
+            level,
+        })
     }
 
     /// Returns whether the provider has responded on this connection.
@@ -111,28 +120,60 @@ impl Driver {
     /// Sends the provider all messages that are due. Returns the time of the next poll, on the clock of `Now::ticks`.
     pub(super) fn poll_uplink(&mut self, now: Now) -> i64 {
         let writable = self.writable().is_ok();
-        let Some(Joined { sender, link: Some((_, link)), agreement, mirror, reports, answers, level, .. }) =
-            &mut self.joined
+        let Some(Joined {
+            sender,
+            link: Some((_, link)),
+            agreement,
+            mirror,
+            reports,
+            answers,
+            level,
+            ..
+        }) = &mut self.joined
         else {
             return i64::MAX;
         };
 
-        let version = if *agreement == Agreement::Unknown { 0 } else { self.house.settings().version };
-        let status = Status { version, connected: self.house.is_connected(), writable };
+        let version = if *agreement == Agreement::Unknown {
+            0
+        } else {
+            self.house.settings().version
+        };
+        let status = Status {
+            version,
+            connected: self.house.is_connected(),
+            writable,
+        };
         let house = &self.house;
         let store = &self.store;
         let level = level.unwrap_or_else(first_level);
-        let mut home = Home { house, store, mirror, reports, answers, level, status, now, failure: None };
+        let mut home = Home {
+            house,
+            store,
+            mirror,
+            reports,
+            answers,
+            level,
+            status,
+            now,
+            failure: None,
+        };
 
         for up in sender.poll(&mut home, now.ticks) {
             if matches!(up, Up::Readings(_)) && sender.is_stuck() {
-                self.limits.exceed("uplink", "the provider does not store readings. They wait here: tell its operator");
+                self.limits.exceed(
+                    "uplink",
+                    "the provider does not store readings. They wait here: tell its operator",
+                );
             }
             let _ = link.send(up);
         }
 
         if let Some(error) = home.failure {
-            self.limits.exceed("database", format_args!("the database cannot be read for the provider: {error}"));
+            self.limits.exceed(
+                "database",
+                format_args!("the database cannot be read for the provider: {error}"),
+            );
         }
         sender.due(now.ticks)
     }
@@ -153,7 +194,10 @@ impl Driver {
                     warn!("lost the provider at {reason}");
                 } else {
                     let remedy = format!("The home works without it, and keeps trying. {remedy}");
-                    self.limits.exceed("uplink", format_args!("no connection to the provider at {reason}. {remedy}"));
+                    self.limits.exceed(
+                        "uplink",
+                        format_args!("no connection to the provider at {reason}. {remedy}"),
+                    );
                 }
             }
 
@@ -178,17 +222,24 @@ impl Driver {
     /// Acts on the parts of a message from the provider: an error, settings, a command and a question.
     fn obey(&mut self, Down { settings, seen, command, question, error, .. }: Down) {
         if let Some(error) = error {
-            self.limits.exceed("provider", format_args!("the provider reports: {}", printable(&error)));
+            self.limits
+                .exceed("provider", format_args!("the provider reports: {}", printable(&error)));
         }
 
         // If the settings cannot be adopted, the provider sends them again with its next response.
-        let compared = settings.filter(|settings| self.adopt(settings).is_ok()).map(|settings| settings.version);
+        let compared = settings
+            .filter(|settings| self.adopt(settings).is_ok())
+            .map(|settings| settings.version);
         if let Some(Joined { agreement, .. }) = &mut self.joined
             && let Some(theirs) = compared.or(seen.map(|seen| seen.version))
             && (compared.is_some() || theirs == 0 || *agreement == Agreement::Compared)
         {
             let is_same = theirs == self.house.settings().version;
-            *agreement = (*agreement).max(if is_same { Agreement::Reached } else { Agreement::Compared });
+            *agreement = (*agreement).max(if is_same {
+                Agreement::Reached
+            } else {
+                Agreement::Compared
+            });
         }
 
         if let Some(remote) = command {
@@ -197,7 +248,9 @@ impl Driver {
 
         let joined = self.joined.as_mut().filter(|joined| joined.answers.len() < ANSWERS_MAX);
         if let Some((joined, Question { id, inquiry })) = joined.zip(question) {
-            joined.answers.push(Answer::new(id, self.house.inquire(&inquiry, clock::now())));
+            joined
+                .answers
+                .push(Answer::new(id, self.house.inquire(&inquiry, clock::now())));
         }
     }
 
@@ -205,15 +258,25 @@ impl Driver {
     /// provider may never have had, they are first saved in a file.
     fn adopt(&mut self, theirs: &Settings) -> Result<(), Problem> {
         let own = self.house.settings();
-        let next = reconcile(own, theirs, self.joined.as_ref().and_then(|it| it.level).unwrap_or(LEVEL));
+        let next = reconcile(
+            own,
+            theirs,
+            self.joined.as_ref().and_then(|it| it.level).unwrap_or(LEVEL),
+        );
         if next == **own {
             return Ok(());
         }
 
-        let is_edit =
-            self.joined.as_ref().is_some_and(|it| it.agreement == Agreement::Reached) && own.owner() == theirs.owner();
+        let is_edit = self
+            .joined
+            .as_ref()
+            .is_some_and(|it| it.agreement == Agreement::Reached)
+            && own.owner() == theirs.owner();
         if let Some(lost) = own.lost_to(&next).filter(|_| !is_edit) {
-            let file = self.store.save_replaced(&lost).inspect_err(|error| self.limits.exceed("database", error))?;
+            let file = self
+                .store
+                .save_replaced(&lost)
+                .inspect_err(|error| self.limits.exceed("database", error))?;
             warn!(
                 "the provider's later settings replace some of this module's ({lost}). \
                 To recover them, POST {} to the provider's /api/settings/replaced",
@@ -227,7 +290,9 @@ impl Driver {
     /// Carries out a command from the provider. If its id is known already, reports that command's state instead.
     fn order_remote(&mut self, remote: Remote) {
         // If the database cannot be read, the command is ignored: it might be a repeat, and switch a device twice.
-        let Ok(stored) = self.store.command(&remote.id) else { return };
+        let Ok(stored) = self.store.command(&remote.id) else {
+            return;
+        };
         let known = self.house.order_remote(remote, stored.as_ref(), clock::now());
         if let Some((joined, known)) = self.joined.as_mut().zip(known) {
             joined.report(known);

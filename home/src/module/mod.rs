@@ -100,13 +100,21 @@ pub(crate) struct Options {
 fn prefix(text: &str) -> Result<String, &'static str> {
     let prefix = text.trim().trim_end_matches('/');
     let is_valid = (1..=100).contains(&prefix.len()) && !prefix.contains(['#', '+', '$']);
-    is_valid.then(|| prefix.to_owned()).ok_or("use the start of a topic: 1 to 100 bytes, without #, + or $")
+    is_valid
+        .then(|| prefix.to_owned())
+        .ok_or("use the start of a topic: 1 to 100 bytes, without #, + or $")
 }
 
 /// Runs a module until SIGTERM or SIGINT.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
-    let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
-    let token = options.provider.as_deref().map(|token| crate::secret_flag::<Token>("--provider", token));
+    let broker = options
+        .broker
+        .as_deref()
+        .map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+    let token = options
+        .provider
+        .as_deref()
+        .map(|token| crate::secret_flag::<Token>("--provider", token));
     options.keep.check();
 
     let signalled = server::prepare()?;
@@ -115,7 +123,10 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     let limits = Limits::new(&LIMITS);
     let (sender, inputs) = mpsc::channel(driver::QUEUE);
-    let notifier = Notifier { runtime: tokio::runtime::Handle::current(), driver: sender.downgrade() };
+    let notifier = Notifier {
+        runtime: tokio::runtime::Handle::current(),
+        driver: sender.downgrade(),
+    };
     let (driver, secrets, retained) = open(&options, broker.is_none(), &limits, notifier)?;
     let home = Home::new(sender.clone(), driver.notices(), limits);
     let mut stopped = spawn(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
@@ -124,8 +135,14 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let serve = async {
         let own = &secrets.identity.certificate;
         let routes = api::rest::router(home.clone());
-        let http = options.apis.serve_rest(own, routes, CONNECTIONS_MAX, pending(), &mut tasks).await?;
-        let grpc = options.apis.serve_grpc(own, home.clone(), pending(), &mut tasks).await?;
+        let http = options
+            .apis
+            .serve_rest(own, routes, CONNECTIONS_MAX, pending(), &mut tasks)
+            .await?;
+        let grpc = options
+            .apis
+            .serve_grpc(own, home.clone(), pending(), &mut tasks)
+            .await?;
         let mqtt = match broker {
             Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
             None => embed_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
@@ -135,7 +152,10 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
         server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
 
         if let Some(token) = token {
-            tasks.spawn(dial::run(token.for_module(&secret::hash(&secrets.identity.public_pem())), sender.clone()));
+            tasks.spawn(dial::run(
+                token.for_module(&secret::hash(&secrets.identity.public_pem())),
+                sender.clone(),
+            ));
         }
 
         // The tasks run for as long as the module does, so the end of any of them is a failure.
@@ -151,7 +171,10 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     // The driver commits its last changes before it stops.
     let _ = sender.send(Input::Stop).await;
-    stopped.await.unwrap_or_else(|_| Err(Error("internal error while stopping".to_owned()))).and(result)
+    stopped
+        .await
+        .unwrap_or_else(|_| Err(Error("internal error while stopping".to_owned())))
+        .and(result)
 }
 
 /// The embedded broker's saved retained messages, each with its topic.
@@ -167,7 +190,10 @@ fn open(
 ) -> Result<(Driver, Secrets, RetainedMessages), Error> {
     let store = Store::open(&options.data, folder::is_new(&options.data))?;
     let secrets = Secrets::open(&options.data)?;
-    let saved = Saved { prefixes: options.discovery_prefix.clone(), ..store.load(embedded)? };
+    let saved = Saved {
+        prefixes: options.discovery_prefix.clone(),
+        ..store.load(embedded)?
+    };
     let retained = store.with_properties(&saved.retained)?;
 
     let mut house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
@@ -208,7 +234,11 @@ fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoin
     if options.broker.is_none() {
         let urls = mqtt.public().join(" or ");
         let file = options.data.join(MQTT_PASSWORD);
-        info!("devices connect to {urls} as user `{}`, with the password in {}", embedded::USER, file.display());
+        info!(
+            "devices connect to {urls} as user `{}`, with the password in {}",
+            embedded::USER,
+            file.display()
+        );
     }
 }
 
@@ -248,7 +278,12 @@ async fn use_broker(
 ) -> Result<Endpoint, Error> {
     // Brokers need not accept ids of over 23 characters.
     let client_id = format!("hearsayhome{}", &folder::random_text()?[..12]);
-    tasks.spawn(external::run(url.clone(), client_id, driver.clone(), home.limits.clone()));
+    tasks.spawn(external::run(
+        url.clone(),
+        client_id,
+        driver.clone(),
+        home.limits.clone(),
+    ));
 
     let connected = async {
         while home.health().await != Ok(true) {

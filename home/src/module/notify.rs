@@ -46,7 +46,9 @@ impl Driver {
                 let result = send(&delivery, time).await;
                 let report = move |driver: &mut Self| {
                     if let Some(error) = driver.house.channels.on_result(&delivery, result, clock::now()) {
-                        driver.limits.exceed("notification", format_args!("the channel {}: {error}", delivery.name));
+                        driver
+                            .limits
+                            .exceed("notification", format_args!("the channel {}: {error}", delivery.name));
                     }
                 };
                 driver?.send(Input::Request(Box::new(report))).await.ok()
@@ -58,47 +60,82 @@ impl Driver {
 /// Makes one attempt at a delivery. `time` is the formatted time of the event, if the delivery is late.
 async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undelivered> {
     let request = request(delivery, time).map_err(Undelivered::NoResponse)?;
-    let tls = (request.uri().scheme_str() == Some("https")).then(|| Trust::new(Vec::new()).connector()).transpose();
-    let http = Http::with_timeout(tls.map_err(|error| Undelivered::NoResponse(error.to_string()))?, CONNECT_TIMEOUT);
+    let tls = (request.uri().scheme_str() == Some("https"))
+        .then(|| Trust::new(Vec::new()).connector())
+        .transpose();
+    let http = Http::with_timeout(
+        tls.map_err(|error| Undelivered::NoResponse(error.to_string()))?,
+        CONNECT_TIMEOUT,
+    );
 
-    let response = http.open(request, RESPONSE_TIMEOUT).await.map_err(|it| Undelivered::NoResponse(it.reason))?;
+    let response = http
+        .open(request, RESPONSE_TIMEOUT)
+        .await
+        .map_err(|it| Undelivered::NoResponse(it.reason))?;
     if response.status().is_success() {
         return Ok(());
     }
 
-    let seconds = response.headers().get(header::RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
-    Err(Undelivered::Status(response.status().as_u16(), seconds.map(|seconds| i64::from(seconds) * 1000)))
+    let seconds = response
+        .headers()
+        .get(header::RETRY_AFTER)
+        .and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
+    Err(Undelivered::Status(
+        response.status().as_u16(),
+        seconds.map(|seconds| i64::from(seconds) * 1000),
+    ))
 }
 
 fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<String>) -> Result<Request<Body>, String> {
     let url = channel.url().map_err(|problem| problem.detail)?;
     let authority = url.authority().map_or("", |it| it.as_str());
-    let (login, host) = authority.rsplit_once('@').map_or((None, authority), |(login, host)| (Some(login), host));
+    let (login, host) = authority
+        .rsplit_once('@')
+        .map_or((None, authority), |(login, host)| (Some(login), host));
 
     // ntfy accepts JSON only at its root path, so the topic moves into the body. Posting to the topic's own path would
     // need the title in a header.
-    let (path, body) = match url.path().trim_end_matches('/').rsplit_once('/').filter(|_| channel.ntfy.is_some()) {
+    let (path, body) = match url
+        .path()
+        .trim_end_matches('/')
+        .rsplit_once('/')
+        .filter(|_| channel.ntfy.is_some())
+    {
         Some((root, topic)) => (format!("{root}/"), for_ntfy(notification, topic, time)),
         None => (url.path().to_owned(), json!(notification)),
     };
 
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let mut request = Request::post(format!("{}://{host}{path}{query}", url.scheme_str().unwrap_or_default()))
-        .header(header::CONTENT_TYPE, "application/json")
-        .header(header::USER_AGENT, "hearsay-home");
+    let mut request = Request::post(format!(
+        "{}://{host}{path}{query}",
+        url.scheme_str().unwrap_or_default()
+    ))
+    .header(header::CONTENT_TYPE, "application/json")
+    .header(header::USER_AGENT, "hearsay-home");
 
     let basic = login.map(|login| format!("Basic {}", STANDARD.encode(Vec::from_iter(percent_decode_str(login)))));
-    if let Some(authorization) = channel.token.as_ref().map(|token| format!("Bearer {}", token.trim())).or(basic) {
+    if let Some(authorization) = channel
+        .token
+        .as_ref()
+        .map(|token| format!("Bearer {}", token.trim()))
+        .or(basic)
+    {
         request = request.header(header::AUTHORIZATION, authorization);
     }
 
-    request.body(Body::from(body.to_string())).map_err(|error| error.to_string())
+    request
+        .body(Body::from(body.to_string()))
+        .map_err(|error| error.to_string())
 }
 
 /// Returns the JSON body of a message for ntfy.
 fn for_ntfy(Notification { kind, title, text, times, .. }: &Notification, topic: &str, time: Option<String>) -> Value {
     let notes = Vec::from_iter((*times > 1).then(|| format!("{times} times")).into_iter().chain(time));
-    let message = if notes.is_empty() { text.clone() } else { format!("{text} ({})", notes.join(", last at ")) };
+    let message = if notes.is_empty() {
+        text.clone()
+    } else {
+        format!("{text} ({})", notes.join(", last at "))
+    };
     // In ntfy, 5 is the highest priority and 3 is the default.
     let priority = if *kind == Cause::Alert(Alert::Alarm) { 5 } else { 3 };
     json!({ "topic": topic, "title": title, "message": message, "priority": priority })

@@ -64,9 +64,14 @@ impl Home {
     ) -> Result<T, Problem> {
         let (sender, response) = oneshot::channel();
         // If the driver has stopped, `sender` is dropped, and waiting for the response fails below.
-        let _ = self.driver.send(Input::Request(Box::new(|driver| drop(sender.send(work(driver)))))).await;
+        let _ = self
+            .driver
+            .send(Input::Request(Box::new(|driver| drop(sender.send(work(driver))))))
+            .await;
         self.notices.request.notify_one();
-        response.await.map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
+        response
+            .await
+            .map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 
     /// Authenticates a caller by the value of the `authorization` header.
@@ -78,7 +83,8 @@ impl Home {
 
     /// Fails while the database cannot write. Returns whether the broker is connected.
     pub(crate) async fn health(&self) -> Result<bool, Problem> {
-        self.ask(|driver| driver.writable().map(|()| driver.house.is_connected())).await
+        self.ask(|driver| driver.writable().map(|()| driver.house.is_connected()))
+            .await
     }
 
     /// Returns totals in the text format of Prometheus.
@@ -87,18 +93,41 @@ impl Home {
         self.ask(move |driver| {
             let mut text = String::new();
             let connected = driver.house.is_connected();
-            gauge(&mut text, "home_points", "Described points.", [("", driver.house.point_count())]);
-            gauge(&mut text, "home_connected", "Whether the broker is connected.", [("", connected.into())]);
+            gauge(
+                &mut text,
+                "home_points",
+                "Described points.",
+                [("", driver.house.point_count())],
+            );
+            gauge(
+                &mut text,
+                "home_connected",
+                "Whether the broker is connected.",
+                [("", connected.into())],
+            );
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
 
             if let Some(joined) = &driver.joined {
                 let backlog = driver.store.readings_after(joined.position()).map_err(unreadable)? as usize;
-                gauge(&mut text, "home_uplink", "Whether the provider responds.", [("", joined.is_heard().into())]);
-                gauge(&mut text, "home_uplink_backlog", "Readings that the provider lacks.", [("", backlog)]);
+                gauge(
+                    &mut text,
+                    "home_uplink",
+                    "Whether the provider responds.",
+                    [("", joined.is_heard().into())],
+                );
+                gauge(
+                    &mut text,
+                    "home_uplink_backlog",
+                    "Readings that the provider lacks.",
+                    [("", backlog)],
+                );
             }
 
             let messages = ("messages", "MQTT messages received.", driver.messages);
-            driver.limits.write_metrics(&mut text, &[messages, ("readings", "Readings committed.", driver.readings)]);
+            driver.limits.write_metrics(
+                &mut text,
+                &[messages, ("readings", "Readings committed.", driver.readings)],
+            );
             Ok(text)
         })
         .await
@@ -108,7 +137,12 @@ impl Home {
 impl Caller {
     /// Fails if the key has been revoked or has expired.
     pub(super) fn recheck(&self) -> Result<(), Problem> {
-        self.home.notices.settings.borrow().admit(&self.hash, clock::now().wall).map(drop)
+        self.home
+            .notices
+            .settings
+            .borrow()
+            .admit(&self.hash, clock::now().wall)
+            .map(drop)
     }
 
     /// Runs `work` on the driver's thread, if the key has at least `role` and is still valid by then.
@@ -119,7 +153,9 @@ impl Caller {
     ) -> Result<T, Problem> {
         self.key.require(role)?;
         let caller = self.clone();
-        self.home.ask(move |driver| caller.recheck().and_then(|()| work(driver, &caller.key))).await
+        self.home
+            .ask(move |driver| caller.recheck().and_then(|()| work(driver, &caller.key)))
+            .await
     }
 
     pub(crate) async fn session(&self) -> Result<Session, Problem> {
@@ -130,17 +166,30 @@ impl Caller {
             let uplink = driver.joined.as_ref().map(Joined::is_heard);
             let now = clock::now().wall;
             let outdated = driver.joined.as_ref().and_then(Joined::outdated);
-            Ok(Session { name, role: key.role, now, connected, writable, server: "module", uplink, outdated })
+            Ok(Session {
+                name,
+                role: key.role,
+                now,
+                connected,
+                writable,
+                server: "module",
+                uplink,
+                outdated,
+            })
         })
         .await
     }
 
     pub(crate) async fn devices(&self) -> Result<DeviceList, Problem> {
-        self.ask(Role::Guest, |driver, key| Ok(driver.house.list(key, clock::now()))).await
+        self.ask(Role::Guest, |driver, key| Ok(driver.house.list(key, clock::now())))
+            .await
     }
 
     pub(crate) async fn device(&self, id: String) -> Result<Device, Problem> {
-        self.ask(Role::Guest, move |driver, key| driver.house.device(&id, key, clock::now())).await
+        self.ask(Role::Guest, move |driver, key| {
+            driver.house.device(&id, key, clock::now())
+        })
+        .await
     }
 
     /// Changes the name, room or other overrides of a device, and returns the changed device.
@@ -175,7 +224,8 @@ impl Caller {
 
     /// Submits a command under `id`. Returns the command, and whether this call created it.
     pub(crate) async fn order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.ask(Role::Guest, move |driver, key| driver.order(&id, order, key)).await
+        self.ask(Role::Guest, move |driver, key| driver.order(&id, order, key))
+            .await
     }
 
     pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
@@ -189,16 +239,26 @@ impl Caller {
     /// Returns the recent commands that the key may see, each in its latest state.
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
         self.ask(Role::Guest, |driver, key| {
-            let stored = driver.store.recent_commands(key.devices.as_ref()).map_err(unreadable)?.into_iter();
+            let stored = driver
+                .store
+                .recent_commands(key.devices.as_ref())
+                .map_err(unreadable)?
+                .into_iter();
             let stored = stored.map(|stored| driver.house.settings().timed(stored));
-            Ok(stored.map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored)).collect())
+            Ok(stored
+                .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
+                .collect())
         })
         .await
     }
 
     pub(crate) async fn history(&self, query: Query) -> Result<History, Problem> {
-        let prepare =
-            move |house: &House| Ok((query.period(clock::now().wall + 1)?, house.series(&query.device, &query.point)?));
+        let prepare = move |house: &House| {
+            Ok((
+                query.period(clock::now().wall + 1)?,
+                house.series(&query.device, &query.point)?,
+            ))
+        };
         self.read(prepare, Reader::history).await
     }
 
@@ -236,16 +296,21 @@ impl Caller {
 
     /// Returns the entries that this module has lost when the provider's settings replaced its own.
     pub(crate) async fn replaced(&self) -> Result<Vec<Replaced>, Problem> {
-        self.ask(Role::Owner, |driver, _| driver.store.replaced().map_err(unreadable)).await
+        self.ask(Role::Owner, |driver, _| driver.store.replaced().map_err(unreadable))
+            .await
     }
 
     /// Puts replaced entries back into the settings.
     pub(crate) async fn recover(&self, replaced: Replaced) -> Result<(), Problem> {
-        self.ask(Role::Owner, |driver, _| driver.configure(|it, _| it.recover(replaced, clock::now().wall))).await
+        self.ask(Role::Owner, |driver, _| {
+            driver.configure(|it, _| it.recover(replaced, clock::now().wall))
+        })
+        .await
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {
-        self.ask(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys())).await
+        self.ask(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys()))
+            .await
     }
 
     pub(crate) async fn add_key(&self, rights: Key) -> Result<NewKey, Problem> {
@@ -258,13 +323,18 @@ impl Caller {
     }
 
     pub(crate) async fn delete_key(&self, name: String) -> Result<(), Problem> {
-        self.ask(Role::Owner, move |driver, _| driver.configure(|settings, _| settings.remove_key(&name))).await
+        self.ask(Role::Owner, move |driver, _| {
+            driver.configure(|settings, _| settings.remove_key(&name))
+        })
+        .await
     }
 }
 
 impl Access for Caller {
     fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
-        self.key.require(role).map(|()| read(&self.home.notices.settings.borrow()))
+        self.key
+            .require(role)
+            .map(|()| read(&self.home.notices.settings.borrow()))
     }
 
     async fn edit<T: Send + 'static>(
@@ -276,7 +346,10 @@ impl Access for Caller {
     }
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
-        self.ask(inquiry.role(), move |driver, _| driver.house.inquire(&inquiry, clock::now())).await
+        self.ask(inquiry.role(), move |driver, _| {
+            driver.house.inquire(&inquiry, clock::now())
+        })
+        .await
     }
 
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {

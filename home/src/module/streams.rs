@@ -42,7 +42,9 @@ struct Watcher {
 impl Caller {
     /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
     pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<Update, Problem>>, Problem> {
-        let permit = Arc::clone(&self.home.streams).try_acquire_owned().map_err(|_| too_many_streams());
+        let permit = Arc::clone(&self.home.streams)
+            .try_acquire_owned()
+            .map_err(|_| too_many_streams());
         let permit = permit.inspect_err(|problem| self.home.limits.exceed("streams", &problem.detail))?;
 
         let mut revision = self.home.notices.revision.subscribe();
@@ -52,9 +54,19 @@ impl Caller {
         let cursor = Cursor::default();
         let ready = VecDeque::new();
         let not_before = Instant::now();
-        let watcher = Watcher { caller: self, cursor, revision, commands, ready, not_before, _permit: permit };
+        let watcher = Watcher {
+            caller: self,
+            cursor,
+            revision,
+            commands,
+            ready,
+            not_before,
+            _permit: permit,
+        };
 
-        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
+        Ok(stream::try_unfold(watcher, async |mut watcher| {
+            Ok(Some((watcher.next().await?, watcher)))
+        }))
     }
 
     /// Issues a command. Returns a stream of its present state, followed by its final state if that differs.
@@ -117,9 +129,9 @@ impl Watcher {
     /// Queues the devices that have changed since the last fetch.
     async fn fetch(&mut self) -> Result<(), Problem> {
         let mut cursor = mem::take(&mut self.cursor);
-        let fetch = self
-            .caller
-            .ask(Role::Guest, move |driver, key| Ok((driver.house.changes(&mut cursor, key, clock::now()), cursor)));
+        let fetch = self.caller.ask(Role::Guest, move |driver, key| {
+            Ok((driver.house.changes(&mut cursor, key, clock::now()), cursor))
+        });
         let (devices, cursor) = fetch.await?;
 
         (self.cursor, self.not_before) = (cursor, Instant::now() + COALESCE);

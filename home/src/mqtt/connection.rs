@@ -108,7 +108,9 @@ impl Connection {
             connection.log_in(target.url, target.client_id).await?;
             connection.subscribe(&target.filters).await.map(|()| connection)
         };
-        timeout(CONNECT_TIMEOUT, open).await.map_err(|_| io::Error::other("it does not respond"))?
+        timeout(CONNECT_TIMEOUT, open)
+            .await
+            .map_err(|_| io::Error::other("it does not respond"))?
     }
 
     async fn log_in(&mut self, url: &BrokerUrl, client_id: &str) -> io::Result<()> {
@@ -122,12 +124,15 @@ impl Connection {
         };
         self.send(connect.into()).await?;
 
-        let Ok(Packet::ConnectAck(ack)) = self.read().await? else { return Err(io::Error::other("it is no broker")) };
+        let Ok(Packet::ConnectAck(ack)) = self.read().await? else {
+            return Err(io::Error::other("it is no broker"));
+        };
         match ack.return_code {
             ConnectAckReason::ConnectionAccepted => Ok(()),
-            ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => {
-                Err(io::Error::new(ErrorKind::PermissionDenied, "it refuses the user name or password"))
-            }
+            ConnectAckReason::BadUserNameOrPassword | ConnectAckReason::NotAuthorized => Err(io::Error::new(
+                ErrorKind::PermissionDenied,
+                "it refuses the user name or password",
+            )),
             ConnectAckReason::IdentifierRejected => {
                 Err(io::Error::new(ErrorKind::AlreadyExists, "it refuses this client"))
             }
@@ -139,8 +144,12 @@ impl Connection {
     /// Subscribes to `filters`. It uses QoS 0, because brokers limit their queues for QoS 1, and would drop the
     /// retained messages in which devices describe themselves.
     async fn subscribe(&mut self, filters: &[String]) -> io::Result<()> {
-        let topic_filters = filters.iter().map(|filter| (filter.as_str().into(), QoS::AtMostOnce)).collect();
-        self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters }).await?;
+        let topic_filters = filters
+            .iter()
+            .map(|filter| (filter.as_str().into(), QoS::AtMostOnce))
+            .collect();
+        self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters })
+            .await?;
 
         match self.read().await? {
             Ok(Packet::SubscribeAck { status, .. }) if !status.contains(&SubscribeReturnCode::Failure) => {}
@@ -158,7 +167,8 @@ impl Connection {
 
     pub(crate) async fn unsubscribe(&mut self, filters: &[String]) -> io::Result<()> {
         let topic_filters = filters.iter().map(|filter| filter.as_str().into()).collect();
-        self.send(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters }).await
+        self.send(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters })
+            .await
     }
 
     /// Waits for the next input. It is cancel-safe: dropping the future loses nothing.
@@ -227,7 +237,9 @@ impl Connection {
             self.stream.write_all(&bytes).await?;
             self.stream.flush().await
         };
-        timeout(self.write_timeout, write).await.map_err(|_| io::Error::other("it no longer reads"))?
+        timeout(self.write_timeout, write)
+            .await
+            .map_err(|_| io::Error::other("it no longer reads"))?
     }
 }
 
@@ -236,7 +248,11 @@ async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
     let url = target.url;
     let stream = match target.address {
         Some(address) => {
-            let reached = timeout(target.reach_timeout.unwrap_or(CONNECT_TIMEOUT), TcpStream::connect(address)).await;
+            let reached = timeout(
+                target.reach_timeout.unwrap_or(CONNECT_TIMEOUT),
+                TcpStream::connect(address),
+            )
+            .await;
             reached.map_err(|_| io::Error::other("it does not respond"))??
         }
         None => TcpStream::connect((url.host.as_str(), url.port)).await?,
@@ -252,7 +268,10 @@ async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
         return Ok(Box::new(stream));
     }
     let (trust, remedy) = match target.pinned {
-        Some(certificate) => (Trust::pinned(certificate), "The server must be the one that issued the token"),
+        Some(certificate) => (
+            Trust::pinned(certificate),
+            "The server must be the one that issued the token",
+        ),
         None => (Trust::new(Vec::new()), "SSL_CERT_FILE can name a private CA"),
     };
     let encrypted = trust.connector()?.encrypt(&url.host, stream).await;

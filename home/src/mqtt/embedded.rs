@@ -175,25 +175,45 @@ impl Shared {
     }
 
     fn authenticate(&self, client: &ConnectInfo) -> AuthResult {
-        let has_password = client.password().is_some_and(|password| password.ct_eq(self.password.as_bytes()).into());
+        let has_password = client
+            .password()
+            .is_some_and(|password| password.ct_eq(self.password.as_bytes()).into());
         if !has_password || client.username().is_none_or(|user| user != USER) {
-            let from = client.ipaddress().map(|address| address.ip().to_string()).unwrap_or_default();
+            let from = client
+                .ipaddress()
+                .map(|address| address.ip().to_string())
+                .unwrap_or_default();
             let remedy = "it needs the user `devices` and the password in the file mqtt-password";
-            self.limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {remedy}"));
+            self.limits.exceed(
+                "mqtt_login",
+                format_args!("refused the MQTT client at {from}: {remedy}"),
+            );
             return AuthResult::BadUsernameOrPassword;
         }
 
         let clients = lock(&self.clients);
         if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
-            self.limits.exceed("connections", format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"));
+            self.limits.exceed(
+                "connections",
+                format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"),
+            );
             return AuthResult::NotAuthorized;
         }
 
         // A client id that moves to another address is allowed but logged, since two devices may be sharing it.
-        let addresses = clients.get(&**client.client_id()).and_then(|id| id.remote_addr).zip(client.ipaddress());
-        if let Some((old, new)) = addresses.map(|(old, new)| (old.ip(), new.ip())).filter(|(old, new)| old != new) {
+        let addresses = clients
+            .get(&**client.client_id())
+            .and_then(|id| id.remote_addr)
+            .zip(client.ipaddress());
+        if let Some((old, new)) = addresses
+            .map(|(old, new)| (old.ip(), new.ip()))
+            .filter(|(old, new)| old != new)
+        {
             let (id, remedy) = (&**client.client_id(), "if they are two devices, give each its own id");
-            self.limits.exceed("client_id", format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"));
+            self.limits.exceed(
+                "client_id",
+                format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"),
+            );
         }
 
         AuthResult::Allow(false, None)
@@ -214,7 +234,12 @@ impl Shared {
 
     async fn disconnected(&self, session: &Session, reason: &Reason) {
         let id = &session.id;
-        let code = session.disconnect().await.ok().flatten().and_then(|it| it.reason_code());
+        let code = session
+            .disconnect()
+            .await
+            .ok()
+            .flatten()
+            .and_then(|it| it.reason_code());
         // rmqtt discards the will after every DISCONNECT packet, but only a normal disconnection asks for that. For any
         // other reason code, the will is published here.
         if code.is_some_and(|code| code != DisconnectReasonCode::NormalDisconnection)
@@ -226,27 +251,45 @@ impl Shared {
         }
 
         // The text is matched because rmqtt passes on only the text of the decoder's error.
-        if reason.to_string().replace(' ', "").to_lowercase().contains("maxsizeexceeded") {
+        if reason
+            .to_string()
+            .replace(' ', "")
+            .to_lowercase()
+            .contains("maxsizeexceeded")
+        {
             let client = &*id.client_id;
-            self.limits.exceed("packet_size", format_args!("disconnected {client:?}: it sent a packet over 4 MiB"));
+            self.limits.exceed(
+                "packet_size",
+                format_args!("disconnected {client:?}: it sent a packet over 4 MiB"),
+            );
         }
 
         if !self.is_replaced(id) {
             lock(&self.clients).remove(&*id.client_id);
-            let _ = self.driver.send(Input::Link(Event::Will { client: id.client_id.to_string(), will: None })).await;
+            let _ = self
+                .driver
+                .send(Input::Link(Event::Will {
+                    client: id.client_id.to_string(),
+                    will: None,
+                }))
+                .await;
         }
     }
 
     /// Returns whether the client of the connection `id` has opened a newer connection.
     fn is_replaced(&self, id: &Id) -> bool {
-        lock(&self.clients).get(&*id.client_id).is_some_and(|latest| latest != id)
+        lock(&self.clients)
+            .get(&*id.client_id)
+            .is_some_and(|latest| latest != id)
     }
 
     /// Hands a message to the driver. Unless it is a will or a small message with QoS 0, waits until its effects are
     /// committed, which delays its acknowledgement. Returns the message to forward to subscribers in its place.
     async fn receive(&self, from: &From, publish: &Publish) -> Publish {
         let is_will = matches!(from.typ(), FromType::LastWill);
-        let Ok(slot) = self.driver.reserve().await else { return pending().await };
+        let Ok(slot) = self.driver.reserve().await else {
+            return pending().await;
+        };
 
         // The will of a replaced connection would mark a device as offline after it has returned. MQTT forbids
         // wildcards in the topic of a message.
@@ -259,7 +302,13 @@ impl Shared {
         let (committed, done) = waits.then(oneshot::channel).unzip();
         let retained = publish.retain.then(|| self.retain(publish));
         let arrival = clock::now();
-        let message = Message { publish: publish.inner.clone(), fresh: true, arrival, retained, committed };
+        let message = Message {
+            publish: publish.inner.clone(),
+            fresh: true,
+            arrival,
+            retained,
+            committed,
+        };
         slot.send(Input::Link(Event::Message(message)));
 
         if let Some(done) = done
@@ -277,13 +326,18 @@ impl Shared {
         // The payload is copied, because a slice would keep the connection's whole buffer alive.
         let payload = Bytes::copy_from_slice(&publish.payload);
         let sent = publish.properties.as_ref().filter(|_| !payload.is_empty());
-        let kept =
-            Kept { payload, properties: sent.and_then(|it| Properties::of(it, clock::now().wall)).map(Arc::new) };
+        let kept = Kept {
+            payload,
+            properties: sent.and_then(|it| Properties::of(it, clock::now().wall)).map(Arc::new),
+        };
 
         if self.retained(clock::now().wall).set(&publish.topic, kept.clone()) {
             return kept;
         }
-        self.limits.exceed("retained", "a retained message was not kept: the limits are 20,000 messages and 64 MiB");
+        self.limits.exceed(
+            "retained",
+            "a retained message was not kept: the limits are 20,000 messages and 64 MiB",
+        );
         Kept::default()
     }
 
@@ -298,7 +352,10 @@ impl Shared {
     /// the limit is reached, returns a discarded message instead.
     fn count(&self, publish: &Publish, size: usize) -> Publish {
         let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(size as u32) else {
-            self.limits.exceed("subscriber_queue", "a message was not forwarded: 64 MiB wait for subscribers");
+            self.limits.exceed(
+                "subscriber_queue",
+                "a message was not forwarded: 64 MiB wait for subscribers",
+            );
             return discarded();
         };
 
@@ -358,9 +415,10 @@ impl Handler for Broker {
             Parameter::ClientDisconnected(session, reason) => self.0.disconnected(session, reason).await,
             Parameter::MessageDropped(Some(to), _, _, Reason::MessageQueueFull) => {
                 let client = &*to.client_id;
-                self.0
-                    .limits
-                    .exceed("subscriber_queue", format_args!("dropped a message: {client:?} reads too slowly"));
+                self.0.limits.exceed(
+                    "subscriber_queue",
+                    format_args!("dropped a message: {client:?} reads too slowly"),
+                );
             }
             _ => {}
         }
@@ -385,7 +443,10 @@ impl RetainStorage for Broker {
         let retain = |(topic, Kept { payload, properties }): (&str, &Kept)| {
             let mut publish = Publish::from(packet(topic, payload.clone(), true));
             publish.properties = properties.as_ref().map(|it| it.at(now));
-            (topic.into(), Retain { msg_id: None, from: self.0.origin.clone(), publish })
+            (
+                topic.into(),
+                Retain { msg_id: None, from: self.0.origin.clone(), publish },
+            )
         };
         Ok(self.0.retained(now).matching(filter).into_iter().map(retain).collect())
     }

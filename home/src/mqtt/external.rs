@@ -71,7 +71,13 @@ struct Link<'a> {
 
 impl<'a> Link<'a> {
     fn new(connection: Connection, driver: &'a mpsc::Sender<Input>, limits: &'a Limits) -> Self {
-        Self { connection, driver, limits, echoes: VecDeque::new(), awaits_echo: true }
+        Self {
+            connection,
+            driver,
+            limits,
+            echoes: VecDeque::new(),
+            awaits_echo: true,
+        }
     }
 
     /// Passes messages in both directions until the connection fails.
@@ -133,7 +139,14 @@ impl<'a> Link<'a> {
 
         // Waiting until a large message is committed bounds the memory of the driver's queue.
         let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();
-        self.tell(Event::Message(Message { publish, fresh, arrival: clock::now(), retained: None, committed })).await?;
+        self.tell(Event::Message(Message {
+            publish,
+            fresh,
+            arrival: clock::now(),
+            retained: None,
+            committed,
+        }))
+        .await?;
         if let Some(done) = done {
             let _ = done.await;
         }
@@ -142,6 +155,9 @@ impl<'a> Link<'a> {
 
     /// Sends an event to the driver.
     async fn tell(&mut self, event: Event) -> io::Result<()> {
-        self.driver.send(Input::Link(event)).await.map_err(|_| io::Error::other("the module is stopping"))
+        self.driver
+            .send(Input::Link(event))
+            .await
+            .map_err(|_| io::Error::other("the module is stopping"))
     }
 }

@@ -20,12 +20,18 @@ impl Properties {
     /// Returns the properties to keep of a message that arrives at `now`, or `None` if it has none.
     pub(super) fn of(sent: &PublishProperties, now: i64) -> Option<Self> {
         let kept = Self {
-            expires_at: sent.message_expiry_interval.map(|seconds| now + i64::from(seconds.get()) * 1000),
+            expires_at: sent
+                .message_expiry_interval
+                .map(|seconds| now + i64::from(seconds.get()) * 1000),
             is_utf8: sent.is_utf8_payload,
             content_type: sent.content_type.as_deref().map(str::to_owned),
             response_topic: sent.response_topic.as_deref().map(str::to_owned),
             correlation_data: sent.correlation_data.as_deref().map(<[u8]>::to_vec),
-            user: sent.user_properties.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+            user: sent
+                .user_properties
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_string()))
+                .collect(),
         };
         (kept != Self::default()).then_some(kept)
     }
@@ -39,7 +45,11 @@ impl Properties {
             content_type: self.content_type.as_deref().map(Into::into),
             response_topic: self.response_topic.as_deref().map(Into::into),
             correlation_data: self.correlation_data.clone().map(Into::into),
-            user_properties: self.user.iter().map(|(name, value)| (name[..].into(), value[..].into())).collect(),
+            user_properties: self
+                .user
+                .iter()
+                .map(|(name, value)| (name[..].into(), value[..].into()))
+                .collect(),
             ..PublishProperties::default()
         }
     }
@@ -47,7 +57,13 @@ impl Properties {
     /// Returns the size of the properties' variable-length fields, in bytes.
     pub(super) fn size(&self) -> usize {
         let texts = self.content_type.iter().chain(&self.response_topic).map(String::len);
-        let pairs = self.user.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
-        texts.chain(pairs).chain(self.correlation_data.as_ref().map(Vec::len)).sum()
+        let pairs = self
+            .user
+            .iter()
+            .map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
+        texts
+            .chain(pairs)
+            .chain(self.correlation_data.as_ref().map(Vec::len))
+            .sum()
     }
 }

@@ -85,15 +85,26 @@ impl Retained {
 
     /// Returns the messages that match a topic filter.
     pub(super) fn matching(&self, filter: &str) -> Vec<(&str, &Kept)> {
-        let Ok(parsed) = filter.parse::<Topic>() else { return Vec::new() };
+        let Ok(parsed) = filter.parse::<Topic>() else {
+            return Vec::new();
+        };
 
         // Only topics that start with the filter's literal prefix can match. The trailing slash is removed, because
         // `a/#` also matches `a`.
-        let prefix = filter.split(['+', '#']).next().unwrap_or_default().trim_end_matches('/');
-        let candidates = self.messages.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let prefix = filter
+            .split(['+', '#'])
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches('/');
+        let candidates = self
+            .messages
+            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let candidates = candidates.take_while(|(topic, _)| topic.starts_with(prefix));
 
-        candidates.filter(|(topic, _)| parsed.matches_str(topic)).map(|(topic, text)| (topic.as_str(), text)).collect()
+        candidates
+            .filter(|(topic, _)| parsed.matches_str(topic))
+            .map(|(topic, text)| (topic.as_str(), text))
+            .collect()
     }
 }
 

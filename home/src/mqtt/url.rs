@@ -26,7 +26,9 @@ impl FromStr for BrokerUrl {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("mqtts") => (true, rest),
             _ => return Err("it must start with mqtt:// or mqtts://"),
         };
-        let (login, address) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+        let (login, address) = rest
+            .rsplit_once('@')
+            .map_or((None, rest), |(login, rest)| (Some(login), rest));
 
         let address = address.trim_end_matches('/');
         // A colon within the brackets of an IPv6 address does not start a port.
@@ -39,11 +41,20 @@ impl FromStr for BrokerUrl {
             return Err("its host must be a name, an IPv4 address, or an IPv6 address in brackets");
         }
 
-        let mut login = login.into_iter().flat_map(|login| login.splitn(2, ':')).map(percent_decode_str);
+        let mut login = login
+            .into_iter()
+            .flat_map(|login| login.splitn(2, ':'))
+            .map(percent_decode_str);
         let user = login.next().map(|user| user.decode_utf8_lossy().into_owned());
         let password = login.next().map(Iterator::collect);
 
-        Ok(Self { tls, host: bracketed.unwrap_or(host).to_owned(), port, user, password })
+        Ok(Self {
+            tls,
+            host: bracketed.unwrap_or(host).to_owned(),
+            port,
+            user,
+            password,
+        })
     }
 }
 
@@ -51,7 +62,11 @@ impl Display for BrokerUrl {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let scheme = if self.tls { "mqtts" } else { "mqtt" };
         let Self { host, port, .. } = self;
-        if host.contains(':') { write!(f, "{scheme}://[{host}]:{port}") } else { write!(f, "{scheme}://{host}:{port}") }
+        if host.contains(':') {
+            write!(f, "{scheme}://[{host}]:{port}")
+        } else {
+            write!(f, "{scheme}://{host}:{port}")
+        }
     }
 }
 
@@ -66,14 +81,29 @@ mod tests {
             ("MQTTS://hub/\r", "mqtts://hub:8883", None, None),
             ("mqtt://[::1]", "mqtt://[::1]:1883", None, None),
             ("mqtt://me@[::1]:9", "mqtt://[::1]:9", Some("me"), None),
-            ("mqtt://a%40b:p@s:/#%25@hub:1", "mqtt://hub:1", Some("a@b"), Some(&b"p@s:/#%"[..])),
+            (
+                "mqtt://a%40b:p@s:/#%25@hub:1",
+                "mqtt://hub:1",
+                Some("a@b"),
+                Some(&b"p@s:/#%"[..]),
+            ),
         ] {
             let url: BrokerUrl = text.parse().unwrap();
-            assert_eq!((&*url.to_string(), url.user.as_deref(), url.password.as_deref()), (shown, user, password));
+            assert_eq!(
+                (&*url.to_string(), url.user.as_deref(), url.password.as_deref()),
+                (shown, user, password)
+            );
         }
 
-        for text in ["hub:1883", "ws://hub", "mqtt://", "mqtt://hub:x", "mqtt://::1", "mqtt://hub/path", "mqtt://a:b@"]
-        {
+        for text in [
+            "hub:1883",
+            "ws://hub",
+            "mqtt://",
+            "mqtt://hub:x",
+            "mqtt://::1",
+            "mqtt://hub/path",
+            "mqtt://a:b@",
+        ] {
             assert!(text.parse::<BrokerUrl>().is_err(), "{text}");
         }
     }

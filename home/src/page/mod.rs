@@ -9,7 +9,11 @@ pub(crate) const FILES: &[PageFile] = &[
     ("/", "text/html", include_str!("index.html")),
     ("/home.css", "text/css", include_str!("home.css")),
     // The content security policy allows images only as data URLs, so the icons are embedded in the manifest.
-    ("/manifest.json", "application/manifest+json", include_str!("manifest.json")),
+    (
+        "/manifest.json",
+        "application/manifest+json",
+        include_str!("manifest.json"),
+    ),
     ("/activity.js", "text/javascript", include_str!("activity.js")),
     ("/api.js", "text/javascript", include_str!("api.js")),
     ("/app.js", "text/javascript", include_str!("app.js")),
@@ -46,17 +50,33 @@ pub(crate) const FILES: &[PageFile] = &[
     ("/wishes.js", "text/javascript", include_str!("wishes.js")),
     ("/vendor/uplot.css", "text/css", include_str!("vendor/uplot.css")),
     ("/vendor/uplot.js", "text/javascript", include_str!("vendor/uplot.js")),
-    ("/vendor/uplot-license.txt", "text/plain", include_str!("vendor/uplot-license.txt")),
+    (
+        "/vendor/uplot-license.txt",
+        "text/plain",
+        include_str!("vendor/uplot-license.txt"),
+    ),
 ];
 
 const OPERATOR_FILES: &[PageFile] = &[
     ("/operator", "text/html", include_str!("operator/index.html")),
-    ("/operator/operator.css", "text/css", include_str!("operator/operator.css")),
-    ("/operator/actions.js", "text/javascript", include_str!("operator/actions.js")),
+    (
+        "/operator/operator.css",
+        "text/css",
+        include_str!("operator/operator.css"),
+    ),
+    (
+        "/operator/actions.js",
+        "text/javascript",
+        include_str!("operator/actions.js"),
+    ),
     ("/operator/app.js", "text/javascript", include_str!("operator/app.js")),
     ("/operator/home.js", "text/javascript", include_str!("operator/home.js")),
     ("/operator/list.js", "text/javascript", include_str!("operator/list.js")),
-    ("/operator/provider.js", "text/javascript", include_str!("operator/provider.js")),
+    (
+        "/operator/provider.js",
+        "text/javascript",
+        include_str!("operator/provider.js"),
+    ),
 ];
 
 /// Returns the routes of the operator's page, which a provider serves beside [`FILES`].
@@ -79,7 +99,9 @@ mod tests {
         for (file, _, text) in &files {
             let folder = if file.starts_with("/operator") { "/operator" } else { "" };
             for (path, _) in text.split(" from '.").skip(1).filter_map(|rest| rest.split_once('\'')) {
-                let path = path.strip_prefix('.').map_or_else(|| format!("{folder}{path}"), str::to_owned);
+                let path = path
+                    .strip_prefix('.')
+                    .map_or_else(|| format!("{folder}{path}"), str::to_owned);
                 assert!(served.contains(&path), "{file} imports {path}");
             }
         }
@@ -88,7 +110,10 @@ mod tests {
     #[test]
     fn the_vendored_files_are_those_that_their_list_names() {
         let list = include_str!("vendor/VENDORED.md");
-        let files = [("uplot.js", include_str!("vendor/uplot.js")), ("uplot.css", include_str!("vendor/uplot.css"))];
+        let files = [
+            ("uplot.js", include_str!("vendor/uplot.js")),
+            ("uplot.css", include_str!("vendor/uplot.css")),
+        ];
         for (name, text) in files {
             let sum: String = Sha256::digest(text).iter().map(|byte| format!("{byte:02x}")).collect();
             assert!(list.contains(&format!("`{sum}`")), "{name} has the sum {sum}");

@@ -157,7 +157,11 @@ impl Bus {
     }
 
     fn id(&self) -> &str {
-        if let Self::Nats(.., id) = self { id.get().map_or("", String::as_str) } else { "" }
+        if let Self::Nats(.., id) = self {
+            id.get().map_or("", String::as_str)
+        } else {
+            ""
+        }
     }
 
     pub(super) fn is_connected(&self) -> bool {
@@ -230,7 +234,9 @@ impl Bus {
             Some(Message {
                 home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
                 payload: message.payload,
-                reply: message.reply.map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
+                reply: message
+                    .reply
+                    .map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
             })
         };
 
@@ -255,7 +261,10 @@ impl Bus {
     async fn deliver(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<Reply>) {
         let Self::Channels(subscribers) = self else { return };
         // A process has each role only once, so a subject has at most one subscriber.
-        let subscriber = lock(subscribers).iter().find(|(its, _)| *its == subject).map(|(_, sender)| sender.clone());
+        let subscriber = lock(subscribers)
+            .iter()
+            .find(|(its, _)| *its == subject)
+            .map(|(_, sender)| sender.clone());
         if let Some(subscriber) = subscriber {
             let _ = subscriber.send(Message { home: home.to_owned(), payload, reply }).await;
         }
@@ -279,8 +288,13 @@ impl Bus {
 
         let inbox = client.new_inbox();
         let subject = Subject::Probe.of(home);
-        let responses = client.subscribe(inbox.clone()).await.map_err(|error| self.failure(error))?;
-        let sent = client.publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {})).await;
+        let responses = client
+            .subscribe(inbox.clone())
+            .await
+            .map_err(|error| self.failure(error))?;
+        let sent = client
+            .publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {}))
+            .await;
         sent.map_err(|error| self.failure(error))?;
 
         let is_old = |it: async_nats::Message| std::future::ready(it.status.is_none() && sender(&it).is_none());
@@ -301,38 +315,57 @@ impl Bus {
         let exchange = async {
             let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
-                self.deliver(subject, home, encode(message), Some(Reply::Channel(sender))).await;
-                return response.await.map(|payload| (true, payload)).map_err(|_| absent("is not running"));
+                self.deliver(subject, home, encode(message), Some(Reply::Channel(sender)))
+                    .await;
+                return response
+                    .await
+                    .map(|payload| (true, payload))
+                    .map_err(|_| absent("is not running"));
             };
 
-            let request = || Request::new().timeout(None).headers(mark(self.id())).payload(encode(message));
+            let request = || {
+                Request::new()
+                    .timeout(None)
+                    .headers(mark(self.id()))
+                    .payload(encode(message))
+            };
             let response = super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()));
-            response.await.map(|it| (sender(&it) == Some(self.id()), it.payload)).map_err(|error| match error.kind() {
-                RequestErrorKind::NoResponders => {
-                    limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
-                    absent("is not running")
-                }
-                _ => self.failure(error),
-            })
+            response
+                .await
+                .map(|it| (sender(&it) == Some(self.id()), it.payload))
+                .map_err(|error| match error.kind() {
+                    RequestErrorKind::NoResponders => {
+                        limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
+                        absent("is not running")
+                    }
+                    _ => self.failure(error),
+                })
         };
 
-        let (is_ours, response) = timeout(limit, exchange).await.map_err(|_| absent("does not respond"))??;
+        let (is_ours, response) = timeout(limit, exchange)
+            .await
+            .map_err(|_| absent("does not respond"))??;
         let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
-        failure.map_or(Ok((refusal, is_ours)), |detail| Err(Problem::new(503, "part unavailable", detail)))
+        failure.map_or(Ok((refusal, is_ours)), |detail| {
+            Err(Problem::new(503, "part unavailable", detail))
+        })
     }
 }
 
 /// Returns the subscriber's messages. Once `stop` completes, it unsubscribes, and yields only the messages that are
 /// already on their way.
 fn drain_after(subscriber: Subscriber, stop: impl Future<Output = ()>) -> impl Stream<Item = async_nats::Message> {
-    stream::unfold((subscriber, Box::pin(stop.fuse())), |(mut subscriber, mut stop)| async move {
-        loop {
-            tokio::select! {
-                () = &mut stop => subscriber.drain().await.ok()?,
-                message = subscriber.next() => return Some((message?, (subscriber, stop))),
+    stream::unfold(
+        (subscriber, Box::pin(stop.fuse())),
+        |(mut subscriber, mut stop)| async move {
+            loop {
+                tokio::select! {
+                    () = &mut stop => subscriber.drain().await.ok()?,
+                    message = subscriber.next() => return Some((message?, (subscriber, stop))),
+                }
             }
-        }
-    })
+        },
+    )
 }
 
 /// Returns the headers that mark a message as sent by the provider `id`.
@@ -368,7 +401,10 @@ where
             };
             drop(permit);
 
-            let response = Response { failure: result.clone().err(), refusal: result.unwrap_or_default() };
+            let response = Response {
+                failure: result.clone().err(),
+                refusal: result.unwrap_or_default(),
+            };
             match reply {
                 Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),
                 Some(Reply::Nats(client, subject, headers)) => {
@@ -390,9 +426,14 @@ async fn only_marks_of_other_providers_are_ignored() {
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[])).await.unwrap();
+    let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[]))
+        .await
+        .unwrap();
     bus.identify("ours".to_owned());
-    let messages = bus.subscribe(Subject::Down, Some("group".to_owned()), std::future::pending()).await.unwrap();
+    let messages = bus
+        .subscribe(Subject::Down, Some("group".to_owned()), std::future::pending())
+        .await
+        .unwrap();
 
     let (reader, mut writer) = server.accept().await.unwrap().0.into_split();
     let mut lines = BufReader::new(reader).lines();
@@ -403,7 +444,10 @@ async fn only_marks_of_other_providers_are_ignored() {
         }
     };
 
-    writer.write_all(b"INFO {\"headers\":true,\"max_payload\":9999}\r\n").await.unwrap();
+    writer
+        .write_all(b"INFO {\"headers\":true,\"max_payload\":9999}\r\n")
+        .await
+        .unwrap();
     expect("PING").await;
     writer.write_all(b"PONG\r\n").await.unwrap();
     assert_eq!(expect("SUB").await, "SUB hearsay.down.* group-ours 1");
@@ -413,8 +457,14 @@ async fn only_marks_of_other_providers_are_ignored() {
         let message = format!("HMSG hearsay.down.{id} 1 {0} {0}\r\n{headers}\r\n", headers.len());
         writer.write_all(message.as_bytes()).await.unwrap();
     }
-    writer.write_all(b"MSG hearsay.down.unmarked 1 0\r\n\r\n").await.unwrap();
-    assert_eq!(messages.take(2).map(|message| message.home).collect::<Vec<_>>().await, ["ours", "unmarked"]);
+    writer
+        .write_all(b"MSG hearsay.down.unmarked 1 0\r\n\r\n")
+        .await
+        .unwrap();
+    assert_eq!(
+        messages.take(2).map(|message| message.home).collect::<Vec<_>>().await,
+        ["ours", "unmarked"]
+    );
 
     bus.publish(Subject::Probe, "a", &Probe {}).await;
     assert_eq!(expect(MARK).await, format!("{MARK}: ours"));

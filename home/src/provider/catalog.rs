@@ -71,7 +71,10 @@ impl Catalog {
         self.0.retain(|_, points| !points.is_empty());
 
         for description in live.points {
-            self.0.entry(description.device.clone()).or_default().insert(description.point.clone(), description);
+            self.0
+                .entry(description.device.clone())
+                .or_default()
+                .insert(description.point.clone(), description);
         }
     }
 
@@ -99,6 +102,10 @@ impl Points for Catalog {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Problem> {
         check_text("device", device)?;
         check_text("point", point)?;
-        self.0.get(device).ok_or_else(|| no_device(device))?.get(point).ok_or_else(|| no_point(point))
+        self.0
+            .get(device)
+            .ok_or_else(|| no_device(device))?
+            .get(point)
+            .ok_or_else(|| no_point(point))
     }
 }

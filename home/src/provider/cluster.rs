@@ -41,8 +41,11 @@ pub(super) async fn join(
 ) -> Result<(Agent, Events), Error> {
     let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
     let builder = Agent::builder().network("hearsay-home").bind(address).keyring(keyring);
-    let builder =
-        seeds.iter().fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| it.join(seed.as_str()));
+    let builder = seeds
+        .iter()
+        .fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| {
+            it.join(seed.as_str())
+        });
 
     builder
         .start()
@@ -66,7 +69,9 @@ pub(super) async fn announce_drain(agent: &Agent) -> Result<(), gossip_node::Err
 /// Keeps `peers` up to date with the other live processes, until the agent stops.
 pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
     while let Ok(members) = agent.members().await {
-        let others = members.into_iter().filter(|it| it.state == State::Alive && it.address != agent.address());
+        let others = members
+            .into_iter()
+            .filter(|it| it.state == State::Alive && it.address != agent.address());
         let peer = |mut member: gossip_node::Member| {
             Some(Peer {
                 address: member.address,

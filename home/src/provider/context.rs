@@ -100,18 +100,32 @@ impl Context {
     async fn admit(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
         let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
             if self.is_operator(&hash).await? {
-                return Err(Problem::new(403, "not allowed", "the operator's key works only for /api/homes"));
+                return Err(Problem::new(
+                    403,
+                    "not allowed",
+                    "the operator's key works only for /api/homes",
+                ));
             }
             return Err(unknown_key());
         };
 
         let key = settings.admit(&hash, clock::now().wall)?.clone();
         home.check_active()?;
-        Ok(Caller { context: Arc::clone(self), home, settings, key, hash })
+        Ok(Caller {
+            context: Arc::clone(self),
+            home,
+            settings,
+            key,
+            hash,
+        })
     }
 
     async fn is_operator(&self, hash: &str) -> Result<bool, Problem> {
-        Ok(self.database.secret(OPERATOR_KEY).await?.is_some_and(|key| secret::hash(&key) == hash))
+        Ok(self
+            .database
+            .secret(OPERATOR_KEY)
+            .await?
+            .is_some_and(|key| secret::hash(&key) == hash))
     }
 
     /// Fails unless the request has the operator's key.
@@ -131,7 +145,11 @@ impl Caller {
     /// Fails if the home's module is too old for the extended settings and for inquiries (protocol level 1, release
     /// 0.1.2).
     pub(super) fn require_level(&self) -> Result<(), Problem> {
-        if self.home.level >= LEVEL { Ok(()) } else { Err(too_old("module")) }
+        if self.home.level >= LEVEL {
+            Ok(())
+        } else {
+            Err(too_old("module"))
+        }
     }
 
     /// Reloads the home, its settings and the key. Fails if the key has been revoked or has expired.

@@ -48,7 +48,10 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
             && shard_at(context, place, &places).is_none()
             && !is_database(context, place, &places)
         {
-            warn!("the former --series {region} at {} is not shown, pruned or deleted: {REMEDY}", place.address);
+            warn!(
+                "the former --series {region} at {} is not shown, pruned or deleted: {REMEDY}",
+                place.address
+            );
         }
     }
     Ok(())
@@ -82,7 +85,9 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
         match place.usage() {
             Some(Use::Cache(user)) if !is_remote(user) => require_cache(context, place, &places)?,
             Some(Use::Site(other)) if other != site => {
-                let forgotten = bus.request(Subject::Forget, other, &Forget { home: home.name.clone() }).await;
+                let forgotten = bus
+                    .request(Subject::Forget, other, &Forget { home: home.name.clone() })
+                    .await;
                 let silent = |it: Problem| out_of_reach(&place.name, &format!("at the site {other}, {}", it.detail));
                 if let Some(reason) = forgotten.map_err(silent)? {
                     return Err(Problem::new(503, "part unavailable", reason));
@@ -93,13 +98,20 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
     }
 
     database.delete_home(home).await?;
-    bus.publish(Subject::Changed, &home.name, &Changed { deleted: true, ..Changed::default() }).await;
+    bus.publish(
+        Subject::Changed,
+        &home.name,
+        &Changed { deleted: true, ..Changed::default() },
+    )
+    .await;
     database.finish_deletion(&home.name, rewrite).await
 }
 
 /// Deletes the history that is stored under `id`, if no home has that id. Returns whether any was found.
 pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool, Problem> {
-    let Some((name, _)) = id.split_once('.') else { return Ok(false) };
+    let Some((name, _)) = id.split_once('.') else {
+        return Ok(false);
+    };
     if is_known(context, name, id).await? {
         return Ok(false);
     }
@@ -129,7 +141,10 @@ pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem
     let mut users = Vec::new();
     for name in names.split(',') {
         users.extend(name.strip_prefix("site:").map(Use::Cache));
-        if let Some(region) = name.strip_prefix("region:").filter(|&it| !context.shards.contains_key(it)) {
+        if let Some(region) = name
+            .strip_prefix("region:")
+            .filter(|&it| !context.shards.contains_key(it))
+        {
             context.database.save_secret(&retired(region), "", true).await?;
             users.push(Use::Series(region));
         }
@@ -149,9 +164,18 @@ pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -
     // A request without a provider's id may come from another provider, which must not mistake this response for the
     // success of its own deletion.
     if !is_known(&context, &name, &request.id).await?
-        && !context.shard(&request.region)?.store.homes().await?.contains(&request.id)
+        && !context
+            .shard(&request.region)?
+            .store
+            .homes()
+            .await?
+            .contains(&request.id)
     {
-        return Err(Problem::new(404, "no such home", "the telemetry that responded has no such home"));
+        return Err(Problem::new(
+            404,
+            "no such home",
+            "the telemetry that responded has no such home",
+        ));
     }
 
     erase_history(&context, &request).await.map(|()| None)
@@ -162,8 +186,12 @@ pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -
 pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Result<Option<String>, Problem> {
     context.cache.erase(&home).await?;
     let places = context.database.places().await?;
-    let mut caches = places.iter().filter(|place| place.usage() == Some(Use::Cache(&context.site)));
-    Ok(caches.find_map(|place| require_cache(&context, place, &places).err()).map(|problem| problem.detail))
+    let mut caches = places
+        .iter()
+        .filter(|place| place.usage() == Some(Use::Cache(&context.site)));
+    Ok(caches
+        .find_map(|place| require_cache(&context, place, &places).err())
+        .map(|problem| problem.detail))
 }
 
 /// Returns whether a home with this name and id exists.
@@ -183,7 +211,14 @@ async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Resul
 /// Returns the regions that may have history of a home.
 pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<String>, Problem> {
     let Left(mut regions) = context.database.note(home).await?.unwrap_or_default();
-    regions.extend(context.database.note(home).await?.into_iter().flat_map(|Move { from, to, .. }| [from, to]));
+    regions.extend(
+        context
+            .database
+            .note(home)
+            .await?
+            .into_iter()
+            .flat_map(|Move { from, to, .. }| [from, to]),
+    );
     regions.insert(home.region.clone());
     Ok(regions)
 }
@@ -215,7 +250,10 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
         } else if own.is_none() {
             reach = unnamed();
         } else {
-            let reason = format!("the former --series {region} at {} may have its history: {REMEDY}", place.address);
+            let reason = format!(
+                "the former --series {region} at {} may have its history: {REMEDY}",
+                place.address
+            );
             reach = reach.and(Err(out_of_reach(&place.name, &reason)));
         }
     }
@@ -226,7 +264,9 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
 /// Fails if a former store of the home's region may have some of its history, which an export or a move would leave
 /// out.
 pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), Problem> {
-    let Some(own) = context.shards.get(&home.region) else { return Ok(()) };
+    let Some(own) = context.shards.get(&home.region) else {
+        return Ok(());
+    };
 
     let (keepers, reach) = stores(context, &home.region).await?;
     let mut is_divided = reach.is_err();
@@ -239,13 +279,25 @@ pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), 
         warnings say, or take only the present store's history with partial",
         home.region
     );
-    if is_divided { Err(Problem::new(409, "history elsewhere", detail)) } else { Ok(()) }
+    if is_divided {
+        Err(Problem::new(409, "history elsewhere", detail))
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the stores that a region has had besides its present one.
 pub(super) fn former_places<'a>(context: &Context, region: &str, places: &'a [Place]) -> Vec<&'a Place> {
-    let is_present = |place| context.shards.get(region).is_some_and(|shard| is_at(shard, place, places));
-    places.iter().filter(|place| place.usage() == Some(Use::Series(region)) && !is_present(place)).collect()
+    let is_present = |place| {
+        context
+            .shards
+            .get(region)
+            .is_some_and(|shard| is_at(shard, place, places))
+    };
+    places
+        .iter()
+        .filter(|place| place.usage() == Some(Use::Series(region)) && !is_present(place))
+        .collect()
 }
 
 /// Returns the name of the database entry which records that a region is gone for good.
@@ -255,7 +307,10 @@ fn retired(region: &str) -> String {
 
 /// Returns whether the store of `shard` is the server that `place` names.
 fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
-    shard.place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places))
+    shard
+        .place
+        .as_ref()
+        .is_some_and(|own| is_linked(&own.address, &place.address, places))
 }
 
 /// Returns this process's shard for the store at `place`, in whichever region.
@@ -265,15 +320,26 @@ fn shard_at<'a>(context: &'a Context, place: &Place, places: &[Place]) -> Option
 
 /// Returns whether `place` names the provider's own database.
 fn is_database(context: &Context, place: &Place, places: &[Place]) -> bool {
-    context.database.0.location().is_some_and(|address| is_linked(&address, &place.address, places))
+    context
+        .database
+        .0
+        .location()
+        .is_some_and(|address| is_linked(&address, &place.address, places))
 }
 
 /// Fails unless `place` is the cache that this process uses.
 fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(), Problem> {
-    if context.cache_place.as_ref().is_some_and(|own| is_linked(&own.address, &place.address, places)) {
+    if context
+        .cache_place
+        .as_ref()
+        .is_some_and(|own| is_linked(&own.address, &place.address, places))
+    {
         return Ok(());
     }
-    Err(out_of_reach(&place.name, &format!("the former --cache at {} may have its values: empty it", place.address)))
+    Err(out_of_reach(
+        &place.name,
+        &format!("the former --cache at {} may have its values: empty it", place.address),
+    ))
 }
 
 /// Returns the error for a place that a deletion cannot reach, with the advice on how to retire it.

@@ -49,7 +49,9 @@ impl Drain {
         let drain = self.clone();
         routes.layer(map_response(move |mut response: Response| {
             if drain.has_begun() {
-                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             std::future::ready(response)
         }))
@@ -63,7 +65,12 @@ impl Drain {
 
         let steps = [
             (Phase::Closing, listeners, REQUESTS_TIMEOUT, "requests"),
-            (Phase::Leaving, workers, MESSAGES_TIMEOUT, "messages, which modules repeat,"),
+            (
+                Phase::Leaving,
+                workers,
+                MESSAGES_TIMEOUT,
+                "messages, which modules repeat,",
+            ),
         ];
         for (phase, tasks, limit, work) in steps {
             self.0.send_replace(phase);

@@ -46,12 +46,19 @@ pub(super) struct Health {
 
 impl Default for Health {
     fn default() -> Self {
-        Self { started: Instant::now(), is_warm: AtomicBool::new(false), database: Mutex::default() }
+        Self {
+            started: Instant::now(),
+            is_warm: AtomicBool::new(false),
+            database: Mutex::default(),
+        }
     }
 }
 
 pub(super) fn router(gateway: Gateway) -> Router {
-    Router::new().route("/health", get(health)).route("/ready", get(ready)).with_state(gateway)
+    Router::new()
+        .route("/health", get(health))
+        .route("/ready", get(ready))
+        .with_state(gateway)
 }
 
 /// Returns the route at which a gateway checks a commander.
@@ -67,7 +74,9 @@ fn unavailable(detail: impl std::fmt::Display) -> Problem {
 /// modules (the processes in households).
 pub(super) fn check_broker(context: &Context) -> Result<(), Problem> {
     if context.totals.lacks_broker.load(Ordering::Relaxed) {
-        return Err(unavailable("the broker is not available: the collector's log has the reason"));
+        return Err(unavailable(
+            "the broker is not available: the collector's log has the reason",
+        ));
     }
     Ok(())
 }
@@ -84,7 +93,11 @@ async fn check_database(context: &Context) -> Result<(), Problem> {
         context.database.test_write(clock::now().wall).await?;
         // This check finds modules that are connected to a process on another bus. Only a process without NATS runs it,
         // so that a stray process cannot take the processes on NATS out of service.
-        if matches!(context.bus, Bus::Channels(_)) { activity::check_bus(context).await } else { Ok(()) }
+        if matches!(context.bus, Bus::Channels(_)) {
+            activity::check_bus(context).await
+        } else {
+            Ok(())
+        }
     };
 
     let verdict = test.await.map_err(|problem| unavailable(problem.detail));
@@ -116,7 +129,10 @@ async fn health(State(gateway): State<Gateway>) -> Reply {
         check_engines(context, has(Role::Commander)).await?;
     }
     if has(Role::Gateway) && !has(Role::Commander) {
-        gateway.ask(Role::Commander, INTERNAL).await.map_err(|problem| unavailable(problem.detail))?;
+        gateway
+            .ask(Role::Commander, INTERNAL)
+            .await
+            .map_err(|problem| unavailable(problem.detail))?;
     }
 
     Ok(response)
@@ -128,10 +144,16 @@ async fn ready(State(gateway): State<Gateway>) -> Reply {
     let Context { health: Health { started, is_warm, .. }, bus, .. } = &*gateway.context;
     let knows = |role| gateway.roles.contains(&role) || gateway.peers.borrow().iter().any(|peer| peer.has(role));
     let has_peers = *gateway.roles == [Role::Collector]
-        || [Role::Gateway, Role::Registry, Role::Commander, Role::Telemetry].into_iter().all(knows);
+        || [Role::Gateway, Role::Registry, Role::Commander, Role::Telemetry]
+            .into_iter()
+            .all(knows);
 
     if !(is_warm.load(Ordering::Relaxed) || started.elapsed() >= WARM_UP || (has_peers && bus.is_connected())) {
-        return Err(Problem::new(503, "starting", "this process is still looking for the bus and the other roles"));
+        return Err(Problem::new(
+            503,
+            "starting",
+            "this process is still looking for the bus and the other roles",
+        ));
     }
 
     is_warm.store(true, Ordering::Relaxed);

@@ -29,14 +29,22 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
 
     let count = |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has(role)).count();
     let replicas = Role::ALL.map(|role| (format!("role=\"{}\"", role.name()), count(role)));
-    gauge(&mut text, "home_replicas", "Live processes that this one knows, with itself.", replicas);
+    gauge(
+        &mut text,
+        "home_replicas",
+        "Live processes that this one knows, with itself.",
+        replicas,
+    );
 
     let totals = [
         ("messages", "Messages from modules.", &totals.messages),
         ("readings", "Readings committed, with repeats.", &totals.readings),
         ("commands", "Commands forwarded to modules.", &totals.commands),
     ];
-    context.limits.write_metrics(&mut text, &totals.map(|(name, about, it)| (name, about, it.load(Ordering::Relaxed))));
+    context.limits.write_metrics(
+        &mut text,
+        &totals.map(|(name, about, it)| (name, about, it.load(Ordering::Relaxed))),
+    );
 
     web::metrics(text)
 }

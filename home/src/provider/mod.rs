@@ -86,7 +86,13 @@ enum Role {
 }
 
 impl Role {
-    const ALL: [Self; 5] = [Self::Gateway, Self::Registry, Self::Commander, Self::Telemetry, Self::Collector];
+    const ALL: [Self; 5] = [
+        Self::Gateway,
+        Self::Registry,
+        Self::Commander,
+        Self::Telemetry,
+        Self::Collector,
+    ];
 
     fn name(self) -> &'static str {
         ["gateway", "registry", "commander", "telemetry", "collector"][self as usize]
@@ -121,7 +127,10 @@ struct Process {
 /// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, because modules repeat every message that has
 /// had no response.
 pub(crate) async fn run(options: Options) -> Result<(), Error> {
-    let broker = options.broker.as_deref().map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+    let broker = options
+        .broker
+        .as_deref()
+        .map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
     let roles = options.roles();
     let context = Arc::new(options.context().await);
@@ -140,7 +149,17 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let share = format!("{:.32}", secret::hash(&identity.pem));
     let certificate = identity.certificate;
     let (listeners, workers, tasks) = Default::default();
-    let mut process = Process { options, roles, context, certificate, share, listeners, workers, tasks, agent: None };
+    let mut process = Process {
+        options,
+        roles,
+        context,
+        certificate,
+        share,
+        listeners,
+        workers,
+        tasks,
+        agent: None,
+    };
     process.start(broker).await?;
 
     let is_signalled = tokio::select! {
@@ -163,7 +182,11 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
         let _ = agent.stop().await;
     }
 
-    if is_signalled { Ok(()) } else { Err(Error("a task failed: restart the provider".to_owned())) }
+    if is_signalled {
+        Ok(())
+    } else {
+        Err(Error("a task failed: restart the provider".to_owned()))
+    }
 }
 
 impl Process {
@@ -175,19 +198,35 @@ impl Process {
             delay = delay.max(GOSSIP_DELAY);
         }
 
-        self.context.drain.run(delay, std::mem::take(&mut self.listeners), std::mem::take(&mut self.workers)).await;
+        self.context
+            .drain
+            .run(
+                delay,
+                std::mem::take(&mut self.listeners),
+                std::mem::take(&mut self.workers),
+            )
+            .await;
         self.context.bus.flush().await;
     }
 
     /// Adds the fallbacks and middleware that every listener has, including the closing of connections during a drain.
     fn finish(&self, routes: Router) -> Router {
-        self.context.drain.release_clients(web::finish(routes, self.context.limits.clone()))
+        self.context
+            .drain
+            .release_clients(web::finish(routes, self.context.limits.clone()))
     }
 
     /// Subscribes to a subject of the bus until the phase `Leaving`. Subscribers with the same `group` share the
     /// messages.
     async fn subscribe(&self, subject: Subject, group: Option<&str>) -> Result<BoxStream<'static, Message>, Problem> {
-        self.context.bus.subscribe(subject, group.map(str::to_owned), self.context.drain.reached(Phase::Leaving)).await
+        self.context
+            .bus
+            .subscribe(
+                subject,
+                group.map(str::to_owned),
+                self.context.drain.reached(Phase::Leaving),
+            )
+            .await
     }
 
     /// Spawns a worker that responds to `requests` from the bus with `handle`, which gets the home's name and the
@@ -198,7 +237,9 @@ impl Process {
         F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
     {
         let context = Arc::clone(&self.context);
-        self.workers.spawn(bus::serve(requests, move |home, request| handle(Arc::clone(&context), home, request)));
+        self.workers.spawn(bus::serve(requests, move |home, request| {
+            handle(Arc::clone(&context), home, request)
+        }));
     }
 
     /// Starts the roles and listeners of this process, and announces their addresses.
@@ -208,10 +249,19 @@ impl Process {
         let (peers, known) = watch::channel(Vec::new());
         let internal = self.start_cluster(local.clone(), peers).await?;
 
-        let tls = Trust::pinned(&self.certificate.der).connector().map_err(|error| Error(error.to_string()))?;
+        let tls = Trust::pinned(&self.certificate.der)
+            .connector()
+            .map_err(|error| Error(error.to_string()))?;
         let context = Arc::clone(&self.context);
         let roles = self.roles.as_slice().into();
-        let gateway = Gateway { context, roles, local, peers: known, http: Http::new(Some(tls)), turn: Arc::default() };
+        let gateway = Gateway {
+            context,
+            roles,
+            local,
+            peers: known,
+            http: Http::new(Some(tls)),
+            turn: Arc::default(),
+        };
 
         let apis = &self.options.apis;
         let mut routes = health::router(gateway.clone());
@@ -228,8 +278,14 @@ impl Process {
 
         let closing = || self.context.drain.reached(Phase::Closing);
         if self.roles.contains(&Role::Gateway) {
-            routes = routes.merge(web::files()).merge(crate::page::operator()).merge(gateway.clone().router());
-            grpc = Some(apis.serve_grpc(&self.certificate, gateway, closing(), &mut self.listeners).await?);
+            routes = routes
+                .merge(web::files())
+                .merge(crate::page::operator())
+                .merge(gateway.clone().router());
+            grpc = Some(
+                apis.serve_grpc(&self.certificate, gateway, closing(), &mut self.listeners)
+                    .await?,
+            );
         } else {
             let refuse = async || Problem::new(404, "no gateway", "this process has no gateway role: ask one that has");
             routes = routes.route("/api/{*path}", any(refuse));
@@ -237,7 +293,9 @@ impl Process {
 
         let routes = self.finish(routes);
         let capacity = self.options.shares.connections();
-        let http = apis.serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners).await?;
+        let http = apis
+            .serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners)
+            .await?;
 
         if grpc.is_some() {
             info!("web UI and REST API: {}", http.public().join(" or "));
@@ -245,10 +303,23 @@ impl Process {
             apis.explain_certificate(&http);
             write_secret(&self.options.data.join(folder::URL), &format!("{}\n", http.url))?;
         }
-        info!("the operator's key is in {}", self.options.data.join(OPERATOR_KEY).display());
+        info!(
+            "the operator's key is in {}",
+            self.options.data.join(OPERATOR_KEY).display()
+        );
 
-        let all = [("http", Some(http)), ("grpc", grpc), ("mqtt", mqtt), ("internal", internal), ("metrics", metrics)];
-        server::announce(&all.iter().filter_map(|(name, it)| Some((*name, it.as_ref()?))).collect::<Vec<_>>());
+        let all = [
+            ("http", Some(http)),
+            ("grpc", grpc),
+            ("mqtt", mqtt),
+            ("internal", internal),
+            ("metrics", metrics),
+        ];
+        server::announce(
+            &all.iter()
+                .filter_map(|(name, it)| Some((*name, it.as_ref()?)))
+                .collect::<Vec<_>>(),
+        );
         Ok(())
     }
 
@@ -278,21 +349,31 @@ impl Process {
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);
             let client_id = format!("hearsayhome{:.12}", folder::random_text()?);
-            self.workers.spawn(external::run(collector, url, client_id, self.share.clone(), down));
+            self.workers
+                .spawn(external::run(collector, url, client_id, self.share.clone(), down));
             return Ok(Some(endpoint));
         }
 
         let (listener, address) =
             server::bind(self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into()), "--mqtt").await?;
-        self.workers.spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
-        Ok(Some(Endpoint::new(if address.ip().is_loopback() { "mqtt" } else { "mqtts" }, address)))
+        self.workers
+            .spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
+        Ok(Some(Endpoint::new(
+            if address.ip().is_loopback() { "mqtt" } else { "mqtts" },
+            address,
+        )))
     }
 
     /// Returns the addresses at which new tokens tell modules to connect, and logs them.
     fn uplinks(&self, mqtt: Option<&Endpoint>) -> Vec<String> {
         let named = &self.options.uplink;
-        let uplinks = mqtt.filter(|_| named.is_empty()).map_or_else(|| named.clone(), |own| own.public().to_vec());
-        info!("tokens send modules to {}. If they need another address, set --uplink", uplinks.join(" or "));
+        let uplinks = mqtt
+            .filter(|_| named.is_empty())
+            .map_or_else(|| named.clone(), |own| own.public().to_vec());
+        info!(
+            "tokens send modules to {}. If they need another address, set --uplink",
+            uplinks.join(" or ")
+        );
 
         let needs_tls = self.options.broker.is_none() && mqtt.is_some_and(|own| own.url.starts_with("mqtts:"));
         if needs_tls && uplinks.iter().any(|url| url.starts_with("mqtt:")) {
@@ -310,18 +391,33 @@ impl Process {
 
         if self.roles.contains(&Role::Registry) {
             let uplinks = self.uplinks(mqtt);
-            let certificate = self.options.broker.is_none().then(|| self.certificate.der.to_vec().into());
-            let operator = Operator { context: context(), uplinks, certificate, moves: Arc::default() };
+            let certificate = self
+                .options
+                .broker
+                .is_none()
+                .then(|| self.certificate.der.to_vec().into());
+            let operator = Operator {
+                context: context(),
+                uplinks,
+                certificate,
+                moves: Arc::default(),
+            };
             self.tasks.spawn(moving::run(context(), Arc::clone(&operator.moves)));
             routes = routes.merge(registry::router(context())).merge(operator.router());
-            self.respond(self.subscribe(Subject::Devices, Some("registry")).await?, registry::take);
+            self.respond(
+                self.subscribe(Subject::Devices, Some("registry")).await?,
+                registry::take,
+            );
         }
 
         if self.roles.contains(&Role::Commander) {
             let hub = Arc::clone(&self.context.hub);
             let group = format!("commanders-{}", self.context.site);
-            routes = routes.merge(commander::router(context(), Arc::clone(&hub))).merge(health::commander(context()));
-            self.workers.spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
+            routes = routes
+                .merge(commander::router(context(), Arc::clone(&hub)))
+                .merge(health::commander(context()));
+            self.workers
+                .spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
             if matches!(shared.bus, Bus::Nats(..)) {
                 // In a `Forget` message, the field `home` names the site that the request is for.
                 let all = self.subscribe(Subject::Forget, Some(&group)).await?;
@@ -336,9 +432,13 @@ impl Process {
             routes = routes.merge(telemetry::router(context()));
             self.tasks.spawn(retention::prune(context(), self.options.keep));
             for region in shared.shards.keys() {
-                self.tasks.spawn(sizes::run(context(), self.options.keep, region.clone()));
+                self.tasks
+                    .spawn(sizes::run(context(), self.options.keep, region.clone()));
             }
-            self.respond(self.subscribe(Subject::Erase, Some("telemetry")).await?, deletion::erase);
+            self.respond(
+                self.subscribe(Subject::Erase, Some("telemetry")).await?,
+                deletion::erase,
+            );
         }
 
         Ok(routes)
@@ -351,7 +451,14 @@ impl Process {
         routes: Router,
         peers: watch::Sender<Vec<cluster::Peer>>,
     ) -> Result<Option<Endpoint>, Error> {
-        let Options { internal: Some(address), keyring: Some(keyring), join, site, .. } = &self.options else {
+        let Options {
+            internal: Some(address),
+            keyring: Some(keyring),
+            join,
+            site,
+            ..
+        } = &self.options
+        else {
             return Ok(None);
         };
 
@@ -359,7 +466,14 @@ impl Process {
         let tls = Some(watch::channel(self.certificate.clone()).1);
         let capacity = self.options.shares.connections();
         let closing = self.context.drain.reached(Phase::Closing);
-        self.listeners.spawn(listener::serve_until(socket, tls, self.finish(routes), None, capacity, closing));
+        self.listeners.spawn(listener::serve_until(
+            socket,
+            tls,
+            self.finish(routes),
+            None,
+            capacity,
+            closing,
+        ));
 
         let (agent, events) = cluster::join(address, join, keyring, site, &self.roles).await?;
         self.tasks.spawn(cluster::follow(agent.clone(), events, peers));

@@ -46,13 +46,18 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
         .event_callback(move |event| {
             if !matches!(event, Event::Connected | Event::Draining | Event::Closed) {
                 let reason = explain(&event, is_tls);
-                counters.exceed("bus", format_args!("the message bus (NATS): {reason}. Check it and --nats"));
+                counters.exceed(
+                    "bus",
+                    format_args!("the message bus (NATS): {reason}. Check it and --nats"),
+                );
                 *lock(&last) = reason;
             }
             async {}
         });
     if let Some(config) = tls::config(&address)? {
-        options = options.require_tls(true).tls_client_config(Arc::unwrap_or_clone(config));
+        options = options
+            .require_tls(true)
+            .tls_client_config(Arc::unwrap_or_clone(config));
     }
 
     let client = options.connect(servers.map_err(|error| error.to_string())?).await;
@@ -65,7 +70,9 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
 /// `repeats` holds the delay before the first repeat, and a semaphore that limits how many requests are repeated at a
 /// time, so that repeats do not multiply an overload. With `None`, the request is sent only once.
 pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
-    let Some((mut delay, room)) = repeats else { return send().await };
+    let Some((mut delay, room)) = repeats else {
+        return send().await;
+    };
 
     let mut copies = FuturesUnordered::from_iter([send()]);
     let mut permit = None;
@@ -86,10 +93,18 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
 /// TLS is `tls`, and a login without a colon is a token.
 fn parse(list: &str) -> Result<Address, String> {
     let usual = |url: &str| {
-        let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-        let scheme = if scheme.eq_ignore_ascii_case("tls") { "natss" } else { scheme };
+        let Some((scheme, rest)) = url.split_once("://") else {
+            return url.to_owned();
+        };
+        let scheme = if scheme.eq_ignore_ascii_case("tls") {
+            "natss"
+        } else {
+            scheme
+        };
         // The list may repeat the login before each host.
-        let single = rest.split_once('@').map(|(login, _)| rest.replace(&format!(",{login}@"), ","));
+        let single = rest
+            .split_once('@')
+            .map(|(login, _)| rest.replace(&format!(",{login}@"), ","));
         let rest = single.as_deref().unwrap_or(rest);
         let is_token = rest.rsplit_once('@').is_some_and(|(login, _)| !login.contains(':'));
         format!("{scheme}://{}{rest}", if is_token { ":" } else { "" })
@@ -121,7 +136,12 @@ fn login(address: &Address) -> Result<ConnectOptions, String> {
 fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
     let wrong = |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
     let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    let line = |start| text.trim_start_matches('\u{feff}').lines().map(str::trim).find(|line| line.starts_with(start));
+    let line = |start| {
+        text.trim_start_matches('\u{feff}')
+            .lines()
+            .map(str::trim)
+            .find(|line| line.starts_with(start))
+    };
     // The NKey seed of a user starts with `SU`.
     let key = line("SU").and_then(|seed| KeyPair::from_seed(seed).ok());
     let key = key.ok_or_else(|| wrong("it has no valid seed of a user".to_owned()))?;
@@ -137,7 +157,11 @@ fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
 /// Describes an event of the client for the operator. The client reports both a refused connection and an untrusted
 /// certificate as "IO error".
 fn explain(event: &Event, is_tls: bool) -> String {
-    match event.to_string().trim_start_matches("client error: ").trim_start_matches("nats: ") {
+    match event
+        .to_string()
+        .trim_start_matches("client error: ")
+        .trim_start_matches("nats: ")
+    {
         "IO error" if is_tls => "no connection, or its certificate is not trusted (?ca=FILE)".to_owned(),
         "IO error" => "no connection".to_owned(),
         other => other.to_owned(),
@@ -159,7 +183,14 @@ mod tests {
         ] {
             let address = parse(url).unwrap();
             assert_eq!(address.servers, ["a:4222", "b:4222"], "{url}");
-            assert_eq!(address.login.map(|(user, secret)| format!("{user}:{secret}")).as_deref(), login, "{url}");
+            assert_eq!(
+                address
+                    .login
+                    .map(|(user, secret)| format!("{user}:{secret}"))
+                    .as_deref(),
+                login,
+                "{url}"
+            );
         }
 
         assert!(parse("a:4222").err().unwrap().ends_with("tls://"));
@@ -175,7 +206,11 @@ mod tests {
             }
         };
 
-        assert!(timeout(20 * interval, hedge(Some((interval, &Semaphore::new(0))), send)).await.is_err());
+        assert!(
+            timeout(20 * interval, hedge(Some((interval, &Semaphore::new(0))), send))
+                .await
+                .is_err()
+        );
         assert_eq!(sent.get(), 1);
 
         hedge(Some((interval, &Semaphore::new(1))), send).await;

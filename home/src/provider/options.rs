@@ -80,51 +80,99 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_DATABASE", value_name = "URL", hide_env_values = true)]
     pub(super) database: Option<String>,
     /// Store for the history of a region: postgres://… or, for InfluxDB 1, http://HOST:PORT/NAME; can be repeated
-    #[arg(long, env = "HEARSAY_HOME_SERIES", value_name = "REGION=URL", value_delimiter = ' ', hide_env_values = true)]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_SERIES",
+        value_name = "REGION=URL",
+        value_delimiter = ' ',
+        hide_env_values = true
+    )]
     series: Vec<String>,
     #[command(flatten)]
     pub(super) shares: Shares,
     /// Roles of this process [default: all]
-    #[arg(long, env = "HEARSAY_HOME_ROLES", value_delimiter = ',', ignore_case = true, help_heading = "Replicas")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_ROLES",
+        value_delimiter = ',',
+        ignore_case = true,
+        help_heading = "Replicas"
+    )]
     roles: Vec<Role>,
     /// NATS: nats://USER:PASSWORD@HOST:PORT,HOST:PORT, or tls://…
-    #[arg(long, env = "HEARSAY_HOME_NATS", value_name = "URL", hide_env_values = true, help_heading = "Replicas")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_NATS",
+        value_name = "URL",
+        hide_env_values = true,
+        help_heading = "Replicas"
+    )]
     #[arg(requires_all = ["database", "cache"])]
     nats: Option<String>,
     /// Valkey of this site: redis://:PASSWORD@HOST:PORT, or rediss://…
-    #[arg(long, env = "HEARSAY_HOME_CACHE", value_name = "URL", hide_env_values = true, help_heading = "Replicas")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_CACHE",
+        value_name = "URL",
+        hide_env_values = true,
+        help_heading = "Replicas"
+    )]
     cache: Option<String>,
     /// Name of this site
     #[arg(long, env = "HEARSAY_HOME_SITE", value_name = "NAME", default_value = "default", value_parser = name)]
     #[arg(help_heading = "Replicas")]
     pub(super) site: String,
     /// Address for gossip (UDP) and for requests from gateways (TCP), on a private network
-    #[arg(long, env = "HEARSAY_HOME_INTERNAL", value_name = "IP:PORT", help_heading = "Replicas")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_INTERNAL",
+        value_name = "IP:PORT",
+        help_heading = "Replicas"
+    )]
     #[arg(requires_all = ["keyring", "nats"])]
     pub(super) internal: Option<SocketAddr>,
     /// Internal addresses of other processes, separated by commas: HOST:PORT
-    #[arg(long, env = "HEARSAY_HOME_JOIN", value_name = "HOSTS", value_delimiter = ',', requires = "internal")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_JOIN",
+        value_name = "HOSTS",
+        value_delimiter = ',',
+        requires = "internal"
+    )]
     #[arg(help_heading = "Replicas", value_parser = seed)]
     pub(super) join: Vec<String>,
     /// File with the keys that encrypt gossip
-    #[arg(long, env = "HEARSAY_HOME_KEYRING", value_name = "FILE", requires = "internal", help_heading = "Replicas")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_KEYRING",
+        value_name = "FILE",
+        requires = "internal",
+        help_heading = "Replicas"
+    )]
     pub(super) keyring: Option<PathBuf>,
 }
 
 /// Parses the name of a site or a region.
 fn name(text: &str) -> Result<String, String> {
-    check_id("", text.trim()).map(|()| text.trim().to_owned()).map_err(|problem| problem.detail)
+    check_id("", text.trim())
+        .map(|()| text.trim().to_owned())
+        .map_err(|problem| problem.detail)
 }
 
 /// Parses the value of `--drain-delay`.
 fn delay(text: &str) -> Result<Duration, &'static str> {
-    let delay = humantime::parse_duration(text.trim()).ok().filter(|delay| delay.as_secs() <= 3600);
+    let delay = humantime::parse_duration(text.trim())
+        .ok()
+        .filter(|delay| delay.as_secs() <= 3600);
     delay.ok_or("write a time of at most an hour, such as 5s")
 }
 
 /// Parses one address of `--join`.
 fn seed(text: &str) -> Result<String, &'static str> {
-    let has_port = text.trim().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    let has_port = text
+        .trim()
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     if has_port {
         Ok(text.trim().to_owned())
     } else {
@@ -138,7 +186,11 @@ fn uplink(text: &str) -> Result<String, &'static str> {
     if url.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
         return Err("use an address or a name at which modules reach the provider");
     }
-    if url.user.is_some() { Err("omit user and password: each token has its own") } else { Ok(url.to_string()) }
+    if url.user.is_some() {
+        Err("omit user and password: each token has its own")
+    } else {
+        Ok(url.to_string())
+    }
 }
 
 /// Returns the parsed value of a flag, or exits with a usage error.
@@ -149,8 +201,10 @@ fn valid<T>(flag: &str, result: Result<T, String>) -> T {
 impl Options {
     /// Returns the roles of this process. Exits with a usage error if a flag that these roles need is missing.
     pub(super) fn roles(&self) -> Vec<Role> {
-        let roles: Vec<_> =
-            Role::ALL.into_iter().filter(|it| self.roles.is_empty() || self.roles.contains(it)).collect();
+        let roles: Vec<_> = Role::ALL
+            .into_iter()
+            .filter(|it| self.roles.is_empty() || self.roles.contains(it))
+            .collect();
 
         if roles != Role::ALL && self.nats.is_none() {
             usage_error("--roles needs --database, --nats and --cache, which the processes share");
@@ -180,7 +234,12 @@ impl Options {
         let mut displaced = None;
         let database = Database(sql);
         let own = || Arc::new(SqlStore::new(&database.0));
-        for text in self.series.iter().map(|text| text.trim()).filter(|text| !text.is_empty()) {
+        for text in self
+            .series
+            .iter()
+            .map(|text| text.trim())
+            .filter(|text| !text.is_empty())
+        {
             let (region, store, address) = valid("--series", store(text, &limits));
             let url = text.split_once('=').map(|(_, url)| url);
             let is_database = region == DEFAULT_REGION && url == self.database.as_deref().map(str::trim);
@@ -195,10 +254,17 @@ impl Options {
                 usage_error("invalid --series: a region is named twice");
             }
         }
-        shards.entry(DEFAULT_REGION.to_owned()).or_insert_with(|| Shard::start(own(), None, &database));
+        shards
+            .entry(DEFAULT_REGION.to_owned())
+            .or_insert_with(|| Shard::start(own(), None, &database));
 
-        let cache = self.cache.as_ref().map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
-        let cache_place = cache.as_ref().map(|valkey| Place::new(Use::Cache(&self.site), valkey.location()));
+        let cache = self
+            .cache
+            .as_ref()
+            .map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
+        let cache_place = cache
+            .as_ref()
+            .map(|valkey| Place::new(Use::Cache(&self.site), valkey.location()));
         let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
 
         let bus = match &self.nats {
@@ -230,7 +296,9 @@ impl Options {
 
 /// Parses one `REGION=URL` of `--series`. Returns the region, its history store, and the store's address.
 fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String), String> {
-    let parts = text.split_once('=').and_then(|(region, url)| Some((name(region).ok()?, url)));
+    let parts = text
+        .split_once('=')
+        .and_then(|(region, url)| Some((name(region).ok()?, url)));
     let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
     let name = format!("the history store of the region {region}");
 
@@ -241,5 +309,9 @@ fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String)
     }
 
     let sql = Sql::postgres(url, &name, limits.clone())?;
-    Ok((region, Arc::new(SqlStore::new(&sql)), sql.location().unwrap_or_default()))
+    Ok((
+        region,
+        Arc::new(SqlStore::new(&sql)),
+        sql.location().unwrap_or_default(),
+    ))
 }

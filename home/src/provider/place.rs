@@ -91,19 +91,29 @@ pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
 /// Returns whether two addresses are equal, or name the same database and have a host in common.
 fn overlap(one: &str, other: &str) -> bool {
     let has_common = |ours: &str, theirs: &str| ours.split(',').any(|host| theirs.split(',').any(|it| it == host));
-    one == other || split(one).zip(split(other)).is_some_and(|(a, b)| a.1 == b.1 && has_common(a.0, b.0))
+    one == other
+        || split(one)
+            .zip(split(other))
+            .is_some_and(|(a, b)| a.1 == b.1 && has_common(a.0, b.0))
 }
 
 /// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The first slash will not do, because the path of a Unix
 /// socket can take the place of a host.
 fn split(address: &str) -> Option<(&str, &str)> {
     let mut parts = address.match_indices('/').map(|(index, _)| address.split_at(index));
-    parts.find(|(hosts, _)| hosts.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok()))
+    parts.find(|(hosts, _)| {
+        hosts
+            .rsplit_once(':')
+            .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+    })
 }
 
 #[test]
 fn addresses_with_a_common_host_are_one_place() {
     let recorded = [Place::named(String::new(), "/run/a:1,b:1/d".to_owned())];
     let others = ["/run/a:1/d", "b:1,c:1/d", "b:1/e", "b:2/d", "c:1/d"];
-    assert_eq!(others.map(|other| is_linked("/run/a:1/d", other, &recorded)), [true, true, false, false, false]);
+    assert_eq!(
+        others.map(|other| is_linked("/run/a:1/d", other, &recorded)),
+        [true, true, false, false, false]
+    );
 }

@@ -64,15 +64,29 @@ pub(super) async fn configure<T>(
 
         let home = &caller.home;
         let settings = &caller.settings;
-        match context.database.save_settings(home, settings, &settings.json()?, None).await {
+        match context
+            .database
+            .save_settings(home, settings, &settings.json()?, None)
+            .await
+        {
             Ok(()) => {
-                let down = Down { settings: Some(settings.clone().for_level(home.level)), ..Down::default() };
+                let down = Down {
+                    settings: Some(settings.clone().for_level(home.level)),
+                    ..Down::default()
+                };
                 context.bus.publish(Subject::Down, &home.name, &down).await;
-                context.bus.publish(Subject::Changed, &home.name, &Changed::default()).await;
+                context
+                    .bus
+                    .publish(Subject::Changed, &home.name, &Changed::default())
+                    .await;
                 return Ok(result);
             }
             Err(Failure::Taken) => {
-                return Err(Problem::new(409, "key taken", "another home has one of the keys: omit it"));
+                return Err(Problem::new(
+                    409,
+                    "key taken",
+                    "another home has one of the keys: omit it",
+                ));
             }
             Err(Failure::Conflict) if clock::now().ticks < end => caller.renew().await?,
             Err(failure) => return Err(context.database.0.problem(failure)),
@@ -90,7 +104,9 @@ async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Re
     let (_, catalog) = context.database.catalog(&caller.home.name).await?;
     let values = context.cache.values(&caller.home.name).await?;
     let find = |caller: &Caller| {
-        let mut devices = catalog.devices(&values, &caller.settings, &caller.key, clock::now().wall).into_iter();
+        let mut devices = catalog
+            .devices(&values, &caller.settings, &caller.key, clock::now().wall)
+            .into_iter();
         devices.find(|device| device.id == id).ok_or_else(|| no_device(&id))
     };
 
@@ -102,19 +118,28 @@ async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Re
 /// Refuses to delete a device, which is possible only at the module.
 async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
     caller.key.require_owner_of(&id)?;
-    Err(Problem::new(409, "only at the module", "delete the device at home, in the module's web UI or API"))
+    Err(Problem::new(
+        409,
+        "only at the module",
+        "delete the device at home, in the module's web UI or API",
+    ))
 }
 
 async fn add_key(mut caller: Caller, rights: Later<Body<Key>>) -> Reply {
     caller.key.require(Role::Owner)?;
     let key = random_text()?;
     let rights = rights?.0;
-    configure(&mut caller, |settings| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)).await?;
+    configure(&mut caller, |settings| {
+        settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)
+    })
+    .await?;
     Ok(created((NewKey { key, rights }, true)))
 }
 
 async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
-    configure(&mut caller, |settings| settings.remove_key(&name)).await.map(deleted)
+    configure(&mut caller, |settings| settings.remove_key(&name))
+        .await
+        .map(deleted)
 }
 
 /// Lists the entries of the settings that were lost when the module's later copy replaced the provider's.
@@ -127,7 +152,11 @@ async fn replaced(caller: Caller) -> Reply {
 async fn recover(mut caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
     caller.key.require(Role::Owner)?;
     let replaced = replaced?.0;
-    configure(&mut caller, |settings| settings.recover(replaced.clone(), clock::now().wall)).await.map(deleted)
+    configure(&mut caller, |settings| {
+        settings.recover(replaced.clone(), clock::now().wall)
+    })
+    .await
+    .map(deleted)
 }
 
 /// Saves the settings and the descriptions in a module's live message. Returns `Some` with the reason if the registry
@@ -135,7 +164,9 @@ async fn recover(mut caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
 pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
     let mut refusal = None;
     if let Some(settings) = live.settings.take() {
-        refusal = take_settings(&context, &home, settings).await?.map(|it| format!("it refuses the settings: {it}"));
+        refusal = take_settings(&context, &home, settings)
+            .await?
+            .map(|it| format!("it refuses the settings: {it}"));
     }
 
     if !live.changes_points() {
@@ -153,17 +184,29 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
     if json.len() > CATALOG_MAX {
-        context.limits.exceed("catalog_size", format_args!("the points of the home {home} have over 16 MiB"));
-        (json, refusal) = (before, Some("it lacks some points: their descriptions have over 16 MiB".to_owned()));
+        context.limits.exceed(
+            "catalog_size",
+            format_args!("the points of the home {home} have over 16 MiB"),
+        );
+        (json, refusal) = (
+            before,
+            Some("it lacks some points: their descriptions have over 16 MiB".to_owned()),
+        );
     }
 
-    context.database.save_catalog(&home, &old, &new, &json).await.map(|()| refusal)
+    context
+        .database
+        .save_catalog(&home, &old, &new, &json)
+        .await
+        .map(|()| refusal)
 }
 
 /// Reconciles the settings that a module has offered with the provider's copy, and saves the result. Returns `Some`
 /// with the reason if it refuses them.
 async fn take_settings(context: &Context, name: &str, offered: Settings) -> Result<Option<String>, Problem> {
-    let Some(home) = context.database.home(name).await? else { return Ok(None) };
+    let Some(home) = context.database.home(name).await? else {
+        return Ok(None);
+    };
     let own = context.database.settings(name).await?.unwrap_or_default();
     if offered.version <= own.version && !own.yields_to(&offered) {
         return Ok(None);
@@ -171,13 +214,22 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
 
     let settings = reconcile(&offered, &own, home.level);
     // Settings that cannot be read back would lock the home out.
-    let json = settings.json().ok().filter(|json| serde_json::from_str::<Settings>(json).is_ok());
+    let json = settings
+        .json()
+        .ok()
+        .filter(|json| serde_json::from_str::<Settings>(json).is_ok());
     // Keys are stored as hashes of 64 hexadecimal digits.
     let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
-    let Some(json) = json.filter(|_| is_valid) else { return Ok(Some("they are not valid".to_owned())) };
+    let Some(json) = json.filter(|_| is_valid) else {
+        return Ok(Some("they are not valid".to_owned()));
+    };
 
     let lost = own.lost_to(&settings);
-    match context.database.save_settings(&home, &settings, &json, lost.as_ref()).await {
+    match context
+        .database
+        .save_settings(&home, &settings, &json, lost.as_ref())
+        .await
+    {
         Ok(()) => {
             if let Some(lost) = lost {
                 warn!(
@@ -190,7 +242,10 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
         }
 
         Err(Failure::Taken) => {
-            let holder = context.database.home_of_key(settings.owner().map_or("", String::as_str)).await?;
+            let holder = context
+                .database
+                .home_of_key(settings.owner().map_or("", String::as_str))
+                .await?;
             let other = holder.map(|(home, _)| home.name).filter(|other| other != name);
             let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
             let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");

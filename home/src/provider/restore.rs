@@ -23,9 +23,21 @@ const BATCH: usize = 2 << 20;
 /// The separately versioned parts of the database, each with its name, schema and tables. A table comes after the
 /// tables that it refers to.
 const PARTS: [(&str, &str, &[&str]); 3] = [
-    ("registry", include_str!("database/schema.sql"), &["home_secrets", "home_homes", "home_keys", "home_commands"]),
-    ("series", include_str!("series/schema.sql"), &["home_cursors", "home_series", "home_readings"]),
-    ("summaries", include_str!("series/summaries.sql"), &["home_summaries", "home_progress"]),
+    (
+        "registry",
+        include_str!("database/schema.sql"),
+        &["home_secrets", "home_homes", "home_keys", "home_commands"],
+    ),
+    (
+        "series",
+        include_str!("series/schema.sql"),
+        &["home_cursors", "home_series", "home_readings"],
+    ),
+    (
+        "summaries",
+        include_str!("series/summaries.sql"),
+        &["home_summaries", "home_progress"],
+    ),
 ];
 
 /// The part that is not restored, because the provider's collectors fill it again.
@@ -41,14 +53,25 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
     let sql = Sql::postgres(url.trim(), "the database", Limits::new(&[]));
     let sql = sql.unwrap_or_else(|reason| usage_error(&format!("invalid --database: {reason}")));
 
-    let failed = |Error(reason)| Error(format!("cannot restore {}: {reason}. Nothing was changed", file.display()));
+    let failed = |Error(reason)| {
+        Error(format!(
+            "cannot restore {}: {reason}. Nothing was changed",
+            file.display()
+        ))
+    };
     let (source, name, _) = open_backup(file)?;
     if name != PROVIDER_FILE {
-        return Err(failed(Error("it is a module's backup, so use --data in place of --database".to_owned())));
+        return Err(failed(Error(
+            "it is a module's backup, so use --data in place of --database".to_owned(),
+        )));
     }
     let counts = survey(&source).map_err(failed)?;
 
-    let mut target = sql.with_timeout(TIMEOUT).begin().await.map_err(|failure| failed(failure.into()))?;
+    let mut target = sql
+        .with_timeout(TIMEOUT)
+        .begin()
+        .await
+        .map_err(|failure| failed(failure.into()))?;
     fill(&source, &counts, &mut target).await.map_err(failed)?;
     target.commit().await.map_err(|failure| {
         Error(format!(
@@ -57,8 +80,15 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
         ))
     })?;
 
-    let shown = Vec::from_iter(counts.iter().map(|(table, count)| format!("{} {count}", &table["home_".len()..])));
-    info!("restored and counted the rows: {}. Start the provider with this --database", shown.join(", "));
+    let shown = Vec::from_iter(
+        counts
+            .iter()
+            .map(|(table, count)| format!("{} {count}", &table["home_".len()..])),
+    );
+    info!(
+        "restored and counted the rows: {}. Start the provider with this --database",
+        shown.join(", ")
+    );
     Ok(())
 }
 
@@ -75,13 +105,19 @@ fn unreadable(error: impl Display) -> Error {
 /// Returns the number of rows in each table of the backup. Fails if the backup has an unknown part or version, whose
 /// data would be lost.
 fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
-    let read =
-        || source.prepare("SELECT part, version FROM home_versions")?.query_map([], |row| row.try_into())?.collect();
+    let read = || {
+        source
+            .prepare("SELECT part, version FROM home_versions")?
+            .query_map([], |row| row.try_into())?
+            .collect()
+    };
     let versions: rusqlite::Result<Vec<(String, i64)>> = read();
     let versions = versions.map_err(unreadable)?;
     for (part, version) in versions.iter().filter(|(part, _)| part != DISPOSABLE) {
         if *version != 1 || !PARTS.iter().any(|(known, ..)| known == part) {
-            return Err(Error(format!("it has version {version} of the part {part:?}, so use a newer hearsay-home")));
+            return Err(Error(format!(
+                "it has version {version} of the part {part:?}, so use a newer hearsay-home"
+            )));
         }
     }
 
@@ -100,22 +136,33 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
 async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut Transaction) -> Result<(), Error> {
     // Any `Schema` statement takes the lock under which processes create tables, so no process can create one after the
     // check below.
-    target.execute(Statement::Schema("SET LOCAL idle_in_transaction_session_timeout = '10min'")).await?;
+    target
+        .execute(Statement::Schema(
+            "SET LOCAL idle_in_transaction_session_timeout = '10min'",
+        ))
+        .await?;
     let tables =
         "SELECT tablename::text FROM pg_tables WHERE schemaname = ANY (current_schemas(false)) ORDER BY 1 LIMIT 1";
     if let Some(row) = target.execute(Statement::One(tables, cells![])).await?.first() {
         let remedy = "Create a new one, and restore before a provider starts on it";
-        return Err(Error(format!("the database is not empty: it has the table {}. {remedy}", row.text(0))));
+        return Err(Error(format!(
+            "the database is not empty: it has the table {}. {remedy}",
+            row.text(0)
+        )));
     }
 
     target.execute(Statement::Schema(VERSIONS)).await?;
     for (part, schema, _) in PARTS {
         target.execute(Statement::Schema(schema)).await?;
-        target.execute(Statement::One("INSERT INTO home_versions VALUES (?1, 1)", cells![part])).await?;
+        target
+            .execute(Statement::One("INSERT INTO home_versions VALUES (?1, 1)", cells![part]))
+            .await?;
     }
 
     for &(table, _) in counts.iter().filter(|&&(_, count)| count > 0) {
-        copy(source, table, target).await.map_err(|error| Error(format!("in {table}, {error}")))?;
+        copy(source, table, target)
+            .await
+            .map_err(|error| Error(format!("in {table}, {error}")))?;
     }
 
     // The id of a deleted series must never be used again, because some of its readings may remain.
@@ -135,14 +182,22 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
         }
     }
 
-    target.execute(Statement::Schema("ANALYZE home_homes, home_series, home_readings, home_summaries")).await?;
+    target
+        .execute(Statement::Schema(
+            "ANALYZE home_homes, home_series, home_readings, home_summaries",
+        ))
+        .await?;
     Ok(())
 }
 
 /// Copies all rows of one table in batches.
 async fn copy(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
-    let read =
-        || source.prepare("SELECT type FROM pragma_table_info(?1)")?.query_map([table], |row| row.get(0))?.collect();
+    let read = || {
+        source
+            .prepare("SELECT type FROM pragma_table_info(?1)")?
+            .query_map([table], |row| row.get(0))?
+            .collect()
+    };
     let kinds: rusqlite::Result<Vec<String>> = read();
     let kinds = kinds.map_err(unreadable)?;
 

@@ -24,9 +24,15 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     let mut passes = interval_at(Instant::now() + interval.min(Duration::from_secs(60)), interval);
     passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-    let shards = context.shards.values().map(|shard| (shard.keeper.clone(), shard.place.as_deref()));
+    let shards = context
+        .shards
+        .values()
+        .map(|shard| (shard.keeper.clone(), shard.place.as_deref()));
     // The database's own history is `displaced` if `--series` names another store for the default region.
-    let displaced = context.displaced.iter().map(|store| (Keeper::new(Arc::clone(store), &context.database), None));
+    let displaced = context
+        .displaced
+        .iter()
+        .map(|store| (Keeper::new(Arc::clone(store), &context.database), None));
     let stores: Vec<_> = displaced.chain(shards).collect();
 
     for (keeper, place) in &stores {

@@ -42,7 +42,9 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
     if shares && has_sqlite {
         leave_sqlite(data, database).await.map_err(|reason| {
             let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
-            Error(format!("--database would ignore the homes in {folder}: {reason}. {remedy}"))
+            Error(format!(
+                "--database would ignore the homes in {folder}: {reason}. {remedy}"
+            ))
         })?;
     }
     if !is_missing(&data.join(FORMER_FILE)) {
@@ -58,7 +60,11 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
             restore a backup, check --database, or name a new folder with --data"
         ))
     };
-    let remedy = if shares { "Check it and --database" } else { "Check --data" };
+    let remedy = if shares {
+        "Check it and --database"
+    } else {
+        "Check --data"
+    };
     let unavailable = |problem: Problem| Error(format!("{}. {remedy}", problem.detail));
     // This check comes before the tables are created, because even empty tables would block a restore.
     if !(is_new || has_sqlite || (shares && database.exists_in_postgres().await.map_err(unavailable)?)) {
@@ -68,17 +74,28 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
 
     let pem = match database.secret(IDENTITY).await? {
         Some(pem) => pem,
-        None if is_new => database.save_secret(IDENTITY, &Identity::generate(Some("localhost"))?.pem, false).await?,
+        None if is_new => {
+            database
+                .save_secret(IDENTITY, &Identity::generate(Some("localhost"))?.pem, false)
+                .await?
+        }
         None => return Err(empty()),
     };
     let identity = Identity::from_pem(pem)?;
 
     let has_file = !is_missing(&key_file);
     let replaces = if has_file { is_new || !shares } else { !is_new };
-    let key = if has_file { read_or_create(&key_file, MIN_KEY_LENGTH)? } else { random_text()? };
+    let key = if has_file {
+        read_or_create(&key_file, MIN_KEY_LENGTH)?
+    } else {
+        random_text()?
+    };
     let in_force = database.save_secret(OPERATOR_KEY, &key, replaces).await?;
     if has_file && in_force != key {
-        warn!("the database has another operator's key, which replaces the one in {}", key_file.display());
+        warn!(
+            "the database has another operator's key, which replaces the one in {}",
+            key_file.display()
+        );
     }
 
     if !has_file || in_force != key {
@@ -103,7 +120,15 @@ async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
         return Err(Error("PostgreSQL has another provider".to_owned()));
     }
 
-    let state = |home: Home| (home.name, home.password_hash, home.region, home.version, home.is_suspended);
+    let state = |home: Home| {
+        (
+            home.name,
+            home.password_hash,
+            home.region,
+            home.version,
+            home.is_suspended,
+        )
+    };
     let restored: Homes = database.homes().await?.into_iter().map(state).collect();
     if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {
         let changes = "added, deleted, moved, suspended, resumed, or given other settings or a new token";
@@ -128,11 +153,15 @@ type Homes = BTreeSet<(String, String, String, i64, bool)>;
 /// Reads the identity, if there is one, and the homes from an SQLite file.
 fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Homes)> {
     let connection = Connection::open(file)?;
-    let identity =
-        connection.query_row("SELECT secret FROM home_secrets WHERE name = ?1", [IDENTITY], |row| row.get(0));
+    let identity = connection.query_row("SELECT secret FROM home_secrets WHERE name = ?1", [IDENTITY], |row| {
+        row.get(0)
+    });
     let mut select = connection.prepare(
         "SELECT name, password_hash, region, version, 'suspended/' || id IN (SELECT name FROM home_secrets)
         FROM home_homes",
     )?;
-    Ok((identity.optional()?, select.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?))
+    Ok((
+        identity.optional()?,
+        select.query_map([], |row| row.try_into())?.collect::<Result<_, _>>()?,
+    ))
 }

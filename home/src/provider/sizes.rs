@@ -29,7 +29,9 @@ pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
     loop {
         sleep((spent * REST).clamp(PAUSES[0], PAUSES[1])).await;
         // Failures are logged where they occur.
-        spent = round(&context, &region, keep.readings().min(HOUR)).await.unwrap_or(ROUND);
+        spent = round(&context, &region, keep.readings().min(HOUR))
+            .await
+            .unwrap_or(ROUND);
     }
 }
 
@@ -47,11 +49,17 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
     homes.retain(|home| home.region == region && !home.password_hash.is_empty());
 
     for group in homes.chunks(200) {
-        let cursors = store.cursors(&Vec::from_iter(group.iter().map(|home| home.id.as_str()))).await?;
+        let cursors = store
+            .cursors(&Vec::from_iter(group.iter().map(|home| home.id.as_str())))
+            .await?;
         for (home, cursor) in group.iter().zip(cursors) {
             let size = sizes.get(&home.id);
             if size.is_none_or(|size| size.cursor != cursor || (now - size.at).abs() >= lifetime) {
-                due.push((size.map_or(f64::MAX, |size| urgency(size, cursor.as_ref(), now)), home, cursor));
+                due.push((
+                    size.map_or(f64::MAX, |size| urgency(size, cursor.as_ref(), now)),
+                    home,
+                    cursor,
+                ));
             }
         }
     }
@@ -62,14 +70,30 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
     while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < end) {
         let at = clock::now().wall;
         if let Ok(count) = store.count(&home.id, 0..i64::MAX).await {
-            notes.push((&home.id, put(home, &Size { readings: count.readings, bytes: count.bytes, at, cursor })));
+            notes.push((
+                &home.id,
+                put(
+                    home,
+                    &Size {
+                        readings: count.readings,
+                        bytes: count.bytes,
+                        at,
+                        cursor,
+                    },
+                ),
+            ));
         }
     }
     let spent = start.elapsed();
 
     // All replicas must lock the rows in the same order, or they could deadlock.
     notes.sort_by_key(|&(id, _)| id);
-    database.0.for_history().write(notes.into_iter().map(|(_, note)| note).collect()).await.map(|_| spent)
+    database
+        .0
+        .for_history()
+        .write(notes.into_iter().map(|(_, note)| note).collect())
+        .await
+        .map(|_| spent)
 }
 
 /// Returns a score for how outdated a size is. A history that has doubled since its count scores about as high as one

@@ -22,7 +22,11 @@ use crate::model::summary::consumption::{self, Consumption};
 type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
 
 pub(super) fn router(context: Arc<Context>) -> Router {
-    let regions = context.shards.keys().map(|region| (region.clone(), Turns::default())).collect();
+    let regions = context
+        .shards
+        .keys()
+        .map(|region| (region.clone(), Turns::default()))
+        .collect();
 
     let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
         json(
@@ -34,30 +38,50 @@ pub(super) fn router(context: Arc<Context>) -> Router {
     let consumption = async |caller: Caller, regions: Regions, query: Later<Parameters<consumption::Query>>| {
         json(
             turns(&regions, &caller)?
-                .take(&caller.home.name, &caller.context.company, consumption(&caller, query?.0))
+                .take(
+                    &caller.home.name,
+                    &caller.context.company,
+                    consumption(&caller, query?.0),
+                )
                 .await,
         )
     };
 
-    let routes = Router::new().route("/api/history", get(history)).route("/api/consumption", get(consumption));
-    routes.layer::<Regions>(Extension(Arc::new(regions))).with_state(context)
+    let routes = Router::new()
+        .route("/api/history", get(history))
+        .route("/api/consumption", get(consumption));
+    routes
+        .layer::<Regions>(Extension(Arc::new(regions)))
+        .with_state(context)
 }
 
 /// Checks that the caller has at least a member's rights, and returns the scheduler of the caller's region.
 fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem> {
     caller.key.require(Role::Member)?;
-    caller.context.shard(&caller.home.region).map(|_| &regions[&caller.home.region])
+    caller
+        .context
+        .shard(&caller.home.region)
+        .map(|_| &regions[&caller.home.region])
 }
 
 async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<History, Problem> {
     let period = query.period(clock::now().wall + 1)?;
     let name = (query.device, query.point);
-    let reader = Reader { store: &*context.shard(&home.region)?.store, home: &home.id, name: &name };
+    let reader = Reader {
+        store: &*context.shard(&home.region)?.store,
+        home: &home.id,
+        name: &name,
+    };
     let history = reader.history(period).await?;
 
     // An empty result is an error if the point has neither any history nor a description.
     if history.is_empty() && !reader.exists().await? {
-        context.database.catalog(&home.name).await?.1.description(&name.0, &name.1)?;
+        context
+            .database
+            .catalog(&home.name)
+            .await?
+            .1
+            .description(&name.0, &name.1)?;
     }
     Ok(history)
 }
@@ -66,10 +90,18 @@ async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consu
     let Caller { context, home, .. } = caller;
     let (_, catalog) = context.database.catalog(&home.name).await?;
     let description = catalog.description(&query.device, &query.point);
-    let periods = query.prepare(description.clone().ok(), caller.settings.extended.place.zone(), clock::now().wall)?;
+    let periods = query.prepare(
+        description.clone().ok(),
+        caller.settings.extended.place.zone(),
+        clock::now().wall,
+    )?;
 
     let name = (query.device, query.point);
-    let reader = Reader { store: &*context.shard(&home.region)?.store, home: &home.id, name: &name };
+    let reader = Reader {
+        store: &*context.shard(&home.region)?.store,
+        home: &home.id,
+        name: &name,
+    };
     // A point that is no longer described can still be queried if it has history.
     match description {
         Err(unknown) if !reader.exists().await? => Err(unknown),

@@ -22,7 +22,11 @@ use crate::{DATABASE_VARIABLE, Error};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
-    let name = if is_missing(&data.join(PROVIDER_FILE)) { FILE } else { PROVIDER_FILE };
+    let name = if is_missing(&data.join(PROVIDER_FILE)) {
+        FILE
+    } else {
+        PROVIDER_FILE
+    };
     let database = data.join(name);
     let target = file.display();
     let failed = |error: &dyn Display| Error(format!("cannot write the backup {target}: {error}"));
@@ -53,9 +57,10 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     let add_secrets = || {
         let copy = Connection::open(&draft.0)?;
         copy.execute_batch("CREATE TABLE files (name TEXT PRIMARY KEY, text TEXT NOT NULL)")?;
-        secrets
-            .iter()
-            .try_for_each(|(name, text)| copy.execute("INSERT INTO files VALUES (?1, ?2)", (name, text)).map(drop))
+        secrets.iter().try_for_each(|(name, text)| {
+            copy.execute("INSERT INTO files VALUES (?1, ?2)", (name, text))
+                .map(drop)
+        })
     };
     add_secrets().map_err(|error| failed(&error))?;
 
@@ -66,7 +71,10 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
 pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let (source, name, secrets) = open_backup(file)?;
     if name == PROVIDER_FILE && std::env::var_os(DATABASE_VARIABLE).is_some() {
-        warn!("restoring to SQLite in {}: {DATABASE_VARIABLE} counts only with --database", data.display());
+        warn!(
+            "restoring to SQLite in {}: {DATABASE_VARIABLE} counts only with --database",
+            data.display()
+        );
     }
 
     let _lock = lock(data)?;
@@ -74,10 +82,13 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
 
     // A leftover write-ahead log counts too, because SQLite would apply it to the restored file.
-    if let Some(name) =
-        [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"].into_iter().find(|name| !is_missing(&data.join(name)))
+    if let Some(name) = [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"]
+        .into_iter()
+        .find(|name| !is_missing(&data.join(name)))
     {
-        return Err(failed(&format!("it has a database ({name}). Move the folder away, or name another with --data")));
+        return Err(failed(&format!(
+            "it has a database ({name}). Move the folder away, or name another with --data"
+        )));
     }
 
     let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
@@ -96,7 +107,9 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     };
     clean().map_err(|error| failed(&error))?;
 
-    secrets.iter().try_for_each(|(name, text)| restore_secret(data, name, text))?;
+    secrets
+        .iter()
+        .try_for_each(|(name, text)| restore_secret(data, name, text))?;
     draft.publish(&database).map_err(|error| failed(&error))
 }
 
@@ -111,7 +124,10 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
         // its original line endings.
         if base::text::decode(text.as_bytes()).as_ref() != Ok(&present) {
             let kept = keep_replaced(data, name, &present)?;
-            warn!("the backup has another {name}: the folder's own is now {}", kept.display());
+            warn!(
+                "the backup has another {name}: the folder's own is now {}",
+                kept.display()
+            );
         }
     }
 
@@ -133,7 +149,10 @@ fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static s
 /// Opens a backup and checks its integrity. Returns the connection, the file name of its database, and its secrets.
 pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
     let invalid = |error: &dyn Display| {
-        Error(format!("cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote", file.display()))
+        Error(format!(
+            "cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote",
+            file.display()
+        ))
     };
 
     File::open(file).map_err(|error| invalid(&error))?;
@@ -144,11 +163,15 @@ pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secr
     }
 
     let has_files = source.table_exists(None, "files").map_err(|error| invalid(&error))?;
-    let name = database_name(&source, file)?.filter(|_| has_files).ok_or_else(|| invalid(&"it is not a backup"))?;
+    let name = database_name(&source, file)?
+        .filter(|_| has_files)
+        .ok_or_else(|| invalid(&"it is not a backup"))?;
 
     let mut secrets = Vec::new();
     for name in SECRETS {
-        let text = source.query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0)).optional();
+        let text = source
+            .query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0))
+            .optional();
         secrets.extend(text.map_err(|error| invalid(&error))?.map(|text| (name, text)));
     }
     Ok((source, name, secrets))
@@ -163,14 +186,21 @@ impl Draft {
         // The path is made absolute, because SQLite could mistake a relative name for a URI.
         let mut path = std::path::absolute(target)?.into_os_string();
         path.push(format!(".{}.new", std::process::id()));
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let file = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)?;
         Ok((Self(path.into()), file))
     }
 
     /// Creates a draft that holds a consistent copy of a database.
     fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
         let (draft, _) = Self::create(target)?;
-        let name = draft.0.to_str().ok_or_else(|| io::Error::other("its path is not UTF-8"))?;
+        let name = draft
+            .0
+            .to_str()
+            .ok_or_else(|| io::Error::other("its path is not UTF-8"))?;
         source.execute("VACUUM INTO ?1", [name]).map_err(io::Error::other)?;
         Ok(draft)
     }
@@ -180,8 +210,13 @@ impl Draft {
         File::open(&self.0)?.sync_all()?;
         // Unlike a rename, a hard link never replaces a file that has appeared meanwhile. The rename is the fallback
         // for file systems without links.
-        fs::hard_link(&self.0, target)
-            .or_else(|error| if is_missing(target) { fs::rename(&self.0, target) } else { Err(error) })?;
+        fs::hard_link(&self.0, target).or_else(|error| {
+            if is_missing(target) {
+                fs::rename(&self.0, target)
+            } else {
+                Err(error)
+            }
+        })?;
         sync_folder(folder_of(target))
     }
 }

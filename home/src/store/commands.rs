@@ -14,7 +14,10 @@ const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, is
 
 impl Store {
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>> {
-        self.connection.prepare_cached(&format!("{SELECT} WHERE id = ?1"))?.query_row([id], read).optional()
+        self.connection
+            .prepare_cached(&format!("{SELECT} WHERE id = ?1"))?
+            .query_row([id], read)
+            .optional()
     }
 
     /// Returns the latest commands, newest first, for the given devices or, with `None`, for all devices.
@@ -23,8 +26,9 @@ impl Store {
             return self.all(&format!("{SELECT} ORDER BY n DESC LIMIT {RECENT}"), read);
         };
 
-        let mut select =
-            self.connection.prepare(&format!("{SELECT} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT}"))?;
+        let mut select = self
+            .connection
+            .prepare(&format!("{SELECT} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT}"))?;
         let mut found: Vec<(i64, Command)> = Vec::new();
         for device in devices {
             for row in select.query_map([device], |row| Ok((row.get(9)?, read(row)?)))? {
@@ -40,12 +44,34 @@ impl Store {
 
 /// Inserts a command, or updates the state and the reason of a command that is already stored.
 pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
-    let Command { id, device, point, value, at, expires_at, state, by, reason, .. } = command;
+    let Command {
+        id,
+        device,
+        point,
+        value,
+        at,
+        expires_at,
+        state,
+        by,
+        reason,
+        ..
+    } = command;
     let mut save = connection.prepare_cached(
         "INSERT INTO commands VALUES (NULL, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
         ON CONFLICT (id) DO UPDATE SET state = ?7, reason = ?9",
     )?;
-    save.execute(params![id, device, point, value, at, expires_at, state.name(), by, reason]).map(drop)
+    save.execute(params![
+        id,
+        device,
+        point,
+        value,
+        at,
+        expires_at,
+        state.name(),
+        by,
+        reason
+    ])
+    .map(drop)
 }
 
 fn read(row: &Row<'_>) -> Result<Command> {

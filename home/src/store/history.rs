@@ -25,7 +25,11 @@ impl Store {
     /// Returns a reader for the point with the id `series`. A point that has never reported has no id, and its reader
     /// finds nothing.
     pub(crate) fn reader(&self, series: Option<i64>) -> Reader {
-        Reader { file: self.folder.join(FILE), point: series.unwrap_or(-1), summarised: self.backlog.since }
+        Reader {
+            file: self.folder.join(FILE),
+            point: series.unwrap_or(-1),
+            summarised: self.backlog.since,
+        }
     }
 }
 
@@ -34,7 +38,9 @@ impl Reader {
     fn open(&self) -> Result<Connection> {
         let connection = open_reader(&self.file)?;
         // A query reads most pages once, so a large cache would only cost its allocation.
-        connection.execute_batch("PRAGMA cache_size = 32; BEGIN").map(|()| connection)
+        connection
+            .execute_batch("PRAGMA cache_size = 32; BEGIN")
+            .map(|()| connection)
     }
 
     /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
@@ -55,13 +61,20 @@ impl Reader {
             // The readings that are not summarised yet are added in memory.
             let backlog = "SELECT at, value FROM readings
                 WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n > (SELECT n FROM summarised)";
-            numbers(&connection, backlog, (point, from.max(self.summarised), to), |at, it| summaries.add(at, it))?;
+            numbers(
+                &connection,
+                backlog,
+                (point, from.max(self.summarised), to),
+                |at, it| summaries.add(at, it),
+            )?;
             let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |it| it.get(0));
             ranges = chart.add_summaries(&summaries, oldest?);
         }
 
         for range in ranges {
-            numbers(&connection, SELECT, (point, range.start, range.end), |at, it| chart.add(at, Totals::of(it)))?;
+            numbers(&connection, SELECT, (point, range.start, range.end), |at, it| {
+                chart.add(at, Totals::of(it))
+            })?;
         }
         Ok(chart.finish())
     }
@@ -73,7 +86,9 @@ impl Reader {
         let mut summaries = summaries::load(&connection, self.point, Some(periods.days()), usize::MAX)?;
         // The unary plus keeps SQLite from using the index on `point`, which would need a sort in memory.
         let backlog = "SELECT at, value FROM readings WHERE +point = ?1 AND n > (SELECT n FROM summarised) ORDER BY n";
-        numbers(&connection, backlog, [self.point], |at, number| summaries.add(at, number))?;
+        numbers(&connection, backlog, [self.point], |at, number| {
+            summaries.add(at, number)
+        })?;
         Ok(periods.fill(&summaries))
     }
 }

@@ -12,8 +12,14 @@ use crate::uplink::sender::Batch;
 impl Store {
     /// Returns the id of the journal and the position. Creates the journal if there is none.
     pub(crate) fn journal(&self) -> Result<(String, i64)> {
-        self.connection.execute("INSERT OR IGNORE INTO journal VALUES (1, lower(hex(randomblob(16))), 0)", [])?;
-        self.connection.query_row("SELECT id, position FROM journal", [], |row| Ok((row.get(0)?, row.get(1)?)))
+        self.connection.execute(
+            "INSERT OR IGNORE INTO journal VALUES (1, lower(hex(randomblob(16))), 0)",
+            [],
+        )?;
+        self.connection
+            .query_row("SELECT id, position FROM journal", [], |row| {
+                Ok((row.get(0)?, row.get(1)?))
+            })
     }
 
     /// Sets the position that the next transaction saves. If it is lost in a crash, some readings are merely sent

@@ -37,7 +37,11 @@ pub(crate) const PROVIDER_FILE: &str = "provider.db";
 const VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// The statements that upgrade the schema to each version from the previous one.
-const MIGRATIONS: [&str; 3] = [include_str!("0001.sql"), include_str!("0002.sql"), include_str!("0003.sql")];
+const MIGRATIONS: [&str; 3] = [
+    include_str!("0001.sql"),
+    include_str!("0002.sql"),
+    include_str!("0003.sql"),
+];
 
 /// How long a statement waits for a lock that another process holds. The whole home is blocked meanwhile.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,7 +66,9 @@ impl Store {
         let failed = |error| unusable(&path, &error);
         let lost = || {
             let path = path.display();
-            Error(format!("{path} is missing or empty: restore a backup, or name a new folder with --data"))
+            Error(format!(
+                "{path} is missing or empty: restore a backup, or name a new folder with --data"
+            ))
         };
 
         if !is_new && !path.exists() {
@@ -119,11 +125,21 @@ impl Store {
             });
             Ok(Saved {
                 settings: settings.optional()?.unwrap_or_default(),
-                points: self.all("SELECT id, device, point, value, at, stored_value, stored_at FROM points", point)?,
+                points: self.all(
+                    "SELECT id, device, point, value, at, stored_value, stored_at FROM points",
+                    point,
+                )?,
                 descriptions: self.all("SELECT topic, payload FROM descriptions ORDER BY n", message)?,
                 prefixes: Vec::new(),
-                states: self.all("SELECT name, json FROM states", |row| row.try_into())?.into_iter().collect(),
-                retained: if embedded { self.all("SELECT topic, payload FROM retained", message)? } else { Vec::new() },
+                states: self
+                    .all("SELECT name, json FROM states", |row| row.try_into())?
+                    .into_iter()
+                    .collect(),
+                retained: if embedded {
+                    self.all("SELECT topic, payload FROM retained", message)?
+                } else {
+                    Vec::new()
+                },
             })
         };
 
@@ -136,7 +152,9 @@ impl Store {
     }
 
     pub(crate) fn save_settings(&self, json: &str) -> Result<()> {
-        self.connection.execute("INSERT OR REPLACE INTO settings VALUES (1, ?1)", [json]).map(drop)
+        self.connection
+            .execute("INSERT OR REPLACE INTO settings VALUES (1, ?1)", [json])
+            .map(drop)
     }
 
     /// Writes to the database without changing it, to find out whether that works.
@@ -146,19 +164,29 @@ impl Store {
 
     /// Commits changes in one transaction. Returns whether old readings were deleted to make room on the disk.
     pub(crate) fn save(&mut self, unsaved: &Unsaved) -> Result<bool> {
-        let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let transaction = self
+            .connection
+            .transaction_with_behavior(TransactionBehavior::Immediate)?;
         let made_room = prune::make_room(&transaction, &self.folder, unsaved.readings.len())?;
 
         save_readings(&transaction, unsaved)?;
         save_messages(&transaction, unsaved)?;
         save_states(&transaction, unsaved)?;
         retained::save(&transaction, &unsaved.retained, &self.properties)?;
-        unsaved.commands.iter().try_for_each(|command| commands::save(&transaction, command))?;
+        unsaved
+            .commands
+            .iter()
+            .try_for_each(|command| commands::save(&transaction, command))?;
         if let Some(position) = self.position.take() {
-            transaction.prepare_cached("UPDATE journal SET position = ?1")?.execute([position])?;
+            transaction
+                .prepare_cached("UPDATE journal SET position = ?1")?
+                .execute([position])?;
         }
 
-        let mut backlog = unsaved.readings.iter().fold(self.backlog, |backlog, &(_, at, _)| backlog.with(at));
+        let mut backlog = unsaved
+            .readings
+            .iter()
+            .fold(self.backlog, |backlog, &(_, at, _)| backlog.with(at));
         if backlog.count >= summaries::BATCH {
             backlog = backlog.reduce(&transaction)?;
         }
@@ -176,7 +204,15 @@ fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
         ON CONFLICT (id) DO UPDATE SET value = ?4, at = ?5, stored_value = ?6, stored_at = ?7",
     )?;
     for (id, SavedPoint { device, point, series }) in &unsaved.points {
-        save.execute(params![id, device, point, series.value, series.at, series.stored_value, series.stored_at])?;
+        save.execute(params![
+            id,
+            device,
+            point,
+            series.value,
+            series.at,
+            series.stored_value,
+            series.stored_at
+        ])?;
     }
     readings::insert(connection, &unsaved.readings)
 }
@@ -185,7 +221,9 @@ fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
 fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     for (topic, payload) in &unsaved.descriptions {
         if payload.is_empty() {
-            connection.prepare_cached("DELETE FROM descriptions WHERE topic = ?1")?.execute([topic])?;
+            connection
+                .prepare_cached("DELETE FROM descriptions WHERE topic = ?1")?
+                .execute([topic])?;
         } else {
             let sql = "INSERT INTO descriptions VALUES (NULL, ?1, ?2) ON CONFLICT (topic) DO UPDATE SET payload = ?2";
             connection.prepare_cached(sql)?.execute(params![topic, payload])?;
@@ -194,7 +232,9 @@ fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
 
     for (client, will) in &unsaved.wills {
         match will {
-            None => connection.prepare_cached("DELETE FROM wills WHERE client = ?1")?.execute([client])?,
+            None => connection
+                .prepare_cached("DELETE FROM wills WHERE client = ?1")?
+                .execute([client])?,
             Some((topic, payload)) => connection
                 .prepare_cached("INSERT OR REPLACE INTO wills VALUES (?1, ?2, ?3)")?
                 .execute(params![client, topic, &payload[..]])?,
@@ -248,12 +288,17 @@ fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
         (version, _, true) if version > VERSION => Err(Error(format!(
             "{path} has version {version}, and this release reads up to version {VERSION}: use a newer hearsay-home"
         ))),
-        _ => Err(Error(format!("{path} is not a database of hearsay-home: name another file or folder"))),
+        _ => Err(Error(format!(
+            "{path} is not a database of hearsay-home: name another file or folder"
+        ))),
     }
 }
 
 fn unusable(path: &Path, error: &rusqlite::Error) -> Error {
-    Error(format!("cannot use {}: {error}. Check its permissions and the disk, or use a backup", path.display()))
+    Error(format!(
+        "cannot use {}: {error}. Check its permissions and the disk, or use a backup",
+        path.display()
+    ))
 }
 
 impl ToSql for Value {

@@ -40,7 +40,13 @@ pub(crate) struct Retention {
 
 impl Retention {
     pub(crate) fn new(keep: Keep) -> Self {
-        Self { keep, since: None, readings_ceiling: 0, summaries_ceiling: 0, commands_ceiling: 0 }
+        Self {
+            keep,
+            since: None,
+            readings_ceiling: 0,
+            summaries_ceiling: 0,
+            commands_ceiling: 0,
+        }
     }
 
     /// Returns the milliseconds between two passes.
@@ -54,15 +60,25 @@ impl Store {
     /// rows. Returns whether more work is due.
     pub(crate) fn prune(&mut self, retention: &mut Retention, now: Now) -> Result<bool> {
         if !self.backlog.is_empty() {
-            let transaction = self.connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+            let transaction = self
+                .connection
+                .transaction_with_behavior(TransactionBehavior::Immediate)?;
             let backlog = self.backlog.reduce(&transaction)?;
             // Catching up on months of summaries must not fill the disk.
-            make_room(&transaction, &self.folder, if backlog.is_empty() { 0 } else { summaries::BATCH / 4 })?;
+            make_room(
+                &transaction,
+                &self.folder,
+                if backlog.is_empty() { 0 } else { summaries::BATCH / 4 },
+            )?;
             transaction.commit()?;
             self.backlog = backlog;
         }
 
-        if self.backlog.is_empty() { self.delete_old(retention, now) } else { Ok(true) }
+        if self.backlog.is_empty() {
+            self.delete_old(retention, now)
+        } else {
+            Ok(true)
+        }
     }
 
     /// Deletes one batch of old rows of each kind. Returns whether more are due.
@@ -91,10 +107,17 @@ impl Store {
             "DELETE FROM readings WHERE n IN (
                 SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
                 WHERE readings.at < ?1 LIMIT ?2)",
-            (retention.readings_ceiling.min(now.wall.saturating_sub(retention.keep.readings())), BATCH as i64),
+            (
+                retention
+                    .readings_ceiling
+                    .min(now.wall.saturating_sub(retention.keep.readings())),
+                BATCH as i64,
+            ),
         )?;
 
-        let before = retention.summaries_ceiling.min(now.wall.saturating_sub(retention.keep.summaries()));
+        let before = retention
+            .summaries_ceiling
+            .min(now.wall.saturating_sub(retention.keep.summaries()));
         deleted += summaries::expire(&transaction, before, BATCH)?;
         let has_more = expire_ahead(&transaction, retention.keep, now.wall)?;
 
@@ -105,10 +128,17 @@ impl Store {
 /// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
 /// is kept. Returns whether more is due.
 fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
-    let int = |sql| connection.query_row(sql, [], |row| row.get::<_, Option<i64>>(0)).map(Option::unwrap_or_default);
-    let stored =
-        connection.query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0)).optional()?;
-    let mut ahead: Ahead = stored.and_then(|json: String| serde_json::from_str(&json).ok()).unwrap_or_default();
+    let int = |sql| {
+        connection
+            .query_row(sql, [], |row| row.get::<_, Option<i64>>(0))
+            .map(Option::unwrap_or_default)
+    };
+    let stored = connection
+        .query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0))
+        .optional()?;
+    let mut ahead: Ahead = stored
+        .and_then(|json: String| serde_json::from_str(&json).ok())
+        .unwrap_or_default();
 
     let end = int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
     ahead.look(now, end, int("SELECT max(json ->> 'until') FROM progress")?);
@@ -127,7 +157,9 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     }
 
     if let Some(watch) = ahead.summaries.as_ref().filter(|watch| watch.age >= keep.summaries())
-        && !connection.prepare(within)?.exists((watch.range.start, watch.range.end))?
+        && !connection
+            .prepare(within)?
+            .exists((watch.range.start, watch.range.end))?
     {
         has_more |= !summaries::discard(connection, &watch.range, BATCH)?;
         ahead.summaries.take_if(|_| !has_more);
@@ -136,7 +168,10 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     if ahead == Ahead::default() {
         connection.execute("DELETE FROM states WHERE name = 'ahead'", [])?;
     } else {
-        connection.execute("REPLACE INTO states VALUES ('ahead', ?1)", [serde_json::json!(ahead).to_string()])?;
+        connection.execute(
+            "REPLACE INTO states VALUES ('ahead', ?1)",
+            [serde_json::json!(ahead).to_string()],
+        )?;
     }
     Ok(has_more)
 }
@@ -158,11 +193,16 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> R
     )?;
     let found: (Option<i64>, i64) =
         select.query_row((MIN_READINGS, 2 * new as i64), |row| Ok((row.get(0)?, row.get(1)?)))?;
-    let (Some(last), summarised) = found else { return Ok(false) };
+    let (Some(last), summarised) = found else {
+        return Ok(false);
+    };
 
     // Readings must be in the summaries before they are deleted.
     if summarised < last {
         summaries::add_batch(connection, summaries::BATCH.max(2 * new))?;
     }
-    connection.prepare_cached("DELETE FROM readings WHERE n <= ?1")?.execute([last]).map(|_| true)
+    connection
+        .prepare_cached("DELETE FROM readings WHERE n <= ?1")?
+        .execute([last])
+        .map(|_| true)
 }

@@ -15,12 +15,15 @@ type Reading = (i64, i64, Value);
 pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()> {
     let mut single = connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?, ?, ?)")?;
     let rows = ["(?, ?, ?)"; GROUP].join(", ");
-    let mut many =
-        connection.prepare_cached(&format!("INSERT OR FAIL INTO readings (point, at, value) VALUES {rows}"))?;
+    let mut many = connection.prepare_cached(&format!(
+        "INSERT OR FAIL INTO readings (point, at, value) VALUES {rows}"
+    ))?;
 
     for mut group in readings.chunks(GROUP) {
         if group.len() == GROUP {
-            let cells = group.iter().flat_map(|(series, at, value)| [series as &dyn ToSql, at, value]);
+            let cells = group
+                .iter()
+                .flat_map(|(series, at, value)| [series as &dyn ToSql, at, value]);
             match many.execute(params_from_iter(cells)) {
                 Err(error) if error.sqlite_error_code() != Some(ErrorCode::ConstraintViolation) => return Err(error),
                 // OR FAIL keeps the rows before the first duplicate time. The rest are inserted one by one below.
@@ -41,13 +44,17 @@ pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()
 fn a_taken_time_neither_loses_nor_repeats_a_reading() {
     for taken in 1..70 {
         let connection = Connection::open_in_memory().unwrap();
-        connection.execute_batch(&format!("BEGIN; {}", super::MIGRATIONS[0])).unwrap();
+        connection
+            .execute_batch(&format!("BEGIN; {}", super::MIGRATIONS[0]))
+            .unwrap();
         let readings =
             |at| Vec::from_iter((0..70).map(|n| (1, if n == taken { at } else { 2 * n }, Value::Number(n as f64))));
 
         insert(&connection, &readings(0)).unwrap();
 
-        let mut select = connection.prepare("SELECT point, at, value FROM readings ORDER BY n").unwrap();
+        let mut select = connection
+            .prepare("SELECT point, at, value FROM readings ORDER BY n")
+            .unwrap();
         let stored: Result<Vec<Reading>> = select.query_map([], |row| row.try_into()).unwrap().collect();
         assert_eq!(stored.unwrap(), readings(1));
     }

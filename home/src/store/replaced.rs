@@ -13,7 +13,11 @@ use crate::{Error, folder};
 impl Store {
     /// Saves lost entries in a file, and returns its path.
     pub(crate) fn save_replaced(&self, replaced: &Replaced) -> Result<PathBuf, Error> {
-        folder::keep_replaced(&self.folder, "settings", &format!("{:#}\n", serde_json::json!(replaced)))
+        folder::keep_replaced(
+            &self.folder,
+            "settings",
+            &format!("{:#}\n", serde_json::json!(replaced)),
+        )
     }
 
     /// Returns the latest losses, newest first.
@@ -21,7 +25,9 @@ impl Store {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let (name, path) = entry.map(|entry| (entry.file_name(), entry.path()))?;
-            let number = name.to_str().and_then(|name| name.strip_prefix("settings.replaced-")?.parse::<u32>().ok());
+            let number = name
+                .to_str()
+                .and_then(|name| name.strip_prefix("settings.replaced-")?.parse::<u32>().ok());
             files.extend(number.map(|number| (Reverse(number), path)));
         }
         files.sort();

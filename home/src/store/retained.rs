@@ -31,11 +31,20 @@ impl Store {
                 .map_err(|error| rusqlite::Error::FromSqlConversionFailure(1, Type::Text, error.into()))?;
             Ok((row.get(0)?, Arc::new(properties)))
         };
-        let rows = self.all("SELECT topic, properties FROM retained WHERE properties IS NOT NULL", read);
+        let rows = self.all(
+            "SELECT topic, properties FROM retained WHERE properties IS NOT NULL",
+            read,
+        );
         let mut all = Pending::from_iter(rows.map_err(|error| unusable(&self.folder.join(FILE), &error))?);
 
         let complete = |(topic, payload): &(String, Bytes)| {
-            (topic.clone(), Kept { payload: payload.clone(), properties: all.remove(topic) })
+            (
+                topic.clone(),
+                Kept {
+                    payload: payload.clone(),
+                    properties: all.remove(topic),
+                },
+            )
         };
         Ok(messages.iter().map(complete).collect())
     }
@@ -45,7 +54,9 @@ impl Store {
 pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, properties: &Pending) -> Result<()> {
     for (topic, payload) in messages {
         if payload.is_empty() {
-            connection.prepare_cached("DELETE FROM retained WHERE topic = ?1")?.execute([topic])?;
+            connection
+                .prepare_cached("DELETE FROM retained WHERE topic = ?1")?
+                .execute([topic])?;
         } else {
             let sql =
                 "INSERT INTO retained VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET payload = ?2, properties = ?3";
@@ -58,5 +69,7 @@ pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, 
 
 /// Deletes the messages whose expiry time has passed.
 pub(super) fn expire(connection: &Connection, now: i64) -> Result<()> {
-    connection.execute("DELETE FROM retained WHERE properties ->> 'expires_at' <= ?1", [now]).map(drop)
+    connection
+        .execute("DELETE FROM retained WHERE properties ->> 'expires_at' <= ?1", [now])
+        .map(drop)
 }

@@ -51,7 +51,11 @@ impl Backlog {
         // The batch is larger than the count, because otherwise the readings of the last commit would be left over
         // behind a full batch each time.
         let has_more = add_batch(connection, BATCH.max(self.count + 1))?;
-        Ok(if has_more { Self { count: 0, ..self } } else { Self::EMPTY })
+        Ok(if has_more {
+            Self { count: 0, ..self }
+        } else {
+            Self::EMPTY
+        })
     }
 }
 
@@ -72,7 +76,12 @@ pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
     }
 
     for (point, numbers) in points {
-        let mut summaries = load(connection, point, spans(numbers.iter().map(|&(at, _)| at), DAY), usize::MAX)?;
+        let mut summaries = load(
+            connection,
+            point,
+            spans(numbers.iter().map(|&(at, _)| at), DAY),
+            usize::MAX,
+        )?;
         numbers.into_iter().for_each(|(at, number)| summaries.add(at, number));
         save(connection, point, &summaries)?;
     }
@@ -85,7 +94,9 @@ pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
 /// points.
 pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Result<usize> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'oldest' < ?1 LIMIT ?2")?;
-    let points: Vec<i64> = select.query_map((before, most as i64), |row| row.get(0))?.collect::<Result<_>>()?;
+    let points: Vec<i64> = select
+        .query_map((before, most as i64), |row| row.get(0))?
+        .collect::<Result<_>>()?;
 
     let mut delete = connection.prepare("DELETE FROM summaries WHERE point = ?1 AND day < ?2")?;
     for &point in &points {
@@ -101,7 +112,10 @@ pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Resul
 /// Deletes the summaries within a range of time, but stops after about `most` days. Returns whether it has finished.
 pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usize) -> Result<bool> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'until' > ?1")?;
-    for point in select.query_map([range.start], |row| row.get(0))?.collect::<Result<Vec<i64>>>()? {
+    for point in select
+        .query_map([range.start], |row| row.get(0))?
+        .collect::<Result<Vec<i64>>>()?
+    {
         let mut summaries = load(connection, point, Some(range.clone()), DAYS_MAX)?;
         let is_done = summaries.discard(range);
         save(connection, point, &summaries)?;
@@ -122,7 +136,9 @@ pub(super) fn repair(connection: &Connection) -> Result<()> {
             ELSE 1 END",
     )?;
     let points: Vec<i64> = select.query_map([], |row| row.get(0))?.collect::<Result<_>>()?;
-    points.into_iter().try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))
+    points
+        .into_iter()
+        .try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))
 }
 
 /// Loads the summaries of a point for the first `most` stored days in each range. A damaged day is recomputed from its
@@ -134,8 +150,9 @@ pub(super) fn load(
     most: usize,
 ) -> Result<Summaries> {
     let mut select = connection.prepare_cached("SELECT json FROM progress WHERE point = ?1")?;
-    let progress =
-        select.query_row([point], |row| Ok(Progress::parse(&String::from_utf8_lossy(bytes(row.get_ref(0)?)))));
+    let progress = select.query_row([point], |row| {
+        Ok(Progress::parse(&String::from_utf8_lossy(bytes(row.get_ref(0)?))))
+    });
     let mut summaries = Summaries::new(progress.optional()?.unwrap_or_default());
 
     let mut select = connection
@@ -165,17 +182,25 @@ fn bytes(value: ValueRef<'_>) -> &[u8] {
 /// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
 /// needs the value that it started from.
 fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries> {
-    warn!(point, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
+    warn!(
+        point,
+        day, "the hourly summaries of a day are damaged: its remaining readings take their place"
+    );
     let select = "SELECT at, value FROM readings
         WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
     let mut new = Summaries::default();
-    numbers(connection, select, (point, day - DAY, day + DAY), |at, number| new.add(at, number)).map(|()| new)
+    numbers(connection, select, (point, day - DAY, day + DAY), |at, number| {
+        new.add(at, number)
+    })
+    .map(|()| new)
 }
 
 /// Saves damaged rows in a file beside the database. A failure is only logged, because a full disk must not stop the
 /// deletion that frees space.
 fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
-    let Some(folder) = connection.path().and_then(|file| Path::new(file).parent()) else { return };
+    let Some(folder) = connection.path().and_then(|file| Path::new(file).parent()) else {
+        return;
+    };
     let text = serde_json::json!({ "point": point, "rows": summaries.damaged }).to_string();
     match keep_replaced(folder, "summary", &text) {
         Ok(file) => warn!("set a damaged hourly summary aside in {}", file.display()),
@@ -191,7 +216,9 @@ fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()
 
     for (day, hours) in summaries.rows() {
         if hours.is_empty() {
-            connection.prepare_cached("DELETE FROM summaries WHERE point = ?1 AND day = ?2")?.execute((point, day))?;
+            connection
+                .prepare_cached("DELETE FROM summaries WHERE point = ?1 AND day = ?2")?
+                .execute((point, day))?;
         } else {
             let sql = "INSERT INTO summaries VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET hours = ?3";
             connection.prepare_cached(sql)?.execute((point, day, hours))?;

@@ -57,7 +57,11 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
     loop {
         for url in token.urls() {
             let tell = async |error: io::Error| {
-                drop(events.send(Event::Failed(format!("{url}: {error}"), remedy(&error)).into()).await);
+                drop(
+                    events
+                        .send(Event::Failed(format!("{url}: {error}"), remedy(&error)).into())
+                        .await,
+                );
             };
 
             let addresses = match resolve(&url).await {
@@ -99,7 +103,9 @@ fn remedy(error: &io::Error) -> &'static str {
 
 async fn resolve(url: &BrokerUrl) -> io::Result<Vec<SocketAddr>> {
     let addresses = timeout(LOOKUP_TIMEOUT, lookup_host((url.host.as_str(), url.port))).await;
-    Ok(addresses.map_err(|_| io::Error::other("the name server does not respond"))??.collect())
+    Ok(addresses
+        .map_err(|_| io::Error::other("the name server does not respond"))??
+        .collect())
 }
 
 /// Opens a connection to one address, and passes messages in both directions until the connection fails.
@@ -115,10 +121,23 @@ async fn serve<T: From<Event>>(
     let filters = vec![down_topic(home)];
     let address = Some(address);
     let write_timeout = WRITE_TIMEOUT;
-    let target = Target { url, client_id: home, filters, address, reach_timeout, pinned, write_timeout };
+    let target = Target {
+        url,
+        client_id: home,
+        filters,
+        address,
+        reach_timeout,
+        pinned,
+        write_timeout,
+    };
     let mut connection = Connection::open(&target).await?;
 
-    let tell = async |event: Event| events.send(event.into()).await.map_err(|_| io::Error::other("it is stopping"));
+    let tell = async |event: Event| {
+        events
+            .send(event.into())
+            .await
+            .map_err(|_| io::Error::other("it is stopping"))
+    };
     let (sender, mut outbox) = mpsc::unbounded_channel();
     tell(Event::Connected(url.to_string(), sender)).await?;
 

@@ -51,7 +51,10 @@ pub(crate) enum Topic {
 impl Topic {
     /// Returns the name of this topic for a home.
     pub(crate) fn of(self, home: &str) -> String {
-        format!("hearsay/{home}/{}", if self == Self::Live { "live" } else { "readings" })
+        format!(
+            "hearsay/{home}/{}",
+            if self == Self::Live { "live" } else { "readings" }
+        )
     }
 
     /// Returns the home and the kind of a topic.
@@ -205,7 +208,17 @@ impl Down {
     /// Returns the message that carries a command. `issued` and `deadline` are in the ticks of the module's boot.
     pub(crate) fn command(command: Command, boot: String, issued: i64, deadline: i64) -> Self {
         let Command { id, device, point, value, by, at, .. } = command;
-        let remote = Remote { id, device, point, value, by, boot, deadline, issued: Some(issued), at: Some(at) };
+        let remote = Remote {
+            id,
+            device,
+            point,
+            value,
+            by,
+            boot,
+            deadline,
+            issued: Some(issued),
+            at: Some(at),
+        };
         Self { command: Some(remote), ..Self::default() }
     }
 }
@@ -217,9 +230,15 @@ impl Readings {
     /// If there is a gap before the batch, the response points back to the cursor. Otherwise it covers the batch, which
     /// the provider must then save before it responds.
     pub(crate) fn response(&self, cursor: Option<&(String, i64)>) -> Stored {
-        let have = cursor.filter(|(journal, _)| *journal == self.journal).map_or(0, |(_, last)| *last);
+        let have = cursor
+            .filter(|(journal, _)| *journal == self.journal)
+            .map_or(0, |(_, last)| *last);
         let last = if self.after <= have { self.last } else { have };
-        Stored { journal: self.journal.clone(), after: self.after, last }
+        Stored {
+            journal: self.journal.clone(),
+            after: self.after,
+            last,
+        }
     }
 
     /// Validates a batch at the provider, which does not trust modules.
@@ -250,7 +269,9 @@ impl Live {
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         // The numbers are limited because the scripts in the provider's cache, Valkey, compute with floats.
         if !(1..=64).contains(&self.boot.len())
-            || [self.n, self.ticks, self.catalog].iter().any(|it| !(0..1 << 50).contains(it))
+            || [self.n, self.ticks, self.catalog]
+                .iter()
+                .any(|it| !(0..1 << 50).contains(it))
         {
             return Err("`boot`, `n`, `ticks` or `catalog` is not valid");
         }

@@ -32,7 +32,10 @@ impl Answer {
     pub(crate) fn new(id: String, result: Result<Value, Problem>) -> Self {
         let (status, body) = match result.map(|json| json.to_string()) {
             Ok(json) if json.len() <= BODY_MAX => (200, json),
-            Ok(_) => (409, "the response has over 240 KiB: request it at the module".to_owned()),
+            Ok(_) => (
+                409,
+                "the response has over 240 KiB: request it at the module".to_owned(),
+            ),
             Err(problem) => (problem.status, problem.detail),
         };
         Self { id, status, body }

@@ -103,7 +103,11 @@ impl Batch {
 
     /// Adds the reading with the number `n`.
     pub(crate) fn push(&mut self, n: i64, reading: Reading) {
-        let text = if let Value::Text(text) = &reading.3 { text.len() } else { 0 };
+        let text = if let Value::Text(text) = &reading.3 {
+            text.len()
+        } else {
+            0
+        };
         // The 24 bytes are an allowance for the time, a number and the framing.
         self.room = self.room.saturating_sub(reading.0.len() + reading.1.len() + text + 24);
         self.message.last = n;
@@ -246,13 +250,21 @@ impl Sender {
     /// Returns the messages to publish now. Call it after each input while connected, and when [`Self::due`] says so.
     pub(crate) fn poll(&mut self, source: &mut impl Source, now: i64) -> Vec<Up> {
         let live = self.live(source, now).map(|live| Up::Live(Box::new(live)));
-        live.into_iter().chain(self.batch(source, now).map(Up::Readings)).collect()
+        live.into_iter()
+            .chain(self.batch(source, now).map(Up::Readings))
+            .collect()
     }
 
     /// Returns the time of the next poll, unless an input comes first.
     pub(crate) fn due(&self, now: i64) -> i64 {
-        let batch = if self.unstored.is_some() { self.batch_sent + RETRY } else { self.searched + INTERVAL };
-        let paused = [self.live_sent + LIVE_INTERVAL, self.full_sent + INTERVAL].into_iter().filter(|&end| end > now);
+        let batch = if self.unstored.is_some() {
+            self.batch_sent + RETRY
+        } else {
+            self.searched + INTERVAL
+        };
+        let paused = [self.live_sent + LIVE_INTERVAL, self.full_sent + INTERVAL]
+            .into_iter()
+            .filter(|&end| end > now);
         let live = self.live_sent + if self.unseen.is_some() { RETRY } else { HEARTBEAT };
         paused.fold(batch.min(live), i64::min)
     }
@@ -287,7 +299,16 @@ impl Sender {
         let Status { version, connected, writable } = self.status;
         let program = Some(env!("CARGO_PKG_VERSION").to_owned());
         let backlog = source.backlog(self.position);
-        Some(Live { ticks: now, level: LEVEL, program, backlog, version, connected, writable, ..self.unseen.clone()? })
+        Some(Live {
+            ticks: now,
+            level: LEVEL,
+            program,
+            backlog,
+            version,
+            connected,
+            writable,
+            ..self.unseen.clone()?
+        })
     }
 
     /// Builds the next live message from as many queued changes as the budget allows. A message with settings takes no
@@ -295,8 +316,14 @@ impl Sender {
     fn compose(&mut self, full: bool, settings: Option<Settings>) -> Live {
         self.n += 1;
         let mut size = if settings.is_some() { self.budget } else { 0 };
-        let mut live =
-            Live { boot: self.boot.clone(), n: self.n, full, catalog: self.catalog, settings, ..Live::default() };
+        let mut live = Live {
+            boot: self.boot.clone(),
+            n: self.n,
+            full,
+            catalog: self.catalog,
+            settings,
+            ..Live::default()
+        };
 
         while size < self.budget
             && let Some(item) = self.queue.pop_front()
@@ -320,7 +347,11 @@ impl Sender {
     fn batch(&mut self, source: &mut impl Source, now: i64) -> Option<Readings> {
         let waited = now - self.batch_sent;
         let is_retry = self.unstored.is_some();
-        if if is_retry { waited < RETRY } else { !self.has_backlog && now - self.searched < INTERVAL } {
+        if if is_retry {
+            waited < RETRY
+        } else {
+            !self.has_backlog && now - self.searched < INTERVAL
+        } {
             return None;
         }
 
@@ -331,8 +362,10 @@ impl Sender {
 
         let journal = self.journal.clone();
         let after = self.position;
-        let mut batch =
-            Batch { message: Readings { journal, after, last: after, readings: Vec::new() }, room: self.budget };
+        let mut batch = Batch {
+            message: Readings { journal, after, last: after, readings: Vec::new() },
+            room: self.budget,
+        };
         source.fill(&mut batch);
         (self.searched, self.has_backlog) = (now, batch.is_full());
 

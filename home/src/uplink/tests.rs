@@ -38,7 +38,10 @@ impl Source for Module {
 
     fn fill(&mut self, batch: &mut Batch) {
         while batch.last() < self.0 && !batch.is_full() {
-            batch.push(batch.last() + 1, ("d".repeat(200), "p".to_owned(), batch.last() + 1, Value::Bool(true)));
+            batch.push(
+                batch.last() + 1,
+                ("d".repeat(200), "p".to_owned(), batch.last() + 1, Value::Bool(true)),
+            );
         }
     }
 }
@@ -90,7 +93,9 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
             // Returns one delay for each copy of a message that arrives: none for a loss, and two for a repeat.
             let mut delays = || -> Vec<i64> {
                 if is_faulty {
-                    (0..random.random_range(0..3)).map(|_| random.random_range(0..8000)).collect()
+                    (0..random.random_range(0..3))
+                        .map(|_| random.random_range(0..8000))
+                        .collect()
                 } else {
                     vec![0]
                 }
@@ -104,10 +109,16 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
                 let down = provider.take(&batch);
                 downs.extend(delays().into_iter().map(|delay| (now + delay, down.clone())));
             }
-            downs.extract_if(.., |(due, _)| *due <= now).for_each(|(_, down)| sender.receive(&down, now));
+            downs
+                .extract_if(.., |(due, _)| *due <= now)
+                .for_each(|(_, down)| sender.receive(&down, now));
         }
 
-        assert_eq!((provider.times, sender.position()), ((1..=module.0).collect(), module.0), "seed {seed}");
+        assert_eq!(
+            (provider.times, sender.position()),
+            ((1..=module.0).collect(), module.0),
+            "seed {seed}"
+        );
     }
 }
 
@@ -129,7 +140,11 @@ fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
 
 #[test]
 fn damaged_and_deep_messages_are_errors() {
-    let live = Live { boot: "b".into(), values: vec![("d".into(), "p".into(), None, None, true)], ..Live::default() };
+    let live = Live {
+        boot: "b".into(),
+        values: vec![("d".into(), "p".into(), None, None, true)],
+        ..Live::default()
+    };
     let bytes = encode(&live);
     assert_eq!(decode(&bytes), Ok(live));
 
@@ -145,7 +160,13 @@ fn a_token_of_version_1_is_read_as_people_paste_it() {
     let wrapped = format!("\u{feff}\"{}\r\n> {}\"\r\n", &stored[..30], &stored[30..]);
     let token: Token = wrapped.parse().unwrap();
 
-    assert_eq!((&*token.home, &*token.password, &*token.urls()[0].to_string()), ("a", "p", "mqtts://h:8883"));
-    assert_eq!((token.certificate.as_deref(), &*token.to_string()), (Some(&[1, 2][..]), stored));
+    assert_eq!(
+        (&*token.home, &*token.password, &*token.urls()[0].to_string()),
+        ("a", "p", "mqtts://h:8883")
+    );
+    assert_eq!(
+        (token.certificate.as_deref(), &*token.to_string()),
+        (Some(&[1, 2][..]), stored)
+    );
     assert!(stored[..stored.len() - 4].parse::<Token>().is_err());
 }

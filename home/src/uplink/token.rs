@@ -33,7 +33,14 @@ impl Token {
     /// Appends a module's id to the password, so that the provider can refuse the token from other modules. A token
     /// without a certificate stays unchanged, because it is for an external broker, which cannot make that check.
     pub(crate) fn for_module(self, id: &str) -> Self {
-        if self.certificate.is_none() { self } else { Self { password: format!("{}:{id}", self.password), ..self } }
+        if self.certificate.is_none() {
+            self
+        } else {
+            Self {
+                password: format!("{}:{id}", self.password),
+                ..self
+            }
+        }
     }
 
     /// Returns the provider's URLs, each with the home's login. URLs that cannot be parsed are skipped.
@@ -41,7 +48,12 @@ impl Token {
         let user = Some(self.home.clone());
         let password = Some(self.password.clone().into_bytes());
         let urls = self.uplinks.iter().filter_map(|url| url.parse().ok());
-        urls.map(|url| BrokerUrl { user: user.clone(), password: password.clone(), ..url }).collect()
+        urls.map(|url| BrokerUrl {
+            user: user.clone(),
+            password: password.clone(),
+            ..url
+        })
+        .collect()
     }
 }
 
@@ -57,11 +69,21 @@ impl FromStr for Token {
     /// Parses a token. Whitespace, quotation marks, `>` and byte order marks are ignored, because email wraps and
     /// quotes lines, and `jq` adds quotation marks.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text: String = text.chars().filter(|&it| !it.is_whitespace() && !"\u{feff}\"'>".contains(it)).collect();
-        let text = text.strip_prefix(PREFIX).ok_or("a token starts with home1_: use the `token` from the provider")?;
+        let text: String = text
+            .chars()
+            .filter(|&it| !it.is_whitespace() && !"\u{feff}\"'>".contains(it))
+            .collect();
+        let text = text
+            .strip_prefix(PREFIX)
+            .ok_or("a token starts with home1_: use the `token` from the provider")?;
 
-        let token = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| decode::<Self>(&bytes).ok());
+        let token = URL_SAFE_NO_PAD
+            .decode(text)
+            .ok()
+            .and_then(|bytes| decode::<Self>(&bytes).ok());
         let is_whole = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();
-        token.filter(is_whole).ok_or("the token is incomplete or damaged: copy all of it")
+        token
+            .filter(is_whole)
+            .ok_or("the token is incomplete or damaged: copy all of it")
     }
 }

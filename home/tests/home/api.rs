@@ -22,8 +22,16 @@ fn with(object: &Value, field: &str, value: Value) -> Value {
 fn bad_commands_name_their_field() {
     let (module, mut devices) = house();
     let api = &module.api;
-    devices.describe("oven", "number.heat", json!({ "cmd_t": "oven/heat/set", "min": 50, "max": 250 }));
-    devices.describe("oven", "select.mode", json!({ "cmd_t": "oven/mode/set", "options": ["bake", "grill"] }));
+    devices.describe(
+        "oven",
+        "number.heat",
+        json!({ "cmd_t": "oven/heat/set", "min": 50, "max": 250 }),
+    );
+    devices.describe(
+        "oven",
+        "select.mode",
+        json!({ "cmd_t": "oven/mode/set", "options": ["bake", "grill"] }),
+    );
 
     let on = switch("lamp", true);
     let oven = |point: &str, value: Value| json!({ "device": "oven", "point": point, "value": value });
@@ -54,14 +62,23 @@ fn bad_commands_name_their_field() {
     for body in ["", "{", "[]", "null"] {
         assert_eq!(api.text("PUT", "/api/commands/c1", body).0, 400, "{body:?}");
     }
-    api.expect(404, "PUT", "/api/commands/c1", &with(&on, "point", json!("switch.absent")));
+    api.expect(
+        404,
+        "PUT",
+        "/api/commands/c1",
+        &with(&on, "point", json!("switch.absent")),
+    );
     assert_eq!(api.get("/api/commands"), json!([]));
 
     let past = api.expect(201, "PUT", "/api/commands/past", &with(&on, "expires_at", json!(0)));
     assert!(past["state"] == "expired" && past["reason"].is_string(), "{past}");
     api.expect(201, "PUT", "/api/commands/c1", &oven("number.heat", json!(250)));
-    let command =
-        api.expect(201, "PUT", &format!("/api/commands/{}", "a".repeat(64)), &oven("select.mode", json!("bake")));
+    let command = api.expect(
+        201,
+        "PUT",
+        &format!("/api/commands/{}", "a".repeat(64)),
+        &oven("select.mode", json!("bake")),
+    );
     // The default deadline is 10 s ahead.
     assert_eq!(command["expires_at"], command["at"].as_i64().unwrap() + 10_000);
     assert_eq!(devices.commands(2), ["oven/heat/set 250", "oven/mode/set bake"]);
@@ -78,7 +95,12 @@ fn bad_settings_name_their_field() {
         api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: "ä".repeat(128) }));
         api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: 5 }));
     }
-    api.refuses("floor", "PATCH", "/api/devices/lamp", &json!({ "room": "Hall", "floor": 1 }));
+    api.refuses(
+        "floor",
+        "PATCH",
+        "/api/devices/lamp",
+        &json!({ "room": "Hall", "floor": 1 }),
+    );
 
     let keys = [
         ("name", json!({ "name": "Mia Smith", "role": "member" })),
@@ -86,8 +108,14 @@ fn bad_settings_name_their_field() {
         ("role", json!({ "name": "mia", "role": "admin" })),
         ("role", json!({ "name": "mia" })),
         ("devices", json!({ "name": "gus", "role": "guest" })),
-        ("devices", json!({ "name": "mia", "role": "member", "devices": ["lamp"] })),
-        ("expires_at", json!({ "name": "mia", "role": "member", "expires_at": "never" })),
+        (
+            "devices",
+            json!({ "name": "mia", "role": "member", "devices": ["lamp"] }),
+        ),
+        (
+            "expires_at",
+            json!({ "name": "mia", "role": "member", "expires_at": "never" }),
+        ),
     ];
     for (field, key) in keys {
         api.refuses(field, "POST", "/api/keys", &key);
@@ -101,7 +129,10 @@ fn bad_settings_name_their_field() {
         ("when", rule(&point, &then)),
         ("when", rule(&with(&when, "is", json!(1)), &then)),
         ("when.above", rule(&with(&point, "above", json!("5")), &then)),
-        ("when.above", rule(&json!({ "device": "lamp", "point": POWER, "above": 0 }), &then)),
+        (
+            "when.above",
+            rule(&json!({ "device": "lamp", "point": POWER, "above": 0 }), &then),
+        ),
         ("when.is", rule(&with(&point, "is", json!(true)), &then)),
         ("then", json!({ "when": when })),
         ("then.value", rule(&when, &with(&then, "value", json!(3)))),
@@ -164,7 +195,10 @@ fn at_most_100_commands_are_open() {
 
     let listed = column(&api.get("/api/commands"), "id");
     // The list has only the latest 100 commands, but `c0` can still be read by its id.
-    let latest: Value = ["more".to_owned()].into_iter().chain((1..100).rev().map(|n| format!("c{n}"))).collect();
+    let latest: Value = ["more".to_owned()]
+        .into_iter()
+        .chain((1..100).rev().map(|n| format!("c{n}")))
+        .collect();
     assert_eq!(listed, latest);
     assert_eq!(api.command("c0")["state"], "confirmed");
 }
@@ -225,7 +259,10 @@ const ROUTES: [(&str, &[&str]); 29] = [
 #[test]
 fn the_descriptions_and_the_manifests_state_this_version() {
     let version = env!("CARGO_PKG_VERSION");
-    for text in [include_str!("../../src/api/openapi.json"), include_str!("../../src/api/asyncapi.json")] {
+    for text in [
+        include_str!("../../src/api/openapi.json"),
+        include_str!("../../src/api/asyncapi.json"),
+    ] {
         let document: Value = serde_json::from_str(text).unwrap();
         assert_eq!(document["info"]["version"], version);
     }
@@ -245,12 +282,19 @@ fn openapi_lists_exactly_the_routes_that_respond() {
     let mut listed = BTreeSet::new();
     let paths = document["paths"].as_object().unwrap();
     // Only a provider has the routes for the operator.
-    for (path, operations) in paths.iter().filter(|(_, operations)| !operations.to_string().contains(r#"["operator"]"#))
+    for (path, operations) in paths
+        .iter()
+        .filter(|(_, operations)| !operations.to_string().contains(r#"["operator"]"#))
     {
         let path = Vec::from_iter(path.split('/').map(|it| if it.starts_with('{') { "*" } else { it })).join("/");
         for method in METHODS {
-            let Some(operation) = operations.get(method.to_lowercase()) else { continue };
-            let open = operation.get("security").or(document.get("security")).is_none_or(|keys| items(keys).is_empty());
+            let Some(operation) = operations.get(method.to_lowercase()) else {
+                continue;
+            };
+            let open = operation
+                .get("security")
+                .or(document.get("security"))
+                .is_none_or(|keys| items(keys).is_empty());
             let status = stranger.status(method, &path.replace('*', "x"));
             assert_eq!(status, if open { 200 } else { 401 }, "{method} {path} without a key");
             listed.insert((path.clone(), method));
@@ -273,7 +317,10 @@ fn openapi_lists_exactly_the_routes_that_respond() {
             }
             let (status, body) = api.send(method, &path.replace('*', "x"), &Value::Null);
             let responds = status != 405 && (status, &body["title"]) != (404, &unknown["title"]);
-            assert!(responds == methods.contains(&method) && status < 500, "{method} {path}: {status} {body}");
+            assert!(
+                responds == methods.contains(&method) && status < 500,
+                "{method} {path}: {status} {body}"
+            );
         }
     }
 
@@ -283,7 +330,10 @@ fn openapi_lists_exactly_the_routes_that_respond() {
 /// Asserts recursively that each `$ref` within `part` points to something in `document`.
 fn check_references(document: &Value, part: &Value) {
     if let Some(reference) = part["$ref"].as_str() {
-        assert!(document.pointer(&reference[1..]).is_some(), "{reference} is not defined");
+        assert!(
+            document.pointer(&reference[1..]).is_some(),
+            "{reference} is not defined"
+        );
     }
     let fields = part.as_object().into_iter().flat_map(|fields| fields.values());
     for child in fields.chain(part.as_array().into_iter().flatten()) {
@@ -311,7 +361,10 @@ fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
     }
 
     let (status, page) = stranger.text("GET", "/", "");
-    assert!(status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()), "{page}");
+    assert!(
+        status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()),
+        "{page}"
+    );
 
     let session = json!({ "name": "owner", "role": "owner", "connected": true, "writable": true });
     assert_fits(&module.api.get("/api/session"), &session);

@@ -34,8 +34,16 @@ impl Receiver {
         stream.set_nonblocking(false).unwrap();
         let mut reader = BufReader::new(&stream);
 
-        let head: Vec<_> = reader.by_ref().lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-        let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
+        let head: Vec<_> = reader
+            .by_ref()
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|line| !line.is_empty())
+            .collect();
+        let length = head
+            .iter()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+            .unwrap();
         let body = serde_json::from_reader(reader.take(length)).unwrap();
 
         let response = format!("HTTP/1.1 {status} X\r\nretry-after: 600\r\ncontent-length: 0\r\n\r\n");
@@ -56,8 +64,18 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     devices.levels("meter", [9]);
     let place = api.expect(200, "PUT", "/api/place", &json!({ "zone": "asia/kathmandu" }));
     assert_eq!(place, json!({ "zone": "Asia/Kathmandu" }));
-    api.expect(201, "PUT", "/api/channels/phone", &json!({ "webhook": receiver.url("/hook?a=1"), "token": "t0" }));
-    api.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("lamp", true)] }));
+    api.expect(
+        201,
+        "PUT",
+        "/api/channels/phone",
+        &json!({ "webhook": receiver.url("/hook?a=1"), "token": "t0" }),
+    );
+    api.expect(
+        201,
+        "PUT",
+        "/api/scenes/bright",
+        &json!({ "set": [switch("lamp", true)] }),
+    );
 
     let mut when = high();
     let text = "Voll \"ü\"\r\nX: 1";
@@ -71,10 +89,19 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     assert_eq!(module.api.get("/api/rules"), json!([rule]));
 
     let (head, body) = receiver.take(204);
-    assert!(head.starts_with("POST /hook?a=1 ") && head.contains("authorization: Bearer t0"), "{head}");
-    assert_fits(&body, &json!({ "kind": "message", "rule": "full", "title": "The meter", "text": text, "value": 9 }));
+    assert!(
+        head.starts_with("POST /hook?a=1 ") && head.contains("authorization: Bearer t0"),
+        "{head}"
+    );
+    assert_fits(
+        &body,
+        &json!({ "kind": "message", "rule": "full", "title": "The meter", "text": text, "value": 9 }),
+    );
 
-    becomes(&json!({ "full": { "state": "done", "runs": [{ "result": "done" }] } }), || api.get("/api/status/rules"));
+    becomes(
+        &json!({ "full": { "state": "done", "runs": [{ "result": "done" }] } }),
+        || api.get("/api/status/rules"),
+    );
     assert_eq!(api.status("GET", "/api/status/rules/other"), 404);
 
     api.expect(202, "POST", "/api/status/channels/phone/test", &Value::Null);
@@ -89,7 +116,12 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     }
     assert_eq!(devices.commands(2), ["lamp/power/set ON"; 2]);
 
-    api.expect(201, "PUT", "/api/scenes/other", &json!({ "set": [switch("lamp", true)] }));
+    api.expect(
+        201,
+        "PUT",
+        "/api/scenes/other",
+        &json!({ "set": [switch("lamp", true)] }),
+    );
     api.expect(201, "PUT", "/api/scenes/other/runs/r", &json!({}));
 
     for (path, status) in [
@@ -100,7 +132,11 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         ("place", 200),
         ("skipped", 200),
     ] {
-        assert_eq!([&member, &guest].map(|it| it.status("GET", &format!("/api/{path}"))), [status, 403], "{path}");
+        assert_eq!(
+            [&member, &guest].map(|it| it.status("GET", &format!("/api/{path}"))),
+            [status, 403],
+            "{path}"
+        );
     }
     guest.expect(403, "PUT", "/api/scenes/bright/runs/g", &json!({}));
 
@@ -108,7 +144,11 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     api.expect(409, "PUT", "/api/place", &json!({}));
     for path in ["/api/scenes/bright", "/api/channels/phone"] {
         assert_eq!(
-            [member.status("PUT", path), member.status("DELETE", path), api.status("DELETE", path)],
+            [
+                member.status("PUT", path),
+                member.status("DELETE", path),
+                api.status("DELETE", path)
+            ],
             [403, 403, 409]
         );
     }
@@ -132,15 +172,26 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
     let neighbour = provider.join("b");
     let api = provider.api(&home.module);
     let other = provider.api(&neighbour.module);
-    other.expect(201, "PUT", "/api/scenes/bright", &json!({ "set": [switch("b-lamp", false)] }));
+    other.expect(
+        201,
+        "PUT",
+        "/api/scenes/bright",
+        &json!({ "set": [switch("b-lamp", false)] }),
+    );
 
     home.devices.lamp("lamp");
     home.devices.meter("meter");
     api.await_point("meter", LEVEL, &json!({ "available": true }));
 
     automate(&api, &home.module, &mut home.devices);
-    assert_eq!(column(&other.get("/api/scenes"), "set"), json!([[switch("b-lamp", false)]]));
-    assert_eq!([other.get("/api/commands"), other.get("/api/place")], [json!([]), json!({})]);
+    assert_eq!(
+        column(&other.get("/api/scenes"), "set"),
+        json!([[switch("b-lamp", false)]])
+    );
+    assert_eq!(
+        [other.get("/api/commands"), other.get("/api/place")],
+        [json!([]), json!({})]
+    );
 }
 
 #[test]
@@ -148,9 +199,16 @@ fn a_notification_and_a_timer_survive_a_kill() {
     let (mut module, mut devices) = house();
     let receiver = Receiver::start();
     let url = receiver.url("/ntfy/secret-topic/").replace("//", "//me:p%40ss@");
-    module.api.expect(201, "PUT", "/api/channels/phone", &json!({ "ntfy": url }));
+    module
+        .api
+        .expect(201, "PUT", "/api/channels/phone", &json!({ "ntfy": url }));
     let when = json!({ "device": "meter", "point": LEVEL, "above": 5, "for": 3_600_000 });
-    module.api.expect(201, "PUT", "/api/rules/r", &json!({ "when": when, "then": switch("lamp", true) }));
+    module.api.expect(
+        201,
+        "PUT",
+        "/api/rules/r",
+        &json!({ "when": when, "then": switch("lamp", true) }),
+    );
 
     devices.levels("meter", [9]);
     devices.describe("sink", "binary_sensor.leak", json!({ "dev_cla": "moisture" }));
@@ -159,7 +217,9 @@ fn a_notification_and_a_timer_survive_a_kill() {
 
     let first = receiver.take(401);
     let error = "the server responded with the status 401: check the token";
-    becomes(&json!({ "phone": { "queued": 1, "error": error } }), || module.api.get("/api/status/channels"));
+    becomes(&json!({ "phone": { "queued": 1, "error": error } }), || {
+        module.api.get("/api/status/channels")
+    });
 
     let next = |module: &Module| module.api.get("/api/status/rules/r")["next"].as_i64().unwrap();
     let before = next(&module);
@@ -169,16 +229,27 @@ fn a_notification_and_a_timer_survive_a_kill() {
 
     assert_eq!(receiver.take(200), first);
     // The Base64 text is `me:p@ss`.
-    assert!(first.0.starts_with("POST /ntfy/ ") && first.0.contains("Basic bWU6cEBzcw=="), "{}", first.0);
-    assert_fits(&first.1, &json!({ "topic": "secret-topic", "message": "Leak: The sink", "priority": 5 }));
-    becomes(&json!({ "phone": { "queued": 0 } }), || module.api.get("/api/status/channels"));
+    assert!(
+        first.0.starts_with("POST /ntfy/ ") && first.0.contains("Basic bWU6cEBzcw=="),
+        "{}",
+        first.0
+    );
+    assert_fits(
+        &first.1,
+        &json!({ "topic": "secret-topic", "message": "Leak: The sink", "priority": 5 }),
+    );
+    becomes(&json!({ "phone": { "queued": 0 } }), || {
+        module.api.get("/api/status/channels")
+    });
     assert!(module.log().contains(error) && !module.log().contains("secret-topic"));
 }
 
 #[test]
 fn the_client_waits_for_a_slow_device() {
     let (module, mut devices) = house();
-    module.api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "confirm_within": 120_000 }));
+    module
+        .api
+        .expect(200, "PATCH", "/api/devices/lamp", &json!({ "confirm_within": 120_000 }));
 
     let mut set = module.client(&["set", "lamp", POWER, "on", "--id", "slow", "--expires-in", "3s"]);
     let client = std::thread::spawn(move || run(&mut set).success());
@@ -189,7 +260,11 @@ fn the_client_waits_for_a_slow_device() {
     assert_eq!(command["confirm_by"], at + 120_000);
 
     // Without `confirm_within`, the client would give up after the deadline of 3 s and a grace of 5 s.
-    until_seen("the end of the client's usual wait", || module.api.now(), |&now| now > at + 8500);
+    until_seen(
+        "the end of the client's usual wait",
+        || module.api.now(),
+        |&now| now > at + 8500,
+    );
     devices.0.publish("lamp/power", "ON");
     assert!(client.join().unwrap().contains("confirmed"));
 }
@@ -208,9 +283,21 @@ fn a_wrong_setting_is_refused_with_its_field() {
 
     for (path, field, body) in [
         ("rules/r", "keep", json!({ "when": press, "then": on, "keep": true })),
-        ("rules/r", "keep", json!({ "when": high(), "then": toggle, "keep": true })),
-        ("rules/r", "keep", json!({ "when": high(), "then": [on, ring], "keep": true })),
-        ("rules/r", "keep", json!({ "when": { "at": "07:00" }, "then": on, "keep": true })),
+        (
+            "rules/r",
+            "keep",
+            json!({ "when": high(), "then": toggle, "keep": true }),
+        ),
+        (
+            "rules/r",
+            "keep",
+            json!({ "when": high(), "then": [on, ring], "keep": true }),
+        ),
+        (
+            "rules/r",
+            "keep",
+            json!({ "when": { "at": "07:00" }, "then": on, "keep": true }),
+        ),
         ("rules/r", "when", json!({ "when": { "at": "07:00" }, "then": on })),
         ("rules/r", "when.at", json!({ "when": { "at": "7 pm" }, "then": on })),
         (
@@ -218,13 +305,29 @@ fn a_wrong_setting_is_refused_with_its_field() {
             "when.for",
             json!({ "when": { "device": "meter", "point": LEVEL, "is": 1, "for": 300 }, "then": on }),
         ),
-        ("rules/r", "if[0].point", json!({ "when": high(), "if": [press], "then": on })),
-        ("rules/r", "then[1].scene", json!({ "when": high(), "then": [on, { "scene": "s" }] })),
-        ("rules/r", "then.notify", json!({ "when": high(), "then": { "notify": "Full" } })),
+        (
+            "rules/r",
+            "if[0].point",
+            json!({ "when": high(), "if": [press], "then": on }),
+        ),
+        (
+            "rules/r",
+            "then[1].scene",
+            json!({ "when": high(), "then": [on, { "scene": "s" }] }),
+        ),
+        (
+            "rules/r",
+            "then.notify",
+            json!({ "when": high(), "then": { "notify": "Full" } }),
+        ),
         ("scenes/s", "set[1].point", json!({ "set": [on, on] })),
         ("channels/c", "webhook", json!({ "webhook": "127.0.0.1/hook" })),
         ("channels/c", "ntfy", json!({ "ntfy": "http://127.0.0.1" })),
-        ("channels/c", "token", json!({ "ntfy": "http://127.0.0.1/t", "token": "a\r\nb" })),
+        (
+            "channels/c",
+            "token",
+            json!({ "ntfy": "http://127.0.0.1/t", "token": "a\r\nb" }),
+        ),
         ("place", "zone", json!({ "zone": "Berlin" })),
         ("place", "longitude", json!({ "latitude": 1 })),
     ] {
@@ -234,7 +337,10 @@ fn a_wrong_setting_is_refused_with_its_field() {
     for (field, change) in [
         ("confirm_within", json!({ "confirm_within": 30 })),
         ("points", json!({ "points": { "other": { "name": "Other" } } })),
-        ("points.switch.power.type", json!({ "points": { POWER: { "type": "number" } } })),
+        (
+            "points.switch.power.type",
+            json!({ "points": { POWER: { "type": "number" } } }),
+        ),
     ] {
         api.refuses(field, "PATCH", "/api/devices/lamp", &change);
     }
@@ -252,10 +358,20 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
     let own = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
 
     let custom = json!({ "name": "Tank", "type": "number", "unit": "L" });
-    api.expect(200, "PATCH", "/api/devices/meter", &json!({ "points": { LEVEL: custom } }));
+    api.expect(
+        200,
+        "PATCH",
+        "/api/devices/meter",
+        &json!({ "points": { LEVEL: custom } }),
+    );
     assert_eq!(api.await_point("meter", LEVEL, &custom)["custom"], custom);
 
-    api.expect(201, "PUT", "/api/rules/r", &json!({ "when": high(), "then": switch("a-lamp", true) }));
+    api.expect(
+        201,
+        "PUT",
+        "/api/rules/r",
+        &json!({ "when": high(), "then": switch("a-lamp", true) }),
+    );
     home.module.restart();
     assert_eq!(home.module.api.await_point("meter", LEVEL, &custom)["value"], 142);
 
@@ -268,13 +384,27 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
 #[test]
 fn another_discovery_prefix_is_listed_until_it_is_named() {
     let (mut module, mut devices) = house();
-    devices.0.retain("my/ha/sensor/box/level/config", r#"{"stat_t": "box/level", "unit_of_meas": "L"}"#);
-    assert!(module.api.get("/api/skipped")[0]["reason"].as_str().unwrap().contains("--discovery-prefix my/ha"));
+    devices.0.retain(
+        "my/ha/sensor/box/level/config",
+        r#"{"stat_t": "box/level", "unit_of_meas": "L"}"#,
+    );
+    assert!(
+        module.api.get("/api/skipped")[0]["reason"]
+            .as_str()
+            .unwrap()
+            .contains("--discovery-prefix my/ha")
+    );
 
     module.flags = vec!["--discovery-prefix=my/ha/".to_owned()];
     module.restart();
     Devices::connect(&module).levels("box", [3]);
-    assert_eq!([&module.api.point("box", LEVEL)["value"], &module.api.get("/api/skipped")], [&json!(3), &json!([])]);
+    assert_eq!(
+        [
+            &module.api.point("box", LEVEL)["value"],
+            &module.api.get("/api/skipped")
+        ],
+        [&json!(3), &json!([])]
+    );
 }
 
 #[test]
@@ -285,21 +415,38 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
     let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
     database.execute_batch(&dump).unwrap();
 
-    let extended = || database.query_row("SELECT json ->> 'extended' FROM settings", [], |row| row.get::<_, String>(0));
+    let extended = || {
+        database.query_row("SELECT json ->> 'extended' FROM settings", [], |row| {
+            row.get::<_, String>(0)
+        })
+    };
     let stored = extended().unwrap();
     let module = Module::open(folder, &[]);
-    assert_eq!(extended().unwrap(), stored, "the settings, written again with a new key");
+    assert_eq!(
+        extended().unwrap(),
+        stored,
+        "the settings, written again with a new key"
+    );
 
-    assert_eq!([LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()), ["1", "2"]);
+    assert_eq!(
+        [LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()),
+        ["1", "2"]
+    );
     let alarm = receiver.take(200).1;
-    assert!(alarm["times"] == 1 && dump.contains(alarm["id"].as_str().unwrap()), "{alarm}");
+    assert!(
+        alarm["times"] == 1 && dump.contains(alarm["id"].as_str().unwrap()),
+        "{alarm}"
+    );
     assert_eq!(module.api.get("/api/status/rules/timer")["runs"][0]["result"], "missed");
 
     let mut devices = Devices::connect(&module);
     devices.0.publish("heater/online", "online");
     assert_eq!(devices.commands(1), ["heater/power/set ON"]);
     devices.0.publish("heater/power", "ON");
-    assert_fits(&module.api.get("/api/status/rules/kept"), &json!({ "state": "done", "runs": [{ "result": "done" }] }));
+    assert_fits(
+        &module.api.get("/api/status/rules/kept"),
+        &json!({ "state": "done", "runs": [{ "result": "done" }] }),
+    );
 }
 
 #[test]

@@ -24,7 +24,10 @@ fn restore(file: &Path, data: &Path) -> Outcome {
 }
 
 fn files(folder: &Path) -> Vec<String> {
-    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect()
 }
 
 #[test]
@@ -33,7 +36,12 @@ fn a_backup_under_load_restores_the_home() {
     let api = &module.api;
     switch_on(api, "done", "lamp");
     devices.0.publish("lamp/power", "ON");
-    api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "name": "Top", "room": "Hall" }));
+    api.expect(
+        200,
+        "PATCH",
+        "/api/devices/lamp",
+        &json!({ "name": "Top", "room": "Hall" }),
+    );
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch("lamp", false) });
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
@@ -51,15 +59,28 @@ fn a_backup_under_load_restores_the_home() {
     assert_eq!(files(shelf.path()), ["it's a backup"]);
     restore(&file, target.path()).success();
     for secret in [file, target.path().join("owner-key"), target.path().join("home.db")] {
-        assert_eq!(fs::metadata(&secret).unwrap().permissions().mode() & 0o777, 0o600, "{secret:?}");
+        assert_eq!(
+            fs::metadata(&secret).unwrap().permissions().mode() & 0o777,
+            0o600,
+            "{secret:?}"
+        );
     }
 
     let restored = Module::open(target, &[]);
-    assert_eq!((&restored.api.key, restored.mqtt_password()), (&api.key, module.mqtt_password()));
-    assert_eq!(fs::read(restored.file("certificate.pem")).ok(), fs::read(module.file("certificate.pem")).ok());
+    assert_eq!(
+        (&restored.api.key, restored.mqtt_password()),
+        (&api.key, module.mqtt_password())
+    );
+    assert_eq!(
+        fs::read(restored.file("certificate.pem")).ok(),
+        fs::read(module.file("certificate.pem")).ok()
+    );
 
     let copied = restored.api.with_key(member.key.as_deref()).readings("meter", LEVEL);
-    assert!(items(&copied).len() >= before.try_into().unwrap(), "{before} were acknowledged, but it has {copied}");
+    assert!(
+        items(&copied).len() >= before.try_into().unwrap(),
+        "{before} were acknowledged, but it has {copied}"
+    );
     assert!(items(&api.readings("meter", LEVEL)).starts_with(items(&copied)));
 
     let [copy, original] = [&restored.api, api].map(|api| {
@@ -122,8 +143,16 @@ fn restore_keeps_the_secrets_that_it_replaces() {
         fs::remove_file(path("home.db")).unwrap();
     }
 
-    let read = |end| fs::read_to_string(path(&format!("mqtt-password{end}"))).unwrap().trim().to_owned();
-    assert_eq!([".replaced-1", ".replaced-2", ""].map(read), ["newer", "newest", &module.mqtt_password()]);
+    let read = |end| {
+        fs::read_to_string(path(&format!("mqtt-password{end}")))
+            .unwrap()
+            .trim()
+            .to_owned()
+    };
+    assert_eq!(
+        [".replaced-1", ".replaced-2", ""].map(read),
+        ["newer", "newest", &module.mqtt_password()]
+    );
     assert!(!path("owner-key.replaced-1").exists());
 }
 
@@ -138,12 +167,18 @@ fn restore_refuses_a_file_that_is_no_backup() {
     fs::write(path("empty"), "").unwrap();
     fs::write(path("text"), "milk, eggs\n".repeat(100)).unwrap();
     fs::write(path("half"), &good[..good.len() / 2]).unwrap();
-    Connection::open(path("foreign")).unwrap().execute_batch("CREATE TABLE t (a); PRAGMA user_version = 1").unwrap();
+    Connection::open(path("foreign"))
+        .unwrap()
+        .execute_batch("CREATE TABLE t (a); PRAGMA user_version = 1")
+        .unwrap();
 
     let target = path("new/home");
     for name in ["absent", "empty", "text", "half", "foreign"] {
         restore(&path(name), &target).failure(1, name);
-        assert!(!target.join("home.db").exists() && !target.join("owner-key").exists(), "{name} left files");
+        assert!(
+            !target.join("home.db").exists() && !target.join("owner-key").exists(),
+            "{name} left files"
+        );
     }
     assert!(!path("absent").exists());
 
@@ -163,7 +198,9 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     // Sets the schema version of a database, and returns the former one.
     let set_version = |file: &Path, version: i64| {
         let database = Connection::open(file).unwrap();
-        let old: i64 = database.pragma_query_value(None, "user_version", |row| row.get(0)).unwrap();
+        let old: i64 = database
+            .pragma_query_value(None, "user_version", |row| row.get(0))
+            .unwrap();
         database.pragma_update(None, "user_version", version).unwrap();
         old
     };

@@ -35,7 +35,9 @@ fn a_module_works_through_an_existing_broker() {
         |all| all.iter().filter(|one| one.payload == "online").count() > announced,
     );
     // A retained message sets the value, but no time of report.
-    module.api.await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
+    module
+        .api
+        .await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
 
     devices.0.retain("meter/level", "4");
     becomes(&json!([4]), || module.api.history("meter", LEVEL));
@@ -46,7 +48,11 @@ fn a_module_works_through_an_existing_broker() {
     devices.0.publish("lamp/power", "ON");
     module.api.await_state("c1", "confirmed");
 
-    assert_eq!(Devices::connect(&broker).commands(0), [""; 0], "a command is not retained");
+    assert_eq!(
+        Devices::connect(&broker).commands(0),
+        [""; 0],
+        "a command is not retained"
+    );
     assert!(!module.log().contains(&broker.mqtt_password()));
 }
 
@@ -65,7 +71,10 @@ fn commands_are_refused_while_the_broker_is_lost() {
     relay.switch(Route::Close);
     await_connected(&module, false);
     let command = switch_on(&module.api, "lost", "lamp");
-    assert!(command["state"] == "refused" && command["reason"].is_string(), "{command}");
+    assert!(
+        command["state"] == "refused" && command["reason"].is_string(),
+        "{command}"
+    );
     devices.0.retain("meter/level", "2");
     devices.lamp("new");
 
@@ -73,8 +82,15 @@ fn commands_are_refused_while_the_broker_is_lost() {
     await_connected(&module, true);
     module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
     module.api.await_point("new", POWER, &json!({}));
-    assert_eq!(module.api.expect(200, "PUT", "/api/commands/lost", &switch("lamp", true))["state"], "refused");
-    module.api.expect(201, "PUT", "/api/commands/back", &switch("lamp", false));
+    assert_eq!(
+        module
+            .api
+            .expect(200, "PUT", "/api/commands/lost", &switch("lamp", true))["state"],
+        "refused"
+    );
+    module
+        .api
+        .expect(201, "PUT", "/api/commands/back", &switch("lamp", false));
     assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
     devices.levels("meter", [3]);
     // The level 2 arrived as a retained message, which makes no reading.
@@ -117,10 +133,20 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
 #[test]
 fn a_wrong_password_for_the_broker_is_reported() {
     let broker = Module::start();
-    let mut module = Module::with(&["--broker", &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt"))]);
+    let mut module = Module::with(&[
+        "--broker",
+        &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt")),
+    ]);
     assert_fits(&module.api.get("/api/session"), &json!({ "connected": false }));
-    let log = until_seen("a word about the password", || module.log(), |log| log.contains("password"));
-    assert!(!log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"), "{log}");
+    let log = until_seen(
+        "a word about the password",
+        || module.log(),
+        |log| log.contains("password"),
+    );
+    assert!(
+        !log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"),
+        "{log}"
+    );
     module.stop();
 }
 

@@ -42,7 +42,9 @@ cases! {
 
 #[test]
 fn every_file_has_a_test() {
-    let names = fs::read_dir(FOLDER).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(FOLDER)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let files: BTreeSet<String> = names.filter(|name| name != "README.md").collect();
     assert_eq!(files, CASES.iter().map(|case| file_name(case)).collect());
 }
@@ -65,8 +67,16 @@ type Action = fn(&mut Player, &Value);
 
 /// The required fields, the optional fields and the action of each kind of step.
 const STEPS: &[(&[&str], &[&str], Action)] = &[
-    (&["publish", "payload"], &["retain", "times", "pad_to", "sends"], Player::publish),
-    (&["command", "device", "point", "value", "status"], &["expires_in", "sends"], Player::command),
+    (
+        &["publish", "payload"],
+        &["retain", "times", "pad_to", "sends"],
+        Player::publish,
+    ),
+    (
+        &["command", "device", "point", "value", "status"],
+        &["expires_in", "sends"],
+        Player::command,
+    ),
     (&["rule", "when", "then"], &["sends"], Player::rule),
     (&["restart"], &["sends"], Player::restart),
     (&["wait"], &["sends"], Player::wait),
@@ -87,7 +97,9 @@ fn action(step: &Value) -> Option<Action> {
     let fields = step.as_object()?;
     let found = STEPS.iter().find(|(required, optional, _)| {
         required.iter().all(|&name| fields.contains_key(name))
-            && fields.keys().all(|name| required.contains(&name.as_str()) || optional.contains(&name.as_str()))
+            && fields
+                .keys()
+                .all(|name| required.contains(&name.as_str()) || optional.contains(&name.as_str()))
     });
     found.map(|&(.., action)| action)
 }
@@ -139,27 +151,48 @@ impl Player {
         client.subscribe("#", QoS::AtMostOnce);
 
         let (published, expected) = Default::default();
-        let player = Self { module, mosquitto, client, published, expected, watch_until: Instant::now() };
+        let player = Self {
+            module,
+            mosquitto,
+            client,
+            published,
+            expected,
+            watch_until: Instant::now(),
+        };
         player.await_connection();
         player
     }
 
     fn await_connection(&self) {
-        until_seen("a connection", || self.module.api.get("/api/session"), |session| session["connected"] == true);
+        until_seen(
+            "a connection",
+            || self.module.api.get("/api/session"),
+            |session| session["connected"] == true,
+        );
     }
 
     /// Connects a further client. With an `id`, the client asks the broker to keep its session.
     fn connect(&self, id: Option<&str>) -> Mqtt {
-        let mut connect = if self.mosquitto.is_some() { Mqtt::anonymous() } else { self.module.login() };
+        let mut connect = if self.mosquitto.is_some() {
+            Mqtt::anonymous()
+        } else {
+            self.module.login()
+        };
         if let Some(id) = id {
-            connect = Connect { client_id: id.replace('/', "-"), clean_session: false, ..connect };
+            connect = Connect {
+                client_id: id.replace('/', "-"),
+                clean_session: false,
+                ..connect
+            };
         }
         Mqtt::connect(self.module.address("mqtt"), connect).unwrap()
     }
 
     fn publish(&mut self, step: &Value) {
         let retain = flag(step, "retain");
-        let payload = step["payload"].as_str().map_or_else(|| step["payload"].to_string(), str::to_owned);
+        let payload = step["payload"]
+            .as_str()
+            .map_or_else(|| step["payload"].to_string(), str::to_owned);
 
         for n in 0..step.get("times").map_or(1, count) {
             let fill = |text: &str| match step.get("times") {
@@ -169,7 +202,10 @@ impl Player {
             let topic = fill(text(step, "publish"));
             let mut payload = fill(&payload);
             payload += &" ".repeat(step.get("pad_to").map_or(0, count).saturating_sub(payload.len()));
-            assert!(self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain), "the broker acknowledges");
+            assert!(
+                self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain),
+                "the broker acknowledges"
+            );
             self.published.insert((topic, payload));
         }
     }
@@ -182,12 +218,20 @@ impl Player {
         }
 
         let status = count(&step["status"]).try_into().unwrap();
-        api.expect(status, "PUT", &format!("/api/commands/{}", text(step, "command")), &body);
+        api.expect(
+            status,
+            "PUT",
+            &format!("/api/commands/{}", text(step, "command")),
+            &body,
+        );
     }
 
     fn rule(&mut self, step: &Value) {
         let rule = json!({ "when": step["when"], "then": step["then"] });
-        let (status, response) = self.module.api.send("PUT", &format!("/api/rules/{}", text(step, "rule")), &rule);
+        let (status, response) = self
+            .module
+            .api
+            .send("PUT", &format!("/api/rules/{}", text(step, "rule")), &rule);
         assert!(status == 200 || status == 201, "{status}: {response}");
     }
 
@@ -209,7 +253,9 @@ impl Player {
         if let Some(sends) = step.get("sends") {
             sleep(WATCH);
             let after = self.module.api.get("/api/commands");
-            let new = items(&after).iter().filter(|command| !items(&before).contains(&command["id"]));
+            let new = items(&after)
+                .iter()
+                .filter(|command| !items(&before).contains(&command["id"]));
             assert_eq!(new.count(), items(sends).len(), "new commands in {after}");
         }
     }
@@ -234,25 +280,38 @@ impl Player {
     }
 
     fn expect(&mut self, step: &Value) {
-        check(step, &step["expect"], || self.module.api.point(text(step, "device"), text(step, "point")));
+        check(step, &step["expect"], || {
+            self.module.api.point(text(step, "device"), text(step, "point"))
+        });
     }
 
     fn history(&mut self, step: &Value) {
-        check(step, &step["history"], || self.module.api.history(text(step, "device"), text(step, "point")));
+        check(step, &step["history"], || {
+            self.module.api.history(text(step, "device"), text(step, "point"))
+        });
     }
 
     /// Checks the state of a command.
     fn outcome(&mut self, step: &Value) {
-        check(step, &json!({ "state": step["state"] }), || self.module.api.command(text(step, "outcome")));
+        check(step, &json!({ "state": step["state"] }), || {
+            self.module.api.command(text(step, "outcome"))
+        });
     }
 
     fn devices(&mut self, step: &Value) {
-        check(step, &step["devices"], || items(&self.module.api.devices()).len().into());
+        check(step, &step["devices"], || {
+            items(&self.module.api.devices()).len().into()
+        });
     }
 
     fn skipped(&mut self, step: &Value) {
         let listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
-        within(timeout(step), "a skipped topic", || self.module.api.get("/api/devices")["skipped"].take(), listed);
+        within(
+            timeout(step),
+            "a skipped topic",
+            || self.module.api.get("/api/devices")["skipped"].take(),
+            listed,
+        );
     }
 
     /// Checks that the module has published a request for a device's state.
@@ -265,12 +324,19 @@ impl Player {
         let mut client = self.connect(None);
         client.subscribe(text(step, "retained"), QoS::AtMostOnce);
         let expected = count(&step["count"]);
-        until_seen("all retained messages", || client.messages().len(), |&received| received >= expected);
+        until_seen(
+            "all retained messages",
+            || client.messages().len(),
+            |&received| received >= expected,
+        );
         assert_eq!(client.drain().len(), expected);
     }
 
     fn log_lines_max(&mut self, step: &Value) {
-        assert!(self.module.log().lines().count() <= count(&step["log_lines_max"]), "the log is too long");
+        assert!(
+            self.module.log().lines().count() <= count(&step["log_lines_max"]),
+            "the log is too long"
+        );
     }
 
     /// Waits for the commands of a step. A surplus command that arrives later fails a later check, because each check
@@ -279,7 +345,11 @@ impl Player {
         self.watch_until = Instant::now() + WATCH;
         self.expected.extend_from_slice(items(sends));
         let what = format!("the commands {}", json!(self.expected));
-        let commands = until_seen(&what, || self.commands(), |commands| commands.len() >= self.expected.len());
+        let commands = until_seen(
+            &what,
+            || self.commands(),
+            |commands| commands.len() >= self.expected.len(),
+        );
         assert!(are(&commands, &self.expected), "expected {what}, got {commands:?}");
     }
 
@@ -288,7 +358,11 @@ impl Player {
         sleep(self.watch_until.saturating_duration_since(Instant::now()));
         self.client.drain();
         let commands = self.commands();
-        assert!(are(&commands, &self.expected), "expected the commands {}, got {commands:?}", json!(self.expected));
+        assert!(
+            are(&commands, &self.expected),
+            "expected the commands {}, got {commands:?}",
+            json!(self.expected)
+        );
     }
 
     /// Returns the messages that the module has published, without the case's own messages and the markers of
@@ -302,7 +376,10 @@ impl Player {
     }
 
     fn commands(&self) -> Vec<Message> {
-        self.module_messages().into_iter().filter(|message| !asks_for_state(message)).collect()
+        self.module_messages()
+            .into_iter()
+            .filter(|message| !asks_for_state(message))
+            .collect()
     }
 }
 
@@ -326,12 +403,18 @@ fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
 
 /// Returns whether the messages are the expected pairs of topic and payload, in order.
 fn are(messages: &[Message], expected: &[Value]) -> bool {
-    messages.len() == expected.len() && messages.iter().zip(expected).all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
+    messages.len() == expected.len()
+        && messages
+            .iter()
+            .zip(expected)
+            .all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
 }
 
 /// Polls `observe` until its result matches `expected`. With `at_once`, the first result must match.
 fn check(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
-    within(timeout(step), &expected.to_string(), observe, |seen| fits(seen, expected));
+    within(timeout(step), &expected.to_string(), observe, |seen| {
+        fits(seen, expected)
+    });
 }
 
 fn timeout(step: &Value) -> Duration {
@@ -339,7 +422,8 @@ fn timeout(step: &Value) -> Duration {
 }
 
 fn flag(step: &Value, name: &str) -> bool {
-    step.get(name).is_some_and(|flag| flag.as_bool().expect("true or false"))
+    step.get(name)
+        .is_some_and(|flag| flag.as_bool().expect("true or false"))
 }
 
 fn text<'a>(step: &'a Value, name: &str) -> &'a str {

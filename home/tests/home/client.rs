@@ -37,26 +37,50 @@ fn obeyed(command: &mut Command, devices: &mut Devices, nth: usize) -> Outcome {
 #[test]
 fn devices_and_history_are_printed_as_text_or_json() {
     let (module, mut devices) = house();
-    module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
+    module
+        .api
+        .expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
     devices.levels("meter", [4711, 4713]);
     let readings = module.api.readings("meter", LEVEL);
     // A query of history ends at the present, and must include the second reading.
-    until_seen("a later time", || module.api.now(), |&now| Some(now) > readings[1][0].as_i64());
+    until_seen(
+        "a later time",
+        || module.api.now(),
+        |&now| Some(now) > readings[1][0].as_i64(),
+    );
     let ask = |arguments: &[&str]| run(&mut module.client(arguments));
 
     let text = ask(&["devices"]).success();
     for word in ["lamp", POWER, "The meter", "Cellar", LEVEL, "4713"] {
         assert!(text.contains(word), "no {word} in {text}");
     }
-    assert_fits(&json_of(ask(&["devices", "--json"])), &json!({ "connected": true, "devices": module.api.devices() }));
+    assert_fits(
+        &json_of(ask(&["devices", "--json"])),
+        &json!({ "connected": true, "devices": module.api.devices() }),
+    );
 
     let text = ask(&["history", "meter", LEVEL]).success();
     assert!(text.contains("4711") && text.contains("4713"), "{text}");
-    assert_eq!(json_of(ask(&["history", "meter", LEVEL, "--json"]))["readings"], readings);
+    assert_eq!(
+        json_of(ask(&["history", "meter", LEVEL, "--json"]))["readings"],
+        readings
+    );
 
-    let buckets =
-        json_of(ask(&["history", "meter", LEVEL, "--since", "1h", "--step", "1000years", "--json"]))["buckets"].take();
-    assert_fits(&json!([1, 2, 3].map(|index| column(&buckets, index))), &json!([[4711], [4712], [4713]]));
+    let buckets = json_of(ask(&[
+        "history",
+        "meter",
+        LEVEL,
+        "--since",
+        "1h",
+        "--step",
+        "1000years",
+        "--json",
+    ]))["buckets"]
+        .take();
+    assert_fits(
+        &json!([1, 2, 3].map(|index| column(&buckets, index))),
+        &json!([[4711], [4712], [4713]]),
+    );
     ask(&["history", "meter", "sensor.absent"]).failure(1, "sensor.absent");
 
     let mut by_variables = program();
@@ -69,9 +93,20 @@ fn devices_and_history_are_printed_as_text_or_json() {
 #[test]
 fn set_succeeds_only_if_the_device_confirms() {
     let (module, mut devices) = house();
-    let confirmed = json_of(obeyed(module.client(&SET).args(["--id", "once", "--json"]), &mut devices, 1));
-    assert_fits(&confirmed, &json!({ "id": "once", "device": "lamp", "value": true, "state": "confirmed" }));
-    assert!(run(module.client(&SET).args(["--id", "once"])).success().contains("confirmed"));
+    let confirmed = json_of(obeyed(
+        module.client(&SET).args(["--id", "once", "--json"]),
+        &mut devices,
+        1,
+    ));
+    assert_fits(
+        &confirmed,
+        &json!({ "id": "once", "device": "lamp", "value": true, "state": "confirmed" }),
+    );
+    assert!(
+        run(module.client(&SET).args(["--id", "once"]))
+            .success()
+            .contains("confirmed")
+    );
     run(&mut module.client(&["set", "lamp", POWER, "false", "--id", "once"])).failure(1, "once");
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
 
@@ -79,7 +114,10 @@ fn set_succeeds_only_if_the_device_confirms() {
     let command: Value = serde_json::from_str(&ignored.stdout).unwrap();
     assert_eq!(ignored.code, Some(1));
     // A slow machine may let the command expire on its way.
-    assert!(command["state"] == "unconfirmed" || command["state"] == "expired", "{command}");
+    assert!(
+        command["state"] == "unconfirmed" || command["state"] == "expired",
+        "{command}"
+    );
 
     run(&mut module.client(&["set", "absent", POWER, "true"])).failure(1, "absent");
     run(&mut module.client(&["set", "meter", LEVEL, "1"])).failure(1, LEVEL);
@@ -89,11 +127,24 @@ fn set_succeeds_only_if_the_device_confirms() {
 #[test]
 fn set_reads_a_value_by_the_type_of_its_point() {
     let (module, mut devices) = house();
-    devices.describe("fridge", "number.cold", json!({ "cmd_t": "fridge/cold/set", "min": -30, "max": 8, "step": 0.5 }));
-    devices.describe("fridge", "select.level", json!({ "cmd_t": "fridge/level/set", "options": ["1", "true"] }));
+    devices.describe(
+        "fridge",
+        "number.cold",
+        json!({ "cmd_t": "fridge/cold/set", "min": -30, "max": 8, "step": 0.5 }),
+    );
+    devices.describe(
+        "fridge",
+        "select.level",
+        json!({ "cmd_t": "fridge/level/set", "options": ["1", "true"] }),
+    );
 
-    for (nth, (point, value)) in
-        [("number.cold", "-18.5"), ("select.level", "1"), ("select.level", "true")].into_iter().enumerate()
+    for (nth, (point, value)) in [
+        ("number.cold", "-18.5"),
+        ("select.level", "1"),
+        ("select.level", "true"),
+    ]
+    .into_iter()
+    .enumerate()
     {
         let process = Process::start(&mut module.client(&["set", "fridge", point, value, "--expires-in", "50s"]));
         let topic = format!("fridge/{}", point.split_once('.').unwrap().1);
@@ -124,14 +175,26 @@ fn the_reserve_path_takes_over_and_switches_once() {
 
     for (earlier, direct) in [&down_address, &hanging.address].into_iter().enumerate() {
         let mut command = client(&module.api, &format!("http://{direct}"), &SET);
-        obeyed(command.args(["--reserve", module.url("grpc")]), &mut devices, earlier + 1).success();
+        obeyed(
+            command.args(["--reserve", module.url("grpc")]),
+            &mut devices,
+            earlier + 1,
+        )
+        .success();
         assert_eq!(devices.commands(0).len(), earlier + 1);
     }
-    assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed", "confirmed"]));
+    assert_eq!(
+        column(&module.api.get("/api/commands"), "state"),
+        json!(["confirmed", "confirmed"])
+    );
 
     let mut command = client(&module.api, &format!("http://{down_address}"), &["devices"]);
     run(&mut command).failure(1, &down_address);
-    assert!(run(command.args(["--reserve", module.url("grpc")])).success().contains("lamp"));
+    assert!(
+        run(command.args(["--reserve", module.url("grpc")]))
+            .success()
+            .contains("lamp")
+    );
 }
 
 #[test]
@@ -173,25 +236,41 @@ fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
 fn tls_needs_a_trusted_certificate() {
     let other = Module::start();
     let [certificate, key] = ["certificate.pem", "identity.pem"].map(|name| other.file(name));
-    let module =
-        Module::with(&["--certificate", certificate.to_str().unwrap(), "--certificate-key", key.to_str().unwrap()]);
+    let module = Module::with(&[
+        "--certificate",
+        certificate.to_str().unwrap(),
+        "--certificate-key",
+        key.to_str().unwrap(),
+    ]);
     assert!(module.url("http").starts_with("https://") && module.url("grpc").starts_with("https://"));
 
     let devices = || module.client(&["devices", "--json"]);
-    assert_eq!(json_of(run(devices().arg("--trust").arg(&certificate)))["devices"], json!([]));
+    assert_eq!(
+        json_of(run(devices().arg("--trust").arg(&certificate)))["devices"],
+        json!([])
+    );
     run(&mut devices()).failure(1, "--trust");
     run(devices().arg("--trust").arg(module.file("certificate.pem"))).failure(1, "cannot trust");
     run(devices().arg("--trust").arg(module.file("owner-key"))).failure(1, "PEM");
 
-    run(&mut client(&module.api, &format!("http://{}", module.address("grpc")), &["devices"]))
-        .failure(1, "cannot reach");
+    run(&mut client(
+        &module.api,
+        &format!("http://{}", module.address("grpc")),
+        &["devices"],
+    ))
+    .failure(1, "cannot reach");
 
     let mut socket = connect(&module.api.address);
     let mut response = Vec::new();
-    socket.write_all(&module.api.request("GET", "/api/devices").to_bytes()).unwrap();
+    socket
+        .write_all(&module.api.request("GET", "/api/devices").to_bytes())
+        .unwrap();
     // The server may reset the connection, which is a refusal too.
     let _ = socket.read_to_end(&mut response);
-    assert!(!String::from_utf8_lossy(&response).contains("\"devices\""), "REST responds without TLS");
+    assert!(
+        !String::from_utf8_lossy(&response).contains("\"devices\""),
+        "REST responds without TLS"
+    );
 }
 
 #[test]
@@ -222,7 +301,10 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
     devices.levels("odd", [1]);
 
     let listed = module.api.devices();
-    let id = items(&listed).iter().find(|device| device["points"]["sensor.note"].is_object()).unwrap()["id"]
+    let id = items(&listed)
+        .iter()
+        .find(|device| device["points"]["sensor.note"].is_object())
+        .unwrap()["id"]
         .as_str()
         .unwrap();
     let requests = [
@@ -237,11 +319,18 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
             outcome.stdout + &outcome.stderr
         };
         let text = until_seen(word, print, |text| text.contains(word));
-        assert!(!text.contains(|next: char| next.is_control() && !"\t\n".contains(next)), "{text:?}");
+        assert!(
+            !text.contains(|next: char| next.is_control() && !"\t\n".contains(next)),
+            "{text:?}"
+        );
         assert!(!text.contains("\nforged"), "{text:?}");
     }
 
-    assert!(!module.log().contains(|next: char| next.is_control() && next != '\n'), "{:?}", module.log());
+    assert!(
+        !module.log().contains(|next: char| next.is_control() && next != '\n'),
+        "{:?}",
+        module.log()
+    );
 }
 
 #[test]
@@ -269,13 +358,18 @@ fn the_demo_has_devices_that_obey() {
         // The demo's pump deliberately ignores commands.
         if device == "demo-pump" {
             let mut ignored = module.client(&["set", &device, &point, &wanted, "--expires-in", "1s"]);
-            assert_eq!((run(&mut ignored).code, &api.point(&device, &point)["value"]), (Some(1), &json!(on)));
+            assert_eq!(
+                (run(&mut ignored).code, &api.point(&device, &point)["value"]),
+                (Some(1), &json!(on))
+            );
             continue;
         }
 
         run(&mut module.client(&["set", &device, &point, &wanted, "--expires-in", "25s"])).success();
         assert_eq!(api.point(&device, &point)["value"], !on, "{device} {point}");
-        becomes(&json!(!on), || items(&api.history(&device, &point)).last().cloned().unwrap_or_default());
+        becomes(&json!(!on), || {
+            items(&api.history(&device, &point)).last().cloned().unwrap_or_default()
+        });
     }
 }
 
@@ -285,8 +379,12 @@ async fn a_rest_request_at_the_port_of_grpc_fails() {
     let module = Module::start();
     let endpoint = tonic::transport::Endpoint::from_shared(module.url("grpc").to_owned()).unwrap();
     let mut channel = endpoint.connect().await.unwrap();
-    std::future::poll_fn(|context| channel.poll_ready(context)).await.unwrap();
+    std::future::poll_fn(|context| channel.poll_ready(context))
+        .await
+        .unwrap();
 
-    let request = axum::http::Request::delete("/api/keys/guest").body(tonic::body::Body::empty()).unwrap();
+    let request = axum::http::Request::delete("/api/keys/guest")
+        .body(tonic::body::Body::empty())
+        .unwrap();
     assert_eq!(channel.call(request).await.unwrap().status(), 415);
 }

@@ -31,7 +31,9 @@ fn database(provider: &Provider) -> Connection {
 }
 
 fn count(database: &Connection, table: &str) -> i64 {
-    database.query_row(&format!("SELECT count(*) FROM home_{table}"), [], |row| row.get(0)).unwrap()
+    database
+        .query_row(&format!("SELECT count(*) FROM home_{table}"), [], |row| row.get(0))
+        .unwrap()
 }
 
 /// Asserts that deleting the home responds with 503, and that the explanation contains `words`.
@@ -45,7 +47,10 @@ fn is_unfinished(provider: &Provider, words: &str) {
 #[track_caller]
 fn finishes(provider: &Provider, query: &str) {
     assert!(provider.has_on_disk("smithers"));
-    assert_eq!([0; 2].map(|_| provider.operator.status("DELETE", &format!("{HOME}{query}"))), [204, 404]);
+    assert_eq!(
+        [0; 2].map(|_| provider.operator.status("DELETE", &format!("{HOME}{query}"))),
+        [204, 404]
+    );
     assert!(!provider.has_on_disk("smithers"));
 }
 
@@ -87,7 +92,11 @@ fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() 
     // With another store for the region `default`, the readings in the provider's own database are hidden.
     provider.restart(&[&format!("--series=default=http://{}/home", closed.address), "--keep=1s"]);
     provider.await_log("hides the readings in the database");
-    until_seen("no readings", || count(&database(&provider), "readings"), |&count| count == 0);
+    until_seen(
+        "no readings",
+        || count(&database(&provider), "readings"),
+        |&count| count == 0,
+    );
 
     provider.restart(&[]);
     finishes(&provider, "");
@@ -105,7 +114,12 @@ fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
 
     provider.await_log("the former --series default at db:5432/old");
     is_unfinished(&provider, "?retire=series:default:01");
-    assert_eq!(provider.operator.status("DELETE", &format!("{HOME}?retire=series:default:01")), 503);
+    assert_eq!(
+        provider
+            .operator
+            .status("DELETE", &format!("{HOME}?retire=series:default:01")),
+        503
+    );
     is_unfinished(&provider, "the former --cache at valkey:6379/0");
 
     finishes(&provider, "?retire=cache:renamed:03");
@@ -126,7 +140,9 @@ fn a_slip_neither_deletes_a_home_nor_passes_a_part_off_as_the_whole() {
 
     let export = |query| provider.operator.text("GET", &format!("{HOME}/export{query}"), "").0;
     assert_eq!(["", "?partial=true"].map(export), [409, 200]);
-    provider.operator.expect(409, "POST", &format!("{HOME}/move"), &json!({ "region": "eu" }));
+    provider
+        .operator
+        .expect(409, "POST", &format!("{HOME}/move"), &json!({ "region": "eu" }));
 }
 
 #[test]
@@ -154,6 +170,8 @@ fn a_start_sweeps_what_earlier_deletions_left() {
     provider.restart(&[]);
 
     // Only the rows of `smithers` remain.
-    becomes(&json!([2, 1, 1]), || json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it))));
+    becomes(&json!([2, 1, 1]), || {
+        json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it)))
+    });
     until_seen("no name", || provider.has_on_disk("gone."), |found| !found);
 }

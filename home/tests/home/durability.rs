@@ -21,7 +21,12 @@ use crate::support::{assert_fits, column, items};
 #[test]
 fn kills_under_load_lose_no_acknowledged_reading() {
     let rounds: u32 = std::env::var("HOME_TEST_KILLS").map_or(3, |rounds| rounds.parse().expect("a number of kills"));
-    let meters = [("a", QoS::AtLeastOnce), ("b", QoS::AtLeastOnce), ("c", QoS::AtLeastOnce), ("d", QoS::ExactlyOnce)];
+    let meters = [
+        ("a", QoS::AtLeastOnce),
+        ("b", QoS::AtLeastOnce),
+        ("c", QoS::AtLeastOnce),
+        ("d", QoS::ExactlyOnce),
+    ];
     let mut module = Module::start();
     let mut devices = Devices::connect(&module);
     for (meter, _) in meters {
@@ -46,11 +51,22 @@ fn kills_under_load_lose_no_acknowledged_reading() {
         for (((meter, _), acknowledged), stored) in meters.into_iter().zip(acknowledged).zip(&mut stored) {
             let history = module.api.history(meter, LEVEL);
             *stored = items(&history).len().try_into().unwrap();
-            assert_eq!(history, (1..=*stored).collect::<Value>(), "round {round}, meter {meter}");
+            assert_eq!(
+                history,
+                (1..=*stored).collect::<Value>(),
+                "round {round}, meter {meter}"
+            );
             // The message in flight may have been saved without an acknowledgement.
             let expected = acknowledged..=acknowledged + 1;
-            assert!(expected.contains(stored), "round {round}, meter {meter}: {stored} stored, not {expected:?}");
-            assert_eq!(module.api.point(meter, LEVEL)["value"], *stored, "round {round}, meter {meter}");
+            assert!(
+                expected.contains(stored),
+                "round {round}, meter {meter}: {stored} stored, not {expected:?}"
+            );
+            assert_eq!(
+                module.api.point(meter, LEVEL)["value"],
+                *stored,
+                "round {round}, meter {meter}"
+            );
         }
     }
     println!("{rounds} kills, {} readings", stored.iter().sum::<i64>());
@@ -60,7 +76,11 @@ fn kills_under_load_lose_no_acknowledged_reading() {
 fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     let (mut module, mut devices) = house();
     assert!(devices.0.offer("meter/level", "1", QoS::AtMostOnce, false));
-    until_seen("a commit", || module.api.metric("hearsay_home_readings_total"), |&readings| readings == 1.0);
+    until_seen(
+        "a commit",
+        || module.api.metric("hearsay_home_readings_total"),
+        |&readings| readings == 1.0,
+    );
     module.kill();
     module.resume();
 
@@ -85,17 +105,29 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
 
     module.kill();
     module.resume();
-    assert_fits(&module.api.command("open"), &json!({ "state": "unconfirmed", "at": command["at"], "by": "owner" }));
+    assert_fits(
+        &module.api.command("open"),
+        &json!({ "state": "unconfirmed", "at": command["at"], "by": "owner" }),
+    );
 
-    let repeat = module.api.expect(200, "PUT", "/api/commands/open", &switch("lamp", true));
-    assert!(repeat["state"] == "unconfirmed" && repeat["reason"].is_string(), "{repeat}");
-    module.api.expect(409, "PUT", "/api/commands/open", &switch("lamp", false));
+    let repeat = module
+        .api
+        .expect(200, "PUT", "/api/commands/open", &switch("lamp", true));
+    assert!(
+        repeat["state"] == "unconfirmed" && repeat["reason"].is_string(),
+        "{repeat}"
+    );
+    module
+        .api
+        .expect(409, "PUT", "/api/commands/open", &switch("lamp", false));
 
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     devices.0.publish("lamp/power", "ON");
     module.api.await_point("lamp", POWER, &json!({ "value": true }));
     assert_eq!(module.api.command("open")["state"], "unconfirmed");
-    module.api.expect(201, "PUT", "/api/commands/next", &switch("lamp", false));
+    module
+        .api
+        .expect(201, "PUT", "/api/commands/next", &switch("lamp", false));
     assert_eq!(devices.commands(2), ["lamp/power/set ON", "lamp/power/set OFF"]);
 }
 
@@ -111,7 +143,12 @@ fn settings_values_and_commands_survive_a_kill() {
     devices.0.publish("lamp/power", "ON");
     api.await_state("done", "confirmed");
 
-    api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "name": "Läslampa", "room": "Study" }));
+    api.expect(
+        200,
+        "PATCH",
+        "/api/devices/lamp",
+        &json!({ "name": "Läslampa", "room": "Study" }),
+    );
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", false) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
     api.expect(201, "PUT", "/api/rules/gone", &rule);
@@ -127,14 +164,29 @@ fn settings_values_and_commands_survive_a_kill() {
     module.resume();
 
     let mut after = module.api.everything();
-    assert_fits(&after["commands"].as_array_mut().unwrap().remove(0), &json!({ "id": "open", "state": "unconfirmed" }));
+    assert_fits(
+        &after["commands"].as_array_mut().unwrap().remove(0),
+        &json!({ "id": "open", "state": "unconfirmed" }),
+    );
     assert_eq!((after, &module.api.key), (before, &api.key));
-    assert_eq!(column(&module.api.with_key(guest.key.as_deref()).devices(), "name"), json!(["Läslampa"]));
-    assert_eq!(module.api.with_key(revoked.key.as_deref()).status("GET", "/api/devices"), 401);
+    assert_eq!(
+        column(&module.api.with_key(guest.key.as_deref()).devices(), "name"),
+        json!(["Läslampa"])
+    );
+    assert_eq!(
+        module
+            .api
+            .with_key(revoked.key.as_deref())
+            .status("GET", "/api/devices"),
+        401
+    );
 
     let mut reader = module.connect();
     reader.subscribe("notes/#", QoS::AtMostOnce);
-    assert_eq!(reader.drain().iter().map(|message| &message.topic).collect::<Vec<_>>(), ["notes/kept"]);
+    assert_eq!(
+        reader.drain().iter().map(|message| &message.topic).collect::<Vec<_>>(),
+        ["notes/kept"]
+    );
 
     let mut devices = Devices::connect(&module);
     devices.levels("meter", [6]);
@@ -144,26 +196,40 @@ fn settings_values_and_commands_survive_a_kill() {
 #[test]
 fn a_will_makes_its_device_unavailable() {
     let (mut module, mut devices) = house();
-    devices.describe("pump", POWER, json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }));
+    devices.describe(
+        "pump",
+        POWER,
+        json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }),
+    );
     // Connects the pump with an MQTT will, which the broker publishes when the connection is dropped.
     let arrive = |module: &Module| {
         let last_will = Some(LastWill::new("pump/status", "offline", QoS::AtLeastOnce, true));
         let mut pump = Mqtt::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
         pump.retain("pump/status", "online");
         pump.publish("pump/power", "ON");
-        module.api.await_point("pump", POWER, &json!({ "available": true, "value": true }));
+        module
+            .api
+            .await_point("pump", POWER, &json!({ "available": true, "value": true }));
         pump
     };
 
     drop(arrive(&module));
-    module.api.await_point("pump", POWER, &json!({ "available": false, "value": true }));
+    module
+        .api
+        .await_point("pump", POWER, &json!({ "available": false, "value": true }));
 
     let command = switch_on(&module.api, "c1", "pump");
-    assert!(command["state"] == "refused" && command["reason"].is_string(), "{command}");
+    assert!(
+        command["state"] == "refused" && command["reason"].is_string(),
+        "{command}"
+    );
     assert_eq!(devices.commands(0), [""; 0]);
 
     module.restart();
-    assert_fits(&module.api.point("pump", POWER), &json!({ "available": false, "value": true }));
+    assert_fits(
+        &module.api.point("pump", POWER),
+        &json!({ "available": false, "value": true }),
+    );
     let _pump = arrive(&module);
     assert_eq!(switch_on(&module.api, "c2", "pump")["state"], "sent");
 }

@@ -29,7 +29,13 @@ fn a_database_that_only_reads_fails_health_but_not_readiness() {
     database.execute_batch(refuse).unwrap();
 
     assert_eq!(statuses(&provider.operator), [503, 200, 200]);
-    assert!(provider.operator.text("GET", "/health", "").1.contains("the database (SQLite)"));
+    assert!(
+        provider
+            .operator
+            .text("GET", "/health", "")
+            .1
+            .contains("the database (SQLite)")
+    );
 
     database.execute_batch("DROP TRIGGER refuse").unwrap();
     until_seen("health", || statuses(&provider.operator), |&seen| seen == [200; 3]);
@@ -39,8 +45,14 @@ fn a_database_that_only_reads_fails_health_but_not_readiness() {
 fn metrics_move_to_their_own_port_and_a_lost_cache_leaves_it_ready() {
     let closed = Relay::start(Route::Close);
     let provider = Provider::with_flags(&["--metrics=127.0.0.1:0", &format!("--cache=redis://{}", closed.address)]);
-    let private = Api { address: address(provider.url("metrics")).to_owned(), ..provider.operator.clone() };
-    assert_eq!([&provider.operator, &private].map(statuses), [[503, 200, 404], [503, 200, 200]]);
+    let private = Api {
+        address: address(provider.url("metrics")).to_owned(),
+        ..provider.operator.clone()
+    };
+    assert_eq!(
+        [&provider.operator, &private].map(statuses),
+        [[503, 200, 404], [503, 200, 200]]
+    );
     assert_eq!(private.status("GET", "/api/homes"), 404);
 }
 
@@ -65,7 +77,10 @@ fn it_ends_streams_and_finishes_requests_before_it_exits() {
     let api = provider.api(&home.module);
 
     // Holding back the last byte keeps this request open while the provider drains.
-    let request = api.request("PUT", "/api/commands/c1").body(switch("a-lamp", true).to_string()).to_bytes();
+    let request = api
+        .request("PUT", "/api/commands/c1")
+        .body(switch("a-lamp", true).to_string())
+        .to_bytes();
     let (start, end) = request.split_at(request.len() - 1);
     let mut socket = connect(&api.address);
     socket.write_all(start).unwrap();
@@ -73,7 +88,11 @@ fn it_ends_streams_and_finishes_requests_before_it_exits() {
 
     provider.process.signal(Signal::TERM);
     stream.rest();
-    until_seen("a closed port", || TcpStream::connect(&api.address).is_err(), |&is_closed| is_closed);
+    until_seen(
+        "a closed port",
+        || TcpStream::connect(&api.address).is_err(),
+        |&is_closed| is_closed,
+    );
 
     socket.write_all(end).unwrap();
     let mut response = String::new();

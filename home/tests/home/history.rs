@@ -21,10 +21,16 @@ fn backdate(module: &mut Module, times: &[i64]) {
 
     let database = Connection::open(module.file("home.db")).unwrap();
     let mut select = database.prepare("SELECT n FROM readings ORDER BY n").unwrap();
-    let numbers: Vec<i64> = select.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
+    let numbers: Vec<i64> = select
+        .query_map([], |row| row.get(0))
+        .unwrap()
+        .map(Result::unwrap)
+        .collect();
     assert_eq!(numbers.len(), times.len());
     for (n, at) in numbers.into_iter().zip(times) {
-        database.execute("UPDATE readings SET at = ? WHERE n = ?", (at, n)).unwrap();
+        database
+            .execute("UPDATE readings SET at = ? WHERE n = ?", (at, n))
+            .unwrap();
     }
 
     drop(select);
@@ -47,15 +53,25 @@ fn only_changes_are_stored() {
 
     assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, -1, 0.25]));
     assert_eq!(module.api.history("lamp", POWER), json!([true, false]));
-    assert_eq!(module.api.history("meter", "sensor.mode"), json!(["idle", "1", "Spülen"]));
-    assert_eq!(module.api.get(&history_path("meter", "sensor.mode", "&step=3600000"))["buckets"], json!([]));
+    assert_eq!(
+        module.api.history("meter", "sensor.mode"),
+        json!(["idle", "1", "Spülen"])
+    );
+    assert_eq!(
+        module.api.get(&history_path("meter", "sensor.mode", "&step=3600000"))["buckets"],
+        json!([])
+    );
 }
 
 #[test]
 fn more_than_5000_readings_come_in_pages() {
     let (module, mut devices) = house();
     for level in 1..=5003 {
-        assert!(devices.0.offer("meter/level", &level.to_string(), QoS::AtMostOnce, false));
+        assert!(
+            devices
+                .0
+                .offer("meter/level", &level.to_string(), QoS::AtMostOnce, false)
+        );
     }
     // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.
     devices.levels("meter", [5004]);
@@ -63,13 +79,24 @@ fn more_than_5000_readings_come_in_pages() {
     let all = module.api.readings("meter", LEVEL);
     assert_eq!(column(&all, 1), (1..=5004).collect::<Value>());
     let times: Vec<i64> = items(&all).iter().map(|reading| reading[0].as_i64().unwrap()).collect();
-    assert!(times.is_sorted_by(|earlier, later| earlier < later), "each reading has its own millisecond");
+    assert!(
+        times.is_sorted_by(|earlier, later| earlier < later),
+        "each reading has its own millisecond"
+    );
 
-    let page =
-        |from: i64| module.api.get(&history_path("meter", LEVEL, &format!("&from={from}&to={}", times[5003] + 1)));
+    let page = |from: i64| {
+        module.api.get(&history_path(
+            "meter",
+            LEVEL,
+            &format!("&from={from}&to={}", times[5003] + 1),
+        ))
+    };
     let first = page(0);
     assert_eq!(items(&first["readings"]), &items(&all)[..5000]);
-    assert_eq!(page(first["next"].as_i64().unwrap()), json!({ "readings": items(&all)[5000..], "next": null }));
+    assert_eq!(
+        page(first["next"].as_i64().unwrap()),
+        json!({ "readings": items(&all)[5000..], "next": null })
+    );
 
     // Exactly 5000 readings remain from here, which must not announce a further page.
     let full = page(times[4]);
@@ -98,13 +125,23 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
 
     assert_eq!(levels(""), json!([1, 2, 6, 10, -4]), "the default is the last day");
     assert_eq!(levels("&from=0"), json!([99, 1, 2, 6, 10, -4]));
-    assert_eq!(levels(&format!("&from={}&to={}", start + 1, start + HOUR)), json!([2, 6]));
+    assert_eq!(
+        levels(&format!("&from={}&to={}", start + 1, start + HOUR)),
+        json!([2, 6])
+    );
     assert_eq!(levels("&from=0&to=1"), json!([]));
 
     let hourly = format!("&from={start}&to={}&step={HOUR}", start + 4 * HOUR);
-    let buckets = json!([[start, 1, 3, 6], [start + HOUR, 10, 10, 10], [start + 3 * HOUR, -4, -4, -4]]);
+    let buckets = json!([
+        [start, 1, 3, 6],
+        [start + HOUR, 10, 10, 10],
+        [start + 3 * HOUR, -4, -4, -4]
+    ]);
     assert_fits(&get("meter", LEVEL, &hourly)["buckets"], &buckets);
-    assert_fits(&get("lamp", POWER, &hourly)["buckets"], &json!([[start, 0, 0.5, 1], [start + 2 * HOUR, 1, 1, 1]]));
+    assert_fits(
+        &get("lamp", POWER, &hourly)["buckets"],
+        &json!([[start, 0, 0.5, 1], [start + 2 * HOUR, 1, 1, 1]]),
+    );
     let cut = format!("&from={}&to={}&step={}", start + 1, start + HOUR, 2 * HOUR);
     assert_fits(&get("meter", LEVEL, &cut)["buckets"], &json!([[start + 1, 2, 4, 6]]));
 }
@@ -131,7 +168,10 @@ fn bad_ranges_name_their_parameter() {
 
     api.refuses("point", "GET", "/api/history?device=meter", &Value::Null);
     api.refuses("device", "GET", "/api/history?point=p", &Value::Null);
-    assert_eq!(api.get(&history_path("meter", LEVEL, "&from=0&to=5000&step=1"))["buckets"], json!([]));
+    assert_eq!(
+        api.get(&history_path("meter", LEVEL, "&from=0&to=5000&step=1"))["buckets"],
+        json!([])
+    );
     assert_eq!(api.status("GET", &history_path("meter", "sensor.absent", "")), 404);
     assert_eq!(api.status("GET", &history_path("absent", LEVEL, "")), 404);
 
@@ -175,7 +215,10 @@ fn a_clock_that_jumps_ahead_costs_a_day_of_readings_at_first() {
     // Readings that are 1000 days old look as if the clock had jumped ahead. At most a day of them is deleted each
     // hour.
     let oldest = module.api.now() - 1000 * 24 * HOUR;
-    backdate(&mut module, &[oldest, oldest + 23 * HOUR, oldest + 26 * HOUR, oldest + 100 * HOUR]);
+    backdate(
+        &mut module,
+        &[oldest, oldest + 23 * HOUR, oldest + 26 * HOUR, oldest + 100 * HOUR],
+    );
     becomes(&json!([3, 4]), || module.api.history("meter", LEVEL));
 
     Devices::connect(&module).levels("meter", [5]);

@@ -19,17 +19,27 @@ use crate::support::{assert_fits, becomes, column, items};
 
 /// Runs `hearsay-home homes` on the provider's data folder. `arguments` are split at white space.
 fn homes(provider: &Provider, arguments: &str) -> Outcome {
-    run(program().arg("homes").args(arguments.split_whitespace()).arg("--data=.").current_dir(&provider.folder))
+    run(program()
+        .arg("homes")
+        .args(arguments.split_whitespace())
+        .arg("--data=.")
+        .current_dir(&provider.folder))
 }
 
 /// Runs `hearsay-home homes --json`, and returns its parsed output.
 fn list(provider: &Provider, arguments: &str) -> Value {
-    homes(provider, &format!("--json {arguments}")).success().parse().unwrap()
+    homes(provider, &format!("--json {arguments}"))
+        .success()
+        .parse()
+        .unwrap()
 }
 
 /// Runs SQL directly on the provider's database.
 fn edit(provider: &Provider, sql: &str) {
-    Connection::open(provider.folder.path().join("provider.db")).unwrap().execute_batch(sql).unwrap();
+    Connection::open(provider.folder.path().join("provider.db"))
+        .unwrap()
+        .execute_batch(sql)
+        .unwrap();
 }
 
 /// Returns a provider with the home `b`, which has three readings.
@@ -37,7 +47,9 @@ fn used() -> (Provider, Household) {
     let provider = Provider::start();
     let mut home = provider.join("b");
     home.devices.levels("b-meter", [1, 2, 4]);
-    becomes(&json!([1, 2, 4]), || provider.api(&home.module).history("b-meter", LEVEL));
+    becomes(&json!([1, 2, 4]), || {
+        provider.api(&home.module).history("b-meter", LEVEL)
+    });
     (provider, home)
 }
 
@@ -55,7 +67,11 @@ fn the_command_adds_lists_suspends_and_deletes() {
 
     for (verb, state) in [("suspend", "suspended"), ("resume", "offline")] {
         homes(&provider, &format!("{verb} a")).success();
-        assert!(homes(&provider, "").success().contains(&format!("\na     default  {state}")));
+        assert!(
+            homes(&provider, "")
+                .success()
+                .contains(&format!("\na     default  {state}"))
+        );
     }
 
     homes(&provider, "delete b").failure(2, "--yes");
@@ -69,8 +85,18 @@ fn the_command_adds_lists_suspends_and_deletes() {
 #[test]
 fn only_the_operator_reaches_the_routes() {
     let (provider, home) = used();
-    for (method, route) in [("GET", "export"), ("POST", "resync"), ("POST", "move"), ("DELETE", "history?device=d")] {
-        assert_eq!(provider.api(&home.module).status(method, &format!("/api/homes/b/{route}")), 403);
+    for (method, route) in [
+        ("GET", "export"),
+        ("POST", "resync"),
+        ("POST", "move"),
+        ("DELETE", "history?device=d"),
+    ] {
+        assert_eq!(
+            provider
+                .api(&home.module)
+                .status(method, &format!("/api/homes/b/{route}")),
+            403
+        );
     }
 }
 
@@ -95,7 +121,10 @@ fn an_export_has_everything_but_secrets() {
         { "type": "readings", "device": "b-meter", "readings": api.readings("b-meter", LEVEL) },
         { "type": "end", "readings": 3, "commands": 1 },
     ]);
-    assert_fits(&text.lines().map(|line| line.parse::<Value>().unwrap()).collect(), &expected);
+    assert_fits(
+        &text.lines().map(|line| line.parse::<Value>().unwrap()).collect(),
+        &expected,
+    );
     assert!(!text.contains("secret") && !text.contains(&server_base::secret::hash(api.key.as_ref().unwrap())));
 }
 
@@ -104,14 +133,21 @@ fn a_truncated_export_leaves_no_file() {
     let folder = tempfile::tempdir().unwrap();
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("--url=http://{}", server.local_addr().unwrap());
-    let command =
-        Process::start(program().args(["homes", "export", "a", "file", "--key=k", &url]).current_dir(&folder));
+    let command = Process::start(
+        program()
+            .args(["homes", "export", "a", "file", "--key=k", &url])
+            .current_dir(&folder),
+    );
 
     let (mut socket, _) = server.accept().unwrap();
     // Skips the head of the request.
-    BufReader::new(&socket).lines().find(|line| line.as_ref().unwrap().is_empty());
+    BufReader::new(&socket)
+        .lines()
+        .find(|line| line.as_ref().unwrap().is_empty());
     // The response is complete for HTTP, but lacks the export's final record.
-    socket.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}\n").unwrap();
+    socket
+        .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}\n")
+        .unwrap();
 
     command.finish().failure(1, "incomplete");
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
@@ -132,7 +168,10 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     becomes(&json!([8, 16]), || api.history("b-meter", LEVEL));
     assert_fits(&api.history("other", LEVEL), &json!([7]));
 
-    for loss in ["UPDATE home_homes SET catalog = '{}'", "DELETE FROM home_readings WHERE number = 2"] {
+    for loss in [
+        "UPDATE home_homes SET catalog = '{}'",
+        "DELETE FROM home_readings WHERE number = 2",
+    ] {
         edit(&provider, loss);
         homes(&provider, "resync b").success();
         becomes(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
@@ -143,7 +182,13 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     becomes(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
     let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL}"))["periods"];
     // The meter has advanced from 1 to 32.
-    assert_eq!(items(periods).iter().filter_map(|it| it["amount"].as_f64()).sum::<f64>(), 31.0);
+    assert_eq!(
+        items(periods)
+            .iter()
+            .filter_map(|it| it["amount"].as_f64())
+            .sum::<f64>(),
+        31.0
+    );
 }
 
 #[test]
@@ -154,7 +199,10 @@ fn a_home_leaves_a_retired_region_only_on_request() {
 
     homes(&provider, "move b eu").failure(1, "InfluxDB");
     homes(&provider, "move b moon").failure(1, "use one of");
-    assert_fits(&list(&provider, ""), &json!([{ "region": "default", "moving_to": null }]));
+    assert_fits(
+        &list(&provider, ""),
+        &json!([{ "region": "default", "moving_to": null }]),
+    );
 
     homes(&provider, "add c --region eu").success();
     homes(&provider, "add d --region eu").success();
@@ -173,8 +221,12 @@ fn restore_takes_postgres_only_from_its_flag() {
     let folder = tempfile::tempdir().unwrap();
     let closed = Relay::start(Route::Close);
     let url = format!("postgres://u:secret@{}/d", closed.address);
-    let call =
-        |arguments: &[&str]| run(program().args(arguments).current_dir(&folder).env("HEARSAY_HOME_DATABASE", &url));
+    let call = |arguments: &[&str]| {
+        run(program()
+            .args(arguments)
+            .current_dir(&folder)
+            .env("HEARSAY_HOME_DATABASE", &url))
+    };
 
     call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).success();
     call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).success();
@@ -189,7 +241,10 @@ fn restore_takes_postgres_only_from_its_flag() {
     assert!(folder.path().join("hearsay-home/provider.db").exists());
 
     let newer = "INSERT INTO home_versions VALUES ('later', 1)";
-    Connection::open(folder.path().join("provider")).unwrap().execute_batch(newer).unwrap();
+    Connection::open(folder.path().join("provider"))
+        .unwrap()
+        .execute_batch(newer)
+        .unwrap();
     call(&["restore", "provider", "--database"]).failure(1, "use a newer");
 }
 
@@ -198,7 +253,12 @@ fn a_token_that_nobody_reads_is_an_error() {
     let provider = Provider::start();
     for words in [&["add", "a"][..], &["token", "a", "--json"]] {
         let mut command = program();
-        command.args(["homes", "--data"]).arg(provider.folder.path()).args(words);
-        Process::start_unread(&mut command).finish().failure(1, "the new token is lost");
+        command
+            .args(["homes", "--data"])
+            .arg(provider.folder.path())
+            .args(words);
+        Process::start_unread(&mut command)
+            .finish()
+            .failure(1, "the new token is lost");
     }
 }

@@ -28,13 +28,27 @@ impl Client {
     /// Connects and asks for a session that lasts an hour. Returns the client, and the properties that the broker
     /// grants.
     fn connect(module: &Module, will: Option<LastWill>) -> (Self, ConnAckProperties) {
-        let mut client = Self { socket: TcpStream::connect(module.address("mqtt")).unwrap(), input: BytesMut::new() };
+        let mut client = Self {
+            socket: TcpStream::connect(module.address("mqtt")).unwrap(),
+            input: BytesMut::new(),
+        };
         client.socket.set_read_timeout(Some(TIMEOUT)).unwrap();
 
-        let properties = Some(ConnectProperties { session_expiry_interval: Some(3600), ..ConnectProperties::new() });
-        let connect =
-            Connect { keep_alive: 600, client_id: Mqtt::anonymous().client_id, clean_start: true, properties };
-        match client.ask(&Packet::Connect(connect, will, Some(Login::new("devices", module.mqtt_password())))) {
+        let properties = Some(ConnectProperties {
+            session_expiry_interval: Some(3600),
+            ..ConnectProperties::new()
+        });
+        let connect = Connect {
+            keep_alive: 600,
+            client_id: Mqtt::anonymous().client_id,
+            clean_start: true,
+            properties,
+        };
+        match client.ask(&Packet::Connect(
+            connect,
+            will,
+            Some(Login::new("devices", module.mqtt_password())),
+        )) {
             Some(Packet::ConnAck(ack)) => (client, ack.properties.unwrap()),
             other => panic!("expected CONNACK, got {other:?}"),
         }
@@ -73,7 +87,10 @@ impl Client {
     }
 
     fn subscribe(&mut self, filter: &str) -> SubscribeReasonCode {
-        let subscribe = Subscribe { pkid: 1, ..Subscribe::new(Filter::new(filter, QoS::AtMostOnce), None) };
+        let subscribe = Subscribe {
+            pkid: 1,
+            ..Subscribe::new(Filter::new(filter, QoS::AtMostOnce), None)
+        };
         match self.ask(&Packet::Subscribe(subscribe)) {
             Some(Packet::SubAck(ack)) => ack.return_codes[0],
             other => panic!("expected SUBACK, got {other:?}"),
@@ -85,7 +102,9 @@ impl Client {
 pub(crate) fn note(module: &Module) -> Publish {
     let (mut client, _) = Client::connect(module, None);
     client.subscribe("notes/#");
-    let Some(Packet::Publish(publish)) = client.read() else { panic!("expected a message") };
+    let Some(Packet::Publish(publish)) = client.read() else {
+        panic!("expected a message")
+    };
     publish
 }
 
@@ -103,7 +122,10 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
     };
 
     for sent in [Some(sent), None] {
-        Client::connect(&module, None).0.retain("notes/a", sent.clone()).unwrap();
+        Client::connect(&module, None)
+            .0
+            .retain("notes/a", sent.clone())
+            .unwrap();
         for _ in 0..2 {
             let mut got = note(&module).properties;
             if let Some(got) = &mut got {
@@ -122,10 +144,19 @@ fn a_retained_message_expires_but_not_its_replacement() {
     let mut module = Module::start();
     let (mut client, _) = Client::connect(&module, None);
     for (topic, message_expiry_interval) in [("notes/b", Some(1)), ("notes/b", None), ("notes/a", Some(1))] {
-        client.retain(topic, Some(PublishProperties { message_expiry_interval, ..Default::default() })).unwrap();
+        client
+            .retain(
+                topic,
+                Some(PublishProperties { message_expiry_interval, ..Default::default() }),
+            )
+            .unwrap();
     }
 
-    until_seen("only the lasting note", || note(&module).topic, |topic| topic == "notes/b");
+    until_seen(
+        "only the lasting note",
+        || note(&module).topic,
+        |topic| topic == "notes/b",
+    );
     module.restart();
     assert_eq!(note(&module).topic, "notes/b");
 }
@@ -137,9 +168,24 @@ fn shared_subscriptions_and_topic_aliases_are_refused() {
 
     for topic in ["meter/level", ""] {
         let (mut client, granted) = Client::connect(&module, None);
-        assert_eq!((granted.shared_subscription_available, granted.topic_alias_max.unwrap_or(0)), (Some(0), 0));
-        assert_eq!(client.subscribe("$share/group/x"), SubscribeReasonCode::SharedSubscriptionsNotSupported);
-        assert_eq!(client.retain(topic, Some(PublishProperties { topic_alias: Some(1), ..Default::default() })), None);
+        assert_eq!(
+            (
+                granted.shared_subscription_available,
+                granted.topic_alias_max.unwrap_or(0)
+            ),
+            (Some(0), 0)
+        );
+        assert_eq!(
+            client.subscribe("$share/group/x"),
+            SubscribeReasonCode::SharedSubscriptionsNotSupported
+        );
+        assert_eq!(
+            client.retain(
+                topic,
+                Some(PublishProperties { topic_alias: Some(1), ..Default::default() })
+            ),
+            None
+        );
     }
     assert_eq!(module.api.history("meter", LEVEL), json!([]));
 }
@@ -163,9 +209,11 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
     let with_will = &[0xe0, 1, 4][..];
     let cut = &[][..];
 
-    for (level, goodbye, expected) in
-        [("1", normal, json!([])), ("2", with_will, json!([2])), ("3", cut, json!([2, 3]))]
-    {
+    for (level, goodbye, expected) in [
+        ("1", normal, json!([])),
+        ("2", with_will, json!([2])),
+        ("3", cut, json!([2, 3])),
+    ] {
         let will = LastWill::new("meter/level", level, QoS::AtMostOnce, true, Some(delayed.clone()));
         let (mut client, granted) = Client::connect(&module, Some(will));
         // The broker grants a session of only one second, which cuts the will's delay of an hour short.
@@ -177,5 +225,12 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
         becomes(&expected, || module.api.history("meter", LEVEL));
     }
 
-    becomes(&json!(["2", "3"]), || devices.0.messages().into_iter().map(|message| message.payload).collect());
+    becomes(&json!(["2", "3"]), || {
+        devices
+            .0
+            .messages()
+            .into_iter()
+            .map(|message| message.payload)
+            .collect()
+    });
 }

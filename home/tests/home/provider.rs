@@ -44,13 +44,26 @@ fn two_homes_neither_see_nor_command_each_other() {
     becomes(&json!([7]), || other.history("b-meter", LEVEL));
 
     assert_eq!(api.devices(), a.module.api.devices());
-    for path in ["/api/devices/b-lamp", "/api/commands/theirs", &history_path("b-meter", LEVEL, "")] {
+    for path in [
+        "/api/devices/b-lamp",
+        "/api/commands/theirs",
+        &history_path("b-meter", LEVEL, ""),
+    ] {
         assert_eq!(api.status("GET", path), 404, "{path}");
     }
     api.expect(404, "PUT", "/api/commands/x", &switch("b-lamp", false));
-    assert_eq!((api.status("GET", "/api/homes"), provider.operator.status("GET", "/api/devices")), (403, 403));
+    assert_eq!(
+        (
+            api.status("GET", "/api/homes"),
+            provider.operator.status("GET", "/api/devices")
+        ),
+        (403, 403)
+    );
     assert_eq!(api.with_key(None).status("GET", "/api/homes"), 401);
-    assert_eq!(column(&provider.operator.get("/api/homes"), "connected"), json!([true, true]));
+    assert_eq!(
+        column(&provider.operator.get("/api/homes"), "connected"),
+        json!([true, true])
+    );
 
     let grpc = |arguments: &[&str]| run(&mut client(&api, provider.url("grpc"), arguments));
     let listed = grpc(&["devices"]).success();
@@ -70,11 +83,19 @@ fn two_homes_neither_see_nor_command_each_other() {
     let mut mqtt = log_in("a", "a").unwrap();
 
     for filter in ["#", "hearsay/+/down", "hearsay/b/down", "hearsay/a/down"] {
-        assert_eq!(mqtt.may_subscribe(filter, QoS::AtMostOnce), filter == "hearsay/a/down", "{filter}");
+        assert_eq!(
+            mqtt.may_subscribe(filter, QoS::AtMostOnce),
+            filter == "hearsay/a/down",
+            "{filter}"
+        );
     }
 
     mqtt.publish("hearsay/a/live", "not MessagePack");
-    until_seen("an error", || mqtt.messages(), |all| all.iter().any(|it| it.payload.contains("cannot use a message")));
+    until_seen(
+        "an error",
+        || mqtt.messages(),
+        |all| all.iter().any(|it| it.payload.contains("cannot use a message")),
+    );
 
     let replaced = mqtt;
     let mut mqtt = log_in("a", "a").unwrap();
@@ -103,7 +124,11 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
 
     let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
     let at_home = direct.with_key(guest.key.as_deref());
-    until_seen("the key at the module", || at_home.status("GET", "/api/devices"), |&status| status == 200);
+    until_seen(
+        "the key at the module",
+        || at_home.status("GET", "/api/devices"),
+        |&status| status == 200,
+    );
     assert_fits(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
     assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
 
@@ -130,12 +155,20 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
     for is_revoked_at_home in [true, false] {
         let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
         let status = |server: &Api| server.with_key(key.as_deref()).status("GET", "/api/session");
-        until_seen("the key at the module", || status(&home.module.api), |&status| status == 200);
+        until_seen(
+            "the key at the module",
+            || status(&home.module.api),
+            |&status| status == 200,
+        );
 
         // Without `--provider`, the module is cut off and accepts edits of its own.
         let flags = std::mem::take(&mut home.module.flags);
         home.module.restart();
-        let (first, second) = if is_revoked_at_home { (&home.module.api, &api) } else { (&api, &home.module.api) };
+        let (first, second) = if is_revoked_at_home {
+            (&home.module.api, &api)
+        } else {
+            (&api, &home.module.api)
+        };
         first.expect(204, "DELETE", "/api/keys/tenant", &Value::Null);
         let revoked_at = first.now();
         let room = json!({ "room": is_revoked_at_home.to_string() });
@@ -163,7 +196,12 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     let shelf = tempfile::tempdir().unwrap();
     let restored = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
-    run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
+    run(program()
+        .arg("backup")
+        .arg(&file)
+        .arg("--data")
+        .arg(provider.folder.path()))
+    .success();
 
     provider.relay.switch(Route::Close);
     home.devices.levels("a-meter", 5..100);
@@ -174,8 +212,12 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     provider.reconnect();
     await_history(&provider, &home, 200);
 
-    provider.api(&home.module).expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
-    becomes(&json!({ "name": "Late" }), || home.module.api.get("/api/devices/a-lamp"));
+    provider
+        .api(&home.module)
+        .expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
+    becomes(&json!({ "name": "Late" }), || {
+        home.module.api.get("/api/devices/a-lamp")
+    });
 
     run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
     let key = provider.operator.key.clone();
@@ -215,7 +257,11 @@ fn readings_older_than_keep_are_deleted_at_the_provider_only() {
     let provider = Provider::with(tempfile::tempdir().unwrap(), &["--keep=1s"]);
     let mut home = provider.join("a");
     home.devices.levels("a-meter", [1, 2]);
-    until_seen("the readings", || provider.operator.metric("hearsay_home_readings_total"), |&count| count >= 2.0);
+    until_seen(
+        "the readings",
+        || provider.operator.metric("hearsay_home_readings_total"),
+        |&count| count >= 2.0,
+    );
     becomes(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
     assert_eq!(home.module.api.history("a-meter", LEVEL), json!([1, 2]));
 }
@@ -226,13 +272,21 @@ fn an_engine_that_closes_its_connections_is_named() {
     let [cache, series] =
         ["--cache=redis://{}", "--series=eu=http://{}/home"].map(|it| it.replace("{}", &closed.address));
     let provider = Provider::with(tempfile::tempdir().unwrap(), &[&cache, &series]);
-    provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a", "region": "eu" }));
+    provider
+        .operator
+        .expect(201, "POST", "/api/homes", &json!({ "name": "a", "region": "eu" }));
 
-    for (method, path, part) in [("GET", "/health", "Valkey"), ("DELETE", "/api/homes/a", "region eu (InfluxDB)")] {
+    for (method, path, part) in [
+        ("GET", "/health", "Valkey"),
+        ("DELETE", "/api/homes/a", "region eu (InfluxDB)"),
+    ] {
         let (status, body) = provider.operator.text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
     }
-    assert_fits(&provider.operator.get("/api/homes"), &json!([{ "name": "a", "region": "eu", "connected": null }]));
+    assert_fits(
+        &provider.operator.get("/api/homes"),
+        &json!([{ "name": "a", "region": "eu", "connected": null }]),
+    );
 }
 
 #[test]
@@ -258,7 +312,15 @@ fn a_command_on_both_paths_switches_once() {
 
     // The direct path is closed, so the client takes the reserve.
     let closed = Relay::start(Route::Close);
-    let arguments = ["set", "a-lamp", POWER, "off", "--expires-in=60s", "--reserve", provider.url("grpc")];
+    let arguments = [
+        "set",
+        "a-lamp",
+        POWER,
+        "off",
+        "--expires-in=60s",
+        "--reserve",
+        provider.url("grpc"),
+    ];
     let set = Process::start(&mut client(&api, &format!("http://{}", closed.address), &arguments));
     assert_eq!(home.devices.commands(3)[2..], ["a-lamp/power/set OFF"]);
     home.devices.0.publish("a-lamp/power", "OFF");
@@ -290,15 +352,31 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     old.devices.levels("a-meter", [1]);
     await_history(&provider, &old, 1);
 
-    provider.operator.expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
-    provider.operator.refuses("region", "POST", "/api/homes", &json!({ "name": "b", "region": "moon" }));
+    provider
+        .operator
+        .expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
+    provider.operator.refuses(
+        "region",
+        "POST",
+        "/api/homes",
+        &json!({ "name": "b", "region": "moon" }),
+    );
 
     provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
     assert_eq!(provider.api(&old.module).status("GET", "/api/devices"), 401);
-    until_seen("the loss in the log", || old.module.log(), |log| log.contains("lost the provider"));
+    until_seen(
+        "the loss in the log",
+        || old.module.log(),
+        |log| log.contains("lost the provider"),
+    );
 
     let database = rusqlite::Connection::open(provider.folder.path().join("provider.db")).unwrap();
-    assert_eq!(database.query_row("SELECT count(*) FROM home_readings", [], |row| row.get::<_, i64>(0)).unwrap(), 0);
+    assert_eq!(
+        database
+            .query_row("SELECT count(*) FROM home_readings", [], |row| row.get::<_, i64>(0))
+            .unwrap(),
+        0
+    );
 
     let new = provider.join("a");
     assert_eq!(provider.api(&new.module).history("a-meter", LEVEL), json!([]));
@@ -311,8 +389,14 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     home.devices.levels("a-meter", [1]);
     await_history(&provider, &home, 1);
 
-    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
-    until_seen("the refusal in the log", || home.module.log(), |log| log.contains("token may have been replaced"));
+    let renewed = provider
+        .operator
+        .expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    until_seen(
+        "the refusal in the log",
+        || home.module.log(),
+        |log| log.contains("token may have been replaced"),
+    );
     home.devices.levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
 
@@ -334,17 +418,31 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     stranger.flags = home.module.flags.clone();
     stranger.restart();
 
-    until_seen("the refusal in the log", || stranger.log(), |log| log.contains("Another module has used this token"));
-    assert_eq!((api.get("/api/keys"), home.module.api.get("/api/keys")), (keys.clone(), keys.clone()));
-    assert_eq!(column(&stranger.api.get("/api/keys"), "name"), json!(["owner", "theirs"]));
+    until_seen(
+        "the refusal in the log",
+        || stranger.log(),
+        |log| log.contains("Another module has used this token"),
+    );
+    assert_eq!(
+        (api.get("/api/keys"), home.module.api.get("/api/keys")),
+        (keys.clone(), keys.clone())
+    );
+    assert_eq!(
+        column(&stranger.api.get("/api/keys"), "name"),
+        json!(["owner", "theirs"])
+    );
     assert!(!home.module.log().contains("lost the provider"));
 
     home.module.kill();
-    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    let renewed = provider
+        .operator
+        .expect(201, "POST", "/api/homes/a/token", &Value::Null);
     let successor = Module::with(&["--provider", renewed["token"].as_str().unwrap()]);
 
     becomes(&keys, || successor.api.get("/api/keys"));
-    becomes(&keys, || provider.api(&successor).send("GET", "/api/keys", &Value::Null).1);
+    becomes(&keys, || {
+        provider.api(&successor).send("GET", "/api/keys", &Value::Null).1
+    });
 }
 
 #[test]
@@ -352,7 +450,11 @@ fn a_provider_without_its_broker_is_not_healthy() {
     let folder = tempfile::tempdir().unwrap();
     let closed = Relay::start(Route::Close);
     let mut command = program();
-    command.arg("provider").arg("--data").arg(folder.path()).arg(format!("--broker=mqtt://{}", closed.address));
+    command
+        .arg("provider")
+        .arg("--data")
+        .arg(folder.path())
+        .arg(format!("--broker=mqtt://{}", closed.address));
     command.args(["--http=127.0.0.1:0", "--grpc=127.0.0.1:0"]);
     let (_process, _, api) = start_server(&mut command, &folder.path().join("operator-key"));
     until_seen(
@@ -365,14 +467,25 @@ fn a_provider_without_its_broker_is_not_healthy() {
 #[test]
 fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
     let mut provider = Provider::start();
-    provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
+    provider
+        .operator
+        .expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
 
     let used = tempfile::tempdir().unwrap();
     let shelf = tempfile::tempdir().unwrap();
     let file = shelf.path().join("backup");
-    run(program().arg("backup").arg(&file).arg("--data").arg(provider.folder.path())).success();
+    run(program()
+        .arg("backup")
+        .arg(&file)
+        .arg("--data")
+        .arg(provider.folder.path()))
+    .success();
     // A certificate shows that this folder has been used, so its database should not be empty.
-    std::fs::copy(provider.folder.path().join("certificate.pem"), used.path().join("certificate.pem")).unwrap();
+    std::fs::copy(
+        provider.folder.path().join("certificate.pem"),
+        used.path().join("certificate.pem"),
+    )
+    .unwrap();
 
     let start = |flags: &[&str]| run(program().arg("provider").arg("--data").arg(used.path()).args(flags));
     start(&[]).failure(1, "the database is empty");
@@ -388,12 +501,26 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
 fn load_finds_its_readings_and_deletes_its_homes() {
     let provider = Provider::start();
     let mut load = program();
-    load.args(["load", provider.url("http"), "--homes=3", "--points=5", "--rate=60", "--seconds=1", "--json"]);
+    load.args([
+        "load",
+        provider.url("http"),
+        "--homes=3",
+        "--points=5",
+        "--rate=60",
+        "--seconds=1",
+        "--json",
+    ]);
     let outcome = run(load.env("HEARSAY_HOME_KEY", provider.operator.key.as_ref().unwrap()));
 
     let report: Value = serde_json::from_str(&outcome.success()).unwrap();
-    assert!(report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0), "{report}");
-    assert_fits(&report, &json!({ "verified": report["readings"], "missing": 0, "commands_lost": 0 }));
+    assert!(
+        report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0),
+        "{report}"
+    );
+    assert_fits(
+        &report,
+        &json!({ "verified": report["readings"], "missing": 0, "commands_lost": 0 }),
+    );
     assert_eq!(provider.operator.get("/api/homes"), json!([]));
 }
 
@@ -401,10 +528,16 @@ fn load_finds_its_readings_and_deletes_its_homes() {
 fn mistakes_in_flags_are_named_without_their_secrets() {
     for (arguments, words) in [
         (&["module", "--provider", "home1_secret"][..], "incomplete or damaged"),
-        (&["provider", "--uplink", "mqtts://0.0.0.0:8883"], "at which modules reach"),
+        (
+            &["provider", "--uplink", "mqtts://0.0.0.0:8883"],
+            "at which modules reach",
+        ),
         (&["provider", "--join", "10.0.0.2"], "write HOST:PORT"),
         (&["provider", "--roles", "gateway"], "--roles needs --database"),
-        (&["provider", "--database", "mysql://u:secret@h/d"], "invalid --database"),
+        (
+            &["provider", "--database", "mysql://u:secret@h/d"],
+            "invalid --database",
+        ),
         (&["provider", "--series", "postgres://u:secret@h/d"], "REGION=URL"),
     ] {
         let outcome = run(program().args(arguments));

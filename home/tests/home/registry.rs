@@ -19,18 +19,29 @@ fn a_name_and_a_room_are_set_and_cleared_separately() {
 
     patch(json!({}), "The lamp", None);
     patch(json!({ "room": "Küche" }), "The lamp", Some("Küche"));
-    patch(json!({ "name": "<b>'Top' \"light\"" }), "<b>'Top' \"light\"", Some("Küche"));
+    patch(
+        json!({ "name": "<b>'Top' \"light\"" }),
+        "<b>'Top' \"light\"",
+        Some("Küche"),
+    );
     patch(json!({ "name": null }), "The lamp", Some("Küche"));
     patch(json!({ "name": "Top", "room": null }), "Top", None);
     patch(json!({ "room": "r".repeat(255) }), "Top", Some(&"r".repeat(255)));
     patch(json!({ "name": "", "room": "" }), "The lamp", None);
-    module.api.expect(404, "PATCH", "/api/devices/absent", &json!({ "room": "Hall" }));
+    module
+        .api
+        .expect(404, "PATCH", "/api/devices/absent", &json!({ "room": "Hall" }));
 }
 
 #[test]
 fn a_chosen_name_outlives_the_description() {
     let (module, mut devices) = house();
-    module.api.expect(200, "PATCH", "/api/devices/meter", &json!({ "name": "Cistern", "room": "Yard" }));
+    module.api.expect(
+        200,
+        "PATCH",
+        "/api/devices/meter",
+        &json!({ "name": "Cistern", "room": "Yard" }),
+    );
     devices.levels("meter", [4]);
 
     // An empty retained message withdraws the description.
@@ -39,7 +50,10 @@ fn a_chosen_name_outlives_the_description() {
     assert_eq!(module.api.history("meter", LEVEL), json!([4]));
 
     devices.meter("meter");
-    assert_fits(&module.api.get("/api/devices/meter"), &json!({ "name": "Cistern", "room": "Yard" }));
+    assert_fits(
+        &module.api.get("/api/devices/meter"),
+        &json!({ "name": "Cistern", "room": "Yard" }),
+    );
 }
 
 #[test]
@@ -67,7 +81,10 @@ fn ids_from_devices_may_be_any_text() {
     devices.describe("odd", POWER, json!({ "cmd_t": "odd/power/set", "dev": { "ids": id } }));
 
     let path = format!("/api/devices/{}", encode(id));
-    assert_eq!(module.api.expect(200, "PATCH", &path, &json!({ "room": "Hall" }))["id"], id);
+    assert_eq!(
+        module.api.expect(200, "PATCH", &path, &json!({ "room": "Hall" }))["id"],
+        id
+    );
 
     switch_on(&module.api, "c1", id);
     assert_eq!(devices.commands(1), ["odd/power/set ON"]);

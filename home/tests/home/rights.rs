@@ -43,7 +43,12 @@ fn each_route_admits_its_roles() {
         ("GET", "/api/devices/lamp", &none, [200, 200, 200]),
         ("GET", "/api/devices/safe", &none, [404, 200, 200]),
         ("GET", "/api/devices/absent", &none, [404, 404, 404]),
-        ("PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }), [403, 403, 200]),
+        (
+            "PATCH",
+            "/api/devices/lamp",
+            &json!({ "room": "Hall" }),
+            [403, 403, 200],
+        ),
         ("PUT", "/api/commands/c1", &switch("lamp", true), [201, 200, 200]),
         ("PUT", "/api/commands/c2", &switch("safe", true), [404, 201, 200]),
         ("PUT", "/api/commands/c2", &switch("safe", true), [404, 200, 200]),
@@ -57,7 +62,12 @@ fn each_route_admits_its_roles() {
         ("GET", "/api/rules", &none, [403, 403, 200]),
         ("DELETE", "/api/rules/r", &none, [403, 403, 204]),
         ("DELETE", "/api/rules/r", &none, [403, 403, 404]),
-        ("POST", "/api/keys", &json!({ "name": "k", "role": "owner" }), [403, 403, 201]),
+        (
+            "POST",
+            "/api/keys",
+            &json!({ "name": "k", "role": "owner" }),
+            [403, 403, 201],
+        ),
         ("GET", "/api/keys", &none, [403, 403, 200]),
         ("DELETE", "/api/keys/k", &none, [403, 403, 204]),
         ("DELETE", "/api/keys/k", &none, [403, 403, 404]),
@@ -98,11 +108,23 @@ fn a_guest_learns_nothing_of_other_devices() {
     devices.0.publish("safe/power", "ON");
     owner.await_state("hidden", "confirmed");
 
-    assert_fits(&guest.get("/api/devices"), &json!({ "devices": [{ "id": "lamp" }], "skipped": [] }));
+    assert_fits(
+        &guest.get("/api/devices"),
+        &json!({ "devices": [{ "id": "lamp" }], "skipped": [] }),
+    );
     assert_eq!(guest.get("/api/commands"), json!([]));
     for method in ["GET", "PATCH", "DELETE"] {
-        let ask = |id| guest.text(method, &format!("/api/devices/{id}"), "{}").1.replace(id, "ID");
-        assert_eq!(ask("safe"), ask("absent"), "{method} tells a hidden device from an absent one");
+        let ask = |id| {
+            guest
+                .text(method, &format!("/api/devices/{id}"), "{}")
+                .1
+                .replace(id, "ID")
+        };
+        assert_eq!(
+            ask("safe"),
+            ask("absent"),
+            "{method} tells a hidden device from an absent one"
+        );
     }
 
     let conflict = guest.expect(409, "PUT", "/api/commands/hidden", &switch("lamp", true));
@@ -117,7 +139,10 @@ fn a_guest_learns_nothing_of_other_devices() {
     events.extend(stream.rest());
 
     for event in events {
-        assert!(event["device"]["id"] == "lamp" || event["command"]["device"] == "lamp", "{event}");
+        assert!(
+            event["device"]["id"] == "lamp" || event["command"]["device"] == "lamp",
+            "{event}"
+        );
     }
 }
 
@@ -144,10 +169,17 @@ fn revoked_and_expired_keys_end_their_streams() {
     revoked_stream.rest();
     expiring_stream.rest();
     assert!(owner.now() >= expires_at, "the stream ended before its key");
-    assert_eq!((expiring.status("GET", "/api/devices"), expiring.stream().err()), (401, Some(401)));
+    assert_eq!(
+        (expiring.status("GET", "/api/devices"), expiring.stream().err()),
+        (401, Some(401))
+    );
 
     member(owner);
-    assert_eq!(revoked.status("GET", "/api/devices"), 401, "a new key of the same name revives the old one");
+    assert_eq!(
+        revoked.status("GET", "/api/devices"),
+        401,
+        "a new key of the same name revives the old one"
+    );
     devices.levels("meter", [7]);
     kept.through(&json!({ "device": { "points": { LEVEL: { "value": 7 } } } }));
 }
@@ -160,19 +192,34 @@ fn keys_are_listed_and_stored_without_their_secrets() {
     let key = json!({ "name": "visitor", "role": "guest", "devices": ["lamp"], "expires_at": expires_at });
     let secret = owner.create_key(&key).key.unwrap();
 
-    assert_eq!(owner.get("/api/keys"), json!([{ "name": "owner", "role": "owner" }, key]));
-    owner.expect(409, "POST", "/api/keys", &json!({ "name": "visitor", "role": "member" }));
+    assert_eq!(
+        owner.get("/api/keys"),
+        json!([{ "name": "owner", "role": "owner" }, key])
+    );
+    owner.expect(
+        409,
+        "POST",
+        "/api/keys",
+        &json!({ "name": "visitor", "role": "member" }),
+    );
     owner.expect(409, "POST", "/api/keys", &json!({ "name": "owner", "role": "member" }));
     owner.expect(409, "DELETE", "/api/keys/owner", &Value::Null);
 
     for entry in fs::read_dir(module.data()).unwrap().map(Result::unwrap) {
         let content = fs::read(entry.path()).unwrap();
-        assert!(!String::from_utf8_lossy(&content).contains(&secret), "{entry:?} has the key");
+        assert!(
+            !String::from_utf8_lossy(&content).contains(&secret),
+            "{entry:?} has the key"
+        );
     }
     assert!(!module.log().contains(&secret) && !module.log().contains(&module.mqtt_password()));
 
     for file in ["owner-key", "mqtt-password", "home.db"] {
-        assert_eq!(fs::metadata(module.file(file)).unwrap().permissions().mode() & 0o777, 0o600, "{file}");
+        assert_eq!(
+            fs::metadata(module.file(file)).unwrap().permissions().mode() & 0o777,
+            0o600,
+            "{file}"
+        );
     }
 }
 
@@ -187,12 +234,19 @@ fn grpc_checks_the_same_rights() {
     let stranger = owner.with_key(Some("wrong"));
     let ask = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
 
-    for arguments in [&["devices"][..], &["set", "lamp", POWER, "true"], &["history", "lamp", POWER]] {
+    for arguments in [
+        &["devices"][..],
+        &["set", "lamp", POWER, "true"],
+        &["history", "lamp", POWER],
+    ] {
         ask(&stranger, arguments).failure(1, "key");
     }
 
     let listed = ask(&guest, &["devices"]).success();
-    assert!(listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"), "{listed}");
+    assert!(
+        listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"),
+        "{listed}"
+    );
     assert!(ask(&member, &["devices"]).success().contains("safe"));
     ask(&guest, &["history", "lamp", POWER]).failure(1, "member");
     ask(&member, &["history", "lamp", POWER]).success();
@@ -226,12 +280,20 @@ fn the_broker_admits_only_its_user_with_its_password() {
     let module = Module::start();
     let password = module.mqtt_password();
     let key = module.api.key.as_deref().unwrap();
-    let logins =
-        [("devices", ""), ("devices", &password[1..]), ("devices", key), ("other", &password), ("", &password)];
+    let logins = [
+        ("devices", ""),
+        ("devices", &password[1..]),
+        ("devices", key),
+        ("other", &password),
+        ("", &password),
+    ];
 
     for login in logins.map(Some).into_iter().chain([None]) {
         let refusal = log_in(&module, login).expect_err("a refusal");
-        assert!(matches!(refusal, ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized));
+        assert!(matches!(
+            refusal,
+            ConnectReturnCode::BadUserNamePassword | ConnectReturnCode::NotAuthorized
+        ));
     }
 
     assert_eq!(log_in(&module, Some(("devices", &password))), Ok(()));
@@ -250,7 +312,10 @@ fn deleting_the_file_of_a_secret_replaces_only_that_secret() {
     fs::remove_file(module.file("owner-key")).unwrap();
     module.restart();
     let new_key = module.api.key.clone();
-    assert_eq!([&old_key, &new_key, &member_key].map(|key| status(&module, key)), [401, 200, 200]);
+    assert_eq!(
+        [&old_key, &new_key, &member_key].map(|key| status(&module, key)),
+        [401, 200, 200]
+    );
     assert_eq!(column(&module.api.get("/api/keys"), "name"), json!(["mia", "owner"]));
     assert_eq!(log_in(&module, Some(("devices", &old_password))), Ok(()));
 

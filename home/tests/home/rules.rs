@@ -18,13 +18,20 @@ const PAUSE: Duration = Duration::from_millis(1050);
 
 /// Creates a rule.
 fn put(api: &Api, name: &str, when: &Value, then: &Value) {
-    api.expect(201, "PUT", &format!("/api/rules/{name}"), &json!({ "when": when, "then": then }));
+    api.expect(
+        201,
+        "PUT",
+        &format!("/api/rules/{name}"),
+        &json!({ "when": when, "then": then }),
+    );
 }
 
 /// Returns the times of a rule's commands, newest first.
 fn runs(api: &Api, rule: &str) -> Vec<i64> {
     let commands = api.get("/api/commands");
-    let own = items(&commands).iter().filter(|command| command["by"] == format!("rule:{rule}"));
+    let own = items(&commands)
+        .iter()
+        .filter(|command| command["by"] == format!("rule:{rule}"));
     own.map(|command| command["at"].as_i64().unwrap()).collect()
 }
 
@@ -33,9 +40,24 @@ fn a_rule_runs_when_its_condition_becomes_true() {
     let (module, mut devices) = house();
     let api = &module.api;
     devices.levels("meter", [15]);
-    put(api, "high", &json!({ "device": "meter", "point": LEVEL, "above": 20 }), &switch("lamp", true));
-    put(api, "low", &json!({ "device": "meter", "point": LEVEL, "below": 10 }), &switch("lamp", false));
-    put(api, "exact", &json!({ "device": "meter", "point": LEVEL, "is": 12 }), &switch("lamp", false));
+    put(
+        api,
+        "high",
+        &json!({ "device": "meter", "point": LEVEL, "above": 20 }),
+        &switch("lamp", true),
+    );
+    put(
+        api,
+        "low",
+        &json!({ "device": "meter", "point": LEVEL, "below": 10 }),
+        &switch("lamp", false),
+    );
+    put(
+        api,
+        "exact",
+        &json!({ "device": "meter", "point": LEVEL, "is": 12 }),
+        &switch("lamp", false),
+    );
 
     // Reports levels, and returns how often each rule has run so far.
     let mut report = |levels: &[i32]| {
@@ -43,14 +65,21 @@ fn a_rule_runs_when_its_condition_becomes_true() {
         ["high", "low", "exact"].map(|rule| runs(api, rule).len())
     };
 
-    assert_eq!(report(&[20, 10]), [0, 0, 0], "the limits themselves are neither above nor below");
+    assert_eq!(
+        report(&[20, 10]),
+        [0, 0, 0],
+        "the limits themselves are neither above nor below"
+    );
     assert_eq!(report(&[21]), [1, 0, 0]);
     sleep(PAUSE);
     assert_eq!(report(&[21, 30]), [1, 0, 0], "the condition stayed true");
     assert_eq!(report(&[9]), [1, 1, 0]);
     assert_eq!(report(&[12]), [1, 1, 1]);
     assert_eq!(report(&[25]), [2, 1, 1]);
-    assert_eq!(devices.commands(4), ["ON", "OFF", "OFF", "ON"].map(|state| format!("lamp/power/set {state}")));
+    assert_eq!(
+        devices.commands(4),
+        ["ON", "OFF", "OFF", "ON"].map(|state| format!("lamp/power/set {state}"))
+    );
 }
 
 #[test]
@@ -59,8 +88,18 @@ fn a_rule_runs_at_most_once_a_second() {
     let api = &module.api;
     devices.button("bell");
     devices.levels("meter", [0]);
-    put(api, "ring", &json!({ "device": "bell", "point": PRESS, "is": true }), &switch("lamp", true));
-    put(api, "flap", &json!({ "device": "meter", "point": LEVEL, "above": 0 }), &switch("lamp", false));
+    put(
+        api,
+        "ring",
+        &json!({ "device": "bell", "point": PRESS, "is": true }),
+        &switch("lamp", true),
+    );
+    put(
+        api,
+        "flap",
+        &json!({ "device": "meter", "point": LEVEL, "above": 0 }),
+        &switch("lamp", false),
+    );
 
     let start = api.now();
     let mut presses = 0;
@@ -75,10 +114,17 @@ fn a_rule_runs_at_most_once_a_second() {
     for rule in ["ring", "flap"] {
         let times = runs(api, rule);
         // The module measures the pause on another clock than these times, and both are rounded, so allow 10 ms less.
-        assert!(times.is_sorted_by(|later, earlier| later - earlier >= 990), "{rule} ran at {times:?}");
+        assert!(
+            times.is_sorted_by(|later, earlier| later - earlier >= 990),
+            "{rule} ran at {times:?}"
+        );
     }
 
-    assert_eq!(items(&api.history("bell", PRESS)).len(), presses, "each press is a reading all the same");
+    assert_eq!(
+        items(&api.history("bell", PRESS)).len(),
+        presses,
+        "each press is a reading all the same"
+    );
     until_seen(
         "the name of a rule",
         || module.log(),
@@ -90,7 +136,12 @@ fn a_rule_runs_at_most_once_a_second() {
 fn a_replay_runs_no_rule_and_makes_no_reading() {
     let (mut module, mut devices) = house();
     devices.levels("meter", [0]);
-    put(&module.api, "high", &json!({ "device": "meter", "point": LEVEL, "above": 5 }), &switch("lamp", true));
+    put(
+        &module.api,
+        "high",
+        &json!({ "device": "meter", "point": LEVEL, "above": 5 }),
+        &switch("lamp", true),
+    );
 
     // A point that is described anew gets the retained level as a replay, which is not a fresh report.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
@@ -121,11 +172,22 @@ fn rules_are_listed_replaced_and_deleted() {
     put(api, "gone", &when, &switch("lamp", false));
 
     let rule = json!({ "name": "follow", "when": when, "then": switch("lamp", true) });
-    assert_eq!(api.expect(200, "PUT", "/api/rules/follow", &json!({ "when": when, "then": rule["then"] })), rule);
+    assert_eq!(
+        api.expect(
+            200,
+            "PUT",
+            "/api/rules/follow",
+            &json!({ "when": when, "then": rule["then"] })
+        ),
+        rule
+    );
     api.expect(204, "DELETE", "/api/rules/gone", &Value::Null);
     assert_eq!(api.get("/api/rules"), json!([rule]));
 
     devices.0.publish("hall/power", "ON");
     assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
-    assert_fits(&api.get("/api/commands"), &json!([{ "by": "rule:follow", "device": "lamp", "value": true }]));
+    assert_fits(
+        &api.get("/api/commands"),
+        &json!([{ "by": "rule:follow", "device": "lamp", "value": true }]),
+    );
 }

@@ -34,7 +34,9 @@ use crate::support::{assert_fits, column, items};
 /// times in both are shifted to the present.
 fn load(name: &str, file: &Path) -> Value {
     let read = |file: &str| fs::read_to_string(format!("{}/tests/samples/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"].as_i64().unwrap();
+    let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"]
+        .as_i64()
+        .unwrap();
     let shift = Shift::to_present(last);
 
     let dump = shift.apply(&read(&format!("{name}.sql")));
@@ -48,7 +50,10 @@ fn assert_history_and_guest(api: &Api, shown: &Value) {
         let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
         assert_eq!(readings, series["readings"]);
     }
-    assert_eq!(column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"), json!(["lamp"]));
+    assert_eq!(
+        column(&api.with_key(shown["guest-key"].as_str()).devices(), "id"),
+        json!(["lamp"])
+    );
 }
 
 /// Restores a sample into a new data folder. Returns the folder, and what the sample's module showed.
@@ -65,7 +70,10 @@ fn restore(name: &str) -> (TempDir, Value) {
 /// runs.
 fn assert_whole(module: &Module, shown: &Value) {
     let api = &module.api;
-    assert_eq!(json!([api.key, module.mqtt_password()]), json!([shown["owner-key"], shown["mqtt-password"]]));
+    assert_eq!(
+        json!([api.key, module.mqtt_password()]),
+        json!([shown["owner-key"], shown["mqtt-password"]])
+    );
     assert_fits(&api.everything(), &shown["everything"]);
     assert_history_and_guest(api, shown);
 
@@ -109,16 +117,25 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
     // The times of this sample are not shifted, because each row of summaries belongs to a calendar day.
     let folder = tempfile::tempdir().unwrap();
     let dump = include_str!("../samples/provider-activity-1.sql");
-    Connection::open(folder.path().join("provider.db")).unwrap().execute_batch(dump).unwrap();
+    Connection::open(folder.path().join("provider.db"))
+        .unwrap()
+        .execute_batch(dump)
+        .unwrap();
     let provider = Provider::with(folder, &["--keep=100y"]);
 
     let home = json!({ "suspended": true, "version": "0.1.0", "moving_to": "eu", "size": { "readings": 4 } });
     assert_fits(&provider.operator.get("/api/homes"), &json!([home]));
 
     // A move to the present region cancels the unfinished move.
-    run(program().args(["homes", "move", "sample", "default", "--data"]).arg(provider.folder.path())).success();
+    run(program()
+        .args(["homes", "move", "sample", "default", "--data"])
+        .arg(provider.folder.path()))
+    .success();
     let (_, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
-    assert_fits(&export.lines().last().unwrap().parse().unwrap(), &json!({ "readings": 4, "hours": 2, "commands": 1 }));
+    assert_fits(
+        &export.lines().last().unwrap().parse().unwrap(),
+        &json!({ "readings": 4, "hours": 2, "commands": 1 }),
+    );
 }
 
 #[test]
@@ -135,13 +152,21 @@ fn stored_summaries_and_properties_restore_whole() {
     let range = "&from=1735686000000&to=1735693200000";
     for api in [&module.api, &provider.api(&module)] {
         let chart = api.get(&history_path("former", LEVEL, &format!("{range}&step=3600000")));
-        assert_fits(&chart["buckets"], &json!([[start, 100, 303.5 / 3.0, 102], [start + 3_600_000, 2, 37, 104]]));
+        assert_fits(
+            &chart["buckets"],
+            &json!([[start, 100, 303.5 / 3.0, 102], [start + 3_600_000, 2, 37, 104]]),
+        );
         let consumption = api.get(&format!("/api/consumption?device=former&point={LEVEL}&zone=UTC{range}"));
         assert_eq!(column(&consumption["periods"], "amount"), json!([1.5, 7.5]));
     }
 
     let kept = crate::mqtt5::note(&module).properties.unwrap();
-    let texts = json!([kept.content_type, kept.response_topic, kept.user_properties, kept.correlation_data.as_deref()]);
+    let texts = json!([
+        kept.content_type,
+        kept.response_topic,
+        kept.user_properties,
+        kept.correlation_data.as_deref()
+    ]);
     assert_eq!(texts, json!(["text/plain", "answers", [["a", "b"]], [0, 255]]));
     assert!(kept.message_expiry_interval.is_some() && kept.payload_format_indicator == Some(1));
 }
@@ -152,9 +177,16 @@ fn a_data_folder_of_version_1_opens_whole() {
     let file = folder.path().join("home.db");
     let shown = load("version-1", &file);
     // The sample is a backup, which holds the secrets in this table. A data folder has them as files.
-    Connection::open(file).unwrap().execute_batch("DROP TABLE files").unwrap();
+    Connection::open(file)
+        .unwrap()
+        .execute_batch("DROP TABLE files")
+        .unwrap();
     for secret in ["owner-key", "mqtt-password"] {
-        fs::write(folder.path().join(secret), format!("{}\n", shown[secret].as_str().unwrap())).unwrap();
+        fs::write(
+            folder.path().join(secret),
+            format!("{}\n", shown[secret].as_str().unwrap()),
+        )
+        .unwrap();
     }
 
     assert_whole(&Module::open(folder, &[]), &shown);

@@ -26,14 +26,22 @@ fn furnish(api: &Api) -> Option<String> {
 #[track_caller]
 fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str]) {
     for api in [&provider.api(module), &module.api] {
-        until_seen("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
-        becomes(&json!([rules, keys]), || json!(["/api/rules", "/api/keys"].map(|it| column(&api.get(it), "name"))));
+        until_seen(
+            "the owner's key",
+            || api.status("GET", "/api/session"),
+            |&status| status == 200,
+        );
+        becomes(&json!([rules, keys]), || {
+            json!(["/api/rules", "/api/keys"].map(|it| column(&api.get(it), "name")))
+        });
     }
 }
 
 /// Starts a stopped module with a new token of the home `a`, so that it takes the place of the home's former module.
 fn succeed(provider: &Provider, module: &mut Module) {
-    let renewed = provider.operator.expect(201, "POST", "/api/homes/a/token", &Value::Null);
+    let renewed = provider
+        .operator
+        .expect(201, "POST", "/api/homes/a/token", &Value::Null);
     module.flags = vec!["--provider".to_owned(), renewed["token"].as_str().unwrap().to_owned()];
     module.resume();
 }
@@ -51,12 +59,17 @@ fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
         if is_dated {
             // Release 0.1.2 dates the settings even if nobody has edited them.
             let database = rusqlite::Connection::open(module.file("home.db")).unwrap();
-            database.execute("UPDATE settings SET json = json_set(json, '$.version', ?1)", [now]).unwrap();
+            database
+                .execute("UPDATE settings SET json = json_set(json, '$.version', ?1)", [now])
+                .unwrap();
         }
 
         succeed(&provider, &mut module);
         await_both(&provider, &module, &["full"], &["mia", "owner"]);
-        assert_eq!([provider.api(&module).get(REPLACED), module.api.get(REPLACED)], [json!([]), json!([])]);
+        assert_eq!(
+            [provider.api(&module).get(REPLACED), module.api.get(REPLACED)],
+            [json!([]), json!([])]
+        );
     }
 }
 
@@ -104,7 +117,10 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     await_both(&provider, &module, &["full"], &["fitter", "mia", "owner"]);
 
     for server in [&api, &module.api] {
-        assert_eq!(["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED)), [403; 2]);
+        assert_eq!(
+            ["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED)),
+            [403; 2]
+        );
     }
 
     // A key that was revoked since must not return with the recovered settings.
@@ -142,5 +158,8 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
 
     api.expect(204, "DELETE", "/api/rules/full", &Value::Null);
     await_both(&provider, &module, &[], &["late", "mia", "owner"]);
-    assert!(!module.file("settings.replaced-2").exists(), "an ordinary edit leaves a copy");
+    assert!(
+        !module.file("settings.replaced-2").exists(),
+        "an ordinary edit leaves a copy"
+    );
 }

@@ -11,7 +11,11 @@ use crate::support::{assert_fits, becomes, items};
 /// Waits until the list of homes explains with `words` why the first home's readings are held back. Returns that entry.
 #[track_caller]
 fn held(provider: &Provider, words: &str) -> Value {
-    until_seen(words, || provider.operator.get("/api/homes")[0].take(), |home| home["held"].to_string().contains(words))
+    until_seen(
+        words,
+        || provider.operator.get("/api/homes")[0].take(),
+        |home| home["held"].to_string().contains(words),
+    )
 }
 
 #[test]
@@ -24,15 +28,23 @@ fn a_rate_slows_only_its_home() {
     becomes(&json!([7]), || provider.api(&quiet.module).history("b-meter", LEVEL));
 
     let home = held(&provider, "--quota-rate");
-    assert_fits(&home, &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }));
+    assert_fits(
+        &home,
+        &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }),
+    );
     let is_busy = |homes: &Value| homes[0]["backlog"].as_i64() > Some(100) && homes[0]["rate"].as_f64() > Some(0.0);
     let homes = until_seen("a backlog", || provider.operator.get("/api/homes"), is_busy);
-    assert!(homes[1]["held"].is_null() && homes[1]["last_contact"].is_i64(), "{homes}");
+    assert!(
+        homes[1]["held"].is_null() && homes[1]["last_contact"].is_i64(),
+        "{homes}"
+    );
     assert!((1..200).contains(&items(&provider.api(&noisy.module).history("a-meter", LEVEL)).len()));
     assert!(noisy.module.log().contains("--quota-rate"));
 
     provider.restart(&["--quota-rate=50"]);
-    becomes(&(1..=300).collect(), || provider.api(&noisy.module).history("a-meter", LEVEL));
+    becomes(&(1..=300).collect(), || {
+        provider.api(&noisy.module).history("a-meter", LEVEL)
+    });
 }
 
 #[test]
@@ -63,8 +75,17 @@ fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
 
     let member = api.create_key(&json!({ "name": "m", "role": "member" }));
     switch_on(&member, "c1", "a-lamp");
-    assert_eq!([api.status("DELETE", "/api/keys/m"), member.status("GET", "/api/session")], [204, 401]);
-    assert_eq!((api.history("a-meter", LEVEL), api.status("GET", "/health")), (json!([]), 200));
+    assert_eq!(
+        [
+            api.status("DELETE", "/api/keys/m"),
+            member.status("GET", "/api/session")
+        ],
+        [204, 401]
+    );
+    assert_eq!(
+        (api.history("a-meter", LEVEL), api.status("GET", "/health")),
+        (json!([]), 200)
+    );
 
     provider.restart(&[]);
     becomes(&json!([1, 2]), || provider.api(&home.module).history("a-meter", LEVEL));
@@ -77,7 +98,10 @@ fn excess_streams_are_refused_until_one_ends() {
     let [first, second] = homes.each_ref().map(|home| provider.api(&home.module));
 
     let stream = first.stream().unwrap();
-    assert_eq!((second.stream().err(), second.status("GET", "/health")), (Some(429), 200));
+    assert_eq!(
+        (second.stream().err(), second.status("GET", "/health")),
+        (Some(429), 200)
+    );
     provider.await_log("--max-streams");
 
     drop(stream);
@@ -90,7 +114,10 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     let mut home = provider.join("smithers");
     let api = provider.api(&home.module);
     // Only a provider serves the operator's page.
-    assert_eq!([&api, &home.module.api].map(|server| server.text("GET", "/operator", "").0), [200, 404]);
+    assert_eq!(
+        [&api, &home.module.api].map(|server| server.text("GET", "/operator", "").0),
+        [200, 404]
+    );
 
     let twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
     let stream = api.stream().unwrap();
@@ -99,7 +126,13 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
 
     home.devices.levels("smithers-meter", [1, 2]);
     assert_eq!(held(&provider, "suspended")["suspended"], true);
-    assert_eq!([api.status("GET", "/api/devices"), api.status("POST", "/api/homes/smithers/resume")], [403; 2]);
+    assert_eq!(
+        [
+            api.status("GET", "/api/devices"),
+            api.status("POST", "/api/homes/smithers/resume")
+        ],
+        [403; 2]
+    );
     switch_on(&home.module.api, "c1", "smithers-lamp");
 
     assert_eq!(twice("resume"), [204; 2]);

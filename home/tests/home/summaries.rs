@@ -47,7 +47,14 @@ fn counter(seed: u64) -> Readings {
     let mut level = 500.0;
     while at < END {
         if taken.insert(at) {
-            readings.push((at, if random.random_ratio(1, 200) && at % 2 == 1 { -1.0 } else { level }));
+            readings.push((
+                at,
+                if random.random_ratio(1, 200) && at % 2 == 1 {
+                    -1.0
+                } else {
+                    level
+                },
+            ));
         }
 
         let pause = random.random_range(1..2 * MINUTE);
@@ -77,9 +84,18 @@ fn edit(module: &mut Module, change: impl FnOnce(&Connection)) {
 fn insert(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
     edit(module, |database| {
         // 9 is an id that no other point of these tests has.
-        database.execute("INSERT OR IGNORE INTO points (id, device, point) VALUES (9, ?, ?)", [meter, LEVEL]).unwrap();
-        let mut insert = database.prepare("INSERT INTO readings (point, at, value) VALUES (9, ?, ?)").unwrap();
-        readings.iter().for_each(|&reading| assert_eq!(insert.execute(reading), Ok(1)));
+        database
+            .execute(
+                "INSERT OR IGNORE INTO points (id, device, point) VALUES (9, ?, ?)",
+                [meter, LEVEL],
+            )
+            .unwrap();
+        let mut insert = database
+            .prepare("INSERT INTO readings (point, at, value) VALUES (9, ?, ?)")
+            .unwrap();
+        readings
+            .iter()
+            .for_each(|&reading| assert_eq!(insert.execute(reading), Ok(1)));
     });
 }
 
@@ -90,7 +106,10 @@ fn set_flags(module: &mut Module, flags: &[&str]) {
 }
 
 fn count(database: &Path, table: &str) -> i64 {
-    Connection::open(database).unwrap().query_row(&format!("SELECT count(*) FROM {table}"), [], |it| it.get(0)).unwrap()
+    Connection::open(database)
+        .unwrap()
+        .query_row(&format!("SELECT count(*) FROM {table}"), [], |it| it.get(0))
+        .unwrap()
 }
 
 /// Returns the path of a meter's consumption, with further parameters such as `&by=month`.
@@ -100,11 +119,19 @@ fn path(meter: &str, parameters: &str) -> String {
 
 /// Returns a meter's consumption over the default range, the last 31 days.
 fn total(api: &Api, meter: &str) -> f64 {
-    items(&api.get(&path(meter, ""))["periods"]).iter().filter_map(|period| period["amount"].as_f64()).sum()
+    items(&api.get(&path(meter, ""))["periods"])
+        .iter()
+        .filter_map(|period| period["amount"].as_f64())
+        .sum()
 }
 
 fn buckets(api: &Api, meter: &str, (from, to, step): (i64, i64, i64)) -> Value {
-    api.get(&history_path(meter, LEVEL, &format!("&from={from}&to={to}&step={step}")))["buckets"].take()
+    api.get(&history_path(
+        meter,
+        LEVEL,
+        &format!("&from={from}&to={to}&step={step}"),
+    ))["buckets"]
+        .take()
 }
 
 fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Value {
@@ -115,7 +142,12 @@ fn plain_buckets(readings: &Readings, (from, to, step): (i64, i64, i64)) -> Valu
 
     let bucket = |(start, mut numbers): (i64, Vec<f64>)| {
         numbers.sort_by(f64::total_cmp);
-        json!([start, numbers[0], numbers.iter().sum::<f64>() / numbers.len() as f64, numbers.last()])
+        json!([
+            start,
+            numbers[0],
+            numbers.iter().sum::<f64>() / numbers.len() as f64,
+            numbers.last()
+        ])
     };
     groups.into_iter().map(bucket).collect()
 }
@@ -126,12 +158,21 @@ fn plain_consumption(readings: &Readings, zone: &str, format: &str) -> BTreeMap<
     let mut amounts = BTreeMap::new();
     let mut previous = None;
     for &(at, level) in readings {
-        let date = Timestamp::from_millisecond(at).unwrap().in_tz(zone).unwrap().strftime(format).to_string();
+        let date = Timestamp::from_millisecond(at)
+            .unwrap()
+            .in_tz(zone)
+            .unwrap()
+            .strftime(format)
+            .to_string();
         let amount = amounts.entry(date).or_default();
         if level >= 0.0
             && let Some(previous) = previous.replace(level)
         {
-            *amount += if level < 0.9 * previous { level } else { level - previous };
+            *amount += if level < 0.9 * previous {
+                level
+            } else {
+                level - previous
+            };
         }
     }
     amounts
@@ -148,20 +189,31 @@ fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
         }
     }
 
-    for query in [(START, END, HOUR), (START + 5 * HOUR, END - HOUR, 7 * HOUR), (START - 7, END + 7, 9 * DAY + 1)] {
+    for query in [
+        (START, END, HOUR),
+        (START + 5 * HOUR, END - HOUR, 7 * HOUR),
+        (START - 7, END + 7, 9 * DAY + 1),
+    ] {
         assert_eq!(buckets(api, meter, query), plain_buckets(readings, query), "{query:?}");
     }
 
     // These buckets cut through hours, which summaries cannot split, so only their start times are compared.
     let unaligned = (START - 20 * MINUTE, END - HOUR, DAY + 1);
-    assert_eq!(column(&buckets(api, meter, unaligned), 0), column(&plain_buckets(readings, unaligned), 0));
+    assert_eq!(
+        column(&buckets(api, meter, unaligned), 0),
+        column(&plain_buckets(readings, unaligned), 0)
+    );
 }
 
 /// Checks that buckets of any step and alignment from the time `from` onwards match the readings, which must still be
 /// stored.
 fn assert_buckets(api: &Api, meter: &str, readings: &Readings, from: i64) {
     for step in [10 * MINUTE, HOUR, HOUR + 1, 150 * MINUTE, DAY] {
-        for query in [(from, END, step), (from + 1_234_567, END - 7_654_321, step), (from, from + MINUTE, step)] {
+        for query in [
+            (from, END, step),
+            (from + 1_234_567, END - 7_654_321, step),
+            (from, from + MINUTE, step),
+        ] {
             assert_eq!(buckets(api, meter, query), plain_buckets(readings, query), "{query:?}");
         }
     }
@@ -174,7 +226,9 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
         let readings = counter(seed);
         assert!(!readings.is_sorted_by_key(|(at, _)| at), "the clock steps back");
         set_flags(&mut module, &KEEP_ALL);
-        readings.chunks(3000).for_each(|part| insert(&mut module, "meter", part));
+        readings
+            .chunks(3000)
+            .for_each(|part| insert(&mut module, "meter", part));
 
         // Each start deletes the oldest day of these readings.
         set_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
@@ -199,8 +253,13 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     let readings = counter(3);
     let mut module = provider.join("a").module;
     let database = provider.folder.path().join("provider.db");
-    let await_upload =
-        |it: &Module| until_seen("the upload", || it.api.metric("hearsay_home_uplink_backlog"), |&n| n == 0.0);
+    let await_upload = |it: &Module| {
+        until_seen(
+            "the upload",
+            || it.api.metric("hearsay_home_uplink_backlog"),
+            |&n| n == 0.0,
+        )
+    };
 
     set_flags(&mut module, &KEEP_ALL);
     insert(&mut module, "a-meter", &readings);
@@ -217,14 +276,19 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     // the provider has deleted these readings, and in the second it has them.
     provider.restart(&KEEP_ALL);
     for _ in 0..2 {
-        edit(&mut module, |database| database.execute_batch("DELETE FROM journal").unwrap());
+        edit(&mut module, |database| {
+            database.execute_batch("DELETE FROM journal").unwrap()
+        });
         await_upload(&module);
         assert_eq!(count(&database, "home_readings"), readings.len() as i64);
         assert_summaries(&provider.api(&module), "a-meter", &readings);
     }
 
     assert_eq!(provider.operator.status("DELETE", "/api/homes/a"), 204);
-    assert_eq!(["home_summaries", "home_progress"].map(|table| count(&database, table)), [0, 0]);
+    assert_eq!(
+        ["home_summaries", "home_progress"].map(|table| count(&database, table)),
+        [0, 0]
+    );
 }
 
 #[test]
@@ -255,7 +319,11 @@ fn an_explicit_keep_deletes_summaries_too() {
 
     home.devices.levels("a-meter", [10, 12, 3]);
     // From 10 to 12, and then 3 after a reset.
-    until_seen("the consumption", || total(&provider.api(&home.module), "a-meter"), |&total| total == 5.0);
+    until_seen(
+        "the consumption",
+        || total(&provider.api(&home.module), "a-meter"),
+        |&total| total == 5.0,
+    );
 
     set_flags(&mut home.module, &KEEP_SUMMARIES);
     home.module.restart();
@@ -269,7 +337,10 @@ fn an_explicit_keep_deletes_summaries_too() {
     provider.restart(&["--keep=1s"]);
     let rows = || count(&database, "home_summaries") + count(&home.module.file("home.db"), "summaries");
     until_seen("no summaries", rows, |&rows| rows == 0);
-    assert_eq!([&home.module.api, &provider.api(&home.module)].map(|api| total(api, "a-meter")), [0.0; 2]);
+    assert_eq!(
+        [&home.module.api, &provider.api(&home.module)].map(|api| total(api, "a-meter")),
+        [0.0; 2]
+    );
 
     let folder = tempfile::tempdir().unwrap();
     run(&mut module_command(folder.path(), &["--keep-summaries=30d".to_owned()])).failure(2, "shorter than --keep");
@@ -300,7 +371,11 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
     // 8 up to 108, 2 because the return from 0 is no reset, 40 after a reset, and 5 more.
     assert_eq!(total(&module.api, "meter"), 55.0);
 
-    devices.describe("meter", LEVEL, json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total" }));
+    devices.describe(
+        "meter",
+        LEVEL,
+        json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total" }),
+    );
     module.api.await_point("meter", LEVEL, &json!({ "counter": "net" }));
     // A net counter has no resets, so it has gone from 100 to 45.
     assert_eq!(total(&module.api, "meter"), -55.0);
@@ -316,7 +391,10 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
     for api in [&home.module.api, &remote] {
         let get = |parameters: &str| api.get(&path("a-meter", parameters));
         assert_eq!(column(&get("")["periods"], "amount"), json!(vec![Value::Null; 31]));
-        assert_fits(&get("&by=month"), &json!({ "zone": "UTC", "periods": vec![json!({}); 12] }));
+        assert_fits(
+            &get("&by=month"),
+            &json!({ "zone": "UTC", "periods": vec![json!({}); 12] }),
+        );
 
         // Daylight saving ends in Havana on this day, which has 25 hours.
         let noon = START + 60 * HOUR;
@@ -339,7 +417,12 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
             api.refuses(field, "GET", &path("a-meter", parameters), &Value::Null);
         }
 
-        api.refuses("point", "GET", &format!("/api/consumption?device=a-lamp&point={POWER}"), &Value::Null);
+        api.refuses(
+            "point",
+            "GET",
+            &format!("/api/consumption?device=a-lamp&point={POWER}"),
+            &Value::Null,
+        );
         assert_eq!(api.status("GET", &path("absent", "")), 404);
 
         let status = || api.with_key(guest.key.as_deref()).status("GET", &path("a-meter", ""));
@@ -353,7 +436,10 @@ fn by_default_summaries_stay_for_years() {
     let then = module.api.now() - 3000 * DAY;
     insert(&mut module, "meter", &[(then, 1.0), (then + 1, 3.0)]);
     becomes(&json!([]), || module.api.history("meter", LEVEL));
-    assert_fits(&buckets(&module.api, "meter", (then, then + DAY, DAY)), &json!([[then, 1, 2, 3]]));
+    assert_fits(
+        &buckets(&module.api, "meter", (then, then + DAY, DAY)),
+        &json!([[then, 1, 2, 3]]),
+    );
 }
 
 #[test]
@@ -367,7 +453,12 @@ fn a_retyped_meter_counts_in_the_zone_of_its_home() {
     remote.await_point("gas", LEVEL, &json!({ "type": "text" }));
 
     remote.expect(200, "PUT", "/api/place", &json!({ "zone": "Asia/Kolkata" }));
-    remote.expect(200, "PATCH", "/api/devices/gas", &json!({ "points": { LEVEL: { "type": "number" } } }));
+    remote.expect(
+        200,
+        "PATCH",
+        "/api/devices/gas",
+        &json!({ "points": { LEVEL: { "type": "number" } } }),
+    );
     local.await_point("gas", LEVEL, &json!({ "type": "number" }));
 
     home.devices.levels("gas", [140, 142, 1]);
@@ -382,8 +473,13 @@ fn a_retyped_meter_counts_in_the_zone_of_its_home() {
 /// Waits until both the module and the provider have `rows[0]` readings and `rows[1]` days with summaries.
 #[track_caller]
 fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
-    for (file, prefix) in [(module.file("home.db"), ""), (provider.folder.path().join("provider.db"), "home_")] {
-        becomes(&json!(rows), || json!(["readings", "summaries"].map(|it| count(&file, &format!("{prefix}{it}")))));
+    for (file, prefix) in [
+        (module.file("home.db"), ""),
+        (provider.folder.path().join("provider.db"), "home_"),
+    ] {
+        becomes(&json!(rows), || {
+            json!(["readings", "summaries"].map(|it| count(&file, &format!("{prefix}{it}"))))
+        });
     }
 }
 
@@ -393,7 +489,9 @@ fn joined_with(readings: &[(i64, f64)]) -> (Provider, Module) {
     let mut module = provider.join("a").module;
     set_flags(&mut module, &KEEP_ALL);
     insert(&mut module, "meter", readings);
-    becomes(&json!(readings.len()), || json!(count(&provider.folder.path().join("provider.db"), "home_readings")));
+    becomes(&json!(readings.len()), || {
+        json!(count(&provider.folder.path().join("provider.db"), "home_readings"))
+    });
     (provider, module)
 }
 
@@ -417,13 +515,18 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
     // The third reading is out of order, which makes the provider summarise at once.
     let readings = vec![(START, 1.0), (START + 2, 2.0), (START + 1, 3.0), (START + HOUR, 4.0)];
     // Each pair has the damage for the module's database, and then the damage for the provider's.
-    for damages in [["summaries SET hours = 'x'"; 2], ["progress SET json = '{'", "progress SET progress = '{'"]] {
+    for damages in [
+        ["summaries SET hours = 'x'"; 2],
+        ["progress SET json = '{'", "progress SET progress = '{'"],
+    ] {
         let (mut provider, mut module) = joined_with(&readings[..3]);
         await_rows(&module, &provider, [3, 1]);
 
         let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
         database.execute_batch(&format!("UPDATE home_{}", damages[1])).unwrap();
-        edit(&mut module, |database| database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap());
+        edit(&mut module, |database| {
+            database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap()
+        });
 
         insert(&mut module, "meter", &readings[3..]);
         await_rows(&module, &provider, [4, 1]);
@@ -431,10 +534,19 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
         await_rows(&module, &provider, [0, 1]);
 
-        assert_eq!(count(&provider.folder.path().join("provider.db"), "home_secrets WHERE name LIKE 'damaged/%'"), 1);
+        assert_eq!(
+            count(
+                &provider.folder.path().join("provider.db"),
+                "home_secrets WHERE name LIKE 'damaged/%'"
+            ),
+            1
+        );
         assert!(module.file("summary.replaced-1").exists());
         for api in [&module.api, &provider.api(&module)] {
-            assert_fits(&buckets(api, "meter", (START, END, HOUR)), &plain_buckets(&readings, (START, END, HOUR)));
+            assert_fits(
+                &buckets(api, "meter", (START, END, HOUR)),
+                &plain_buckets(&readings, (START, END, HOUR)),
+            );
         }
     }
 }

@@ -40,8 +40,23 @@ fn readings(n: i64) -> Value {
 
 /// Replaces a random part of a message, mostly by an extreme value of its own type.
 fn mutate(part: &mut Value, random: &mut Random) {
-    let numbers = [json!(i64::MIN), json!(-1), json!(0), json!(i64::MAX), json!(u64::MAX), json!(f64::MAX)];
-    let texts = ["", "\0", "a'\"\\\n%", "../..", &"\u{ffff}".repeat(85), &"x".repeat(5000)].map(Value::from);
+    let numbers = [
+        json!(i64::MIN),
+        json!(-1),
+        json!(0),
+        json!(i64::MAX),
+        json!(u64::MAX),
+        json!(f64::MAX),
+    ];
+    let texts = [
+        "",
+        "\0",
+        "a'\"\\\n%",
+        "../..",
+        &"\u{ffff}".repeat(85),
+        &"x".repeat(5000),
+    ]
+    .map(Value::from);
     let others = [Value::Null, json!(false), json!(0.5), json!("x"), json!([]), json!({})];
     let choice = random.random_range(0..6);
     let index = random.random_range(0..1 << 16);
@@ -91,14 +106,23 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     let mut taken = 0;
 
     let history = |query| history_path("d", "p", query);
-    let paths = ["/api/devices", "/api/commands", "/api/rules", "/api/keys", "/api/session"].map(str::to_owned);
+    let paths = [
+        "/api/devices",
+        "/api/commands",
+        "/api/rules",
+        "/api/keys",
+        "/api/session",
+    ]
+    .map(str::to_owned);
     let paths = [&paths[..], &[history("&from=0"), history("&from=0&to=5000&step=1000")]].concat();
 
     for seed in 0..seeds {
         let mut random = Random::seed_from_u64(seed);
         let name = format!("h{seed}");
         let key = format!("key-of-{seed:032}");
-        let created = provider.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
+        let created = provider
+            .operator
+            .expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let mut connect = Connect::new(&name);
         connect.set_login(&name, created["password"].as_str().unwrap());
         let mut mqtt = Mqtt::connect(address(provider.url("mqtt")), connect).unwrap();
@@ -106,19 +130,30 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         let api = provider.operator.with_key(Some(&key));
         let topic = |kind| format!("hearsay/{name}/{kind}");
 
-        assert!(exchange(&mut mqtt, &topic("live"), rmp_serde::to_vec(&live(&key, 0)).unwrap()));
+        assert!(exchange(
+            &mut mqtt,
+            &topic("live"),
+            rmp_serde::to_vec(&live(&key, 0)).unwrap()
+        ));
         paths.iter().for_each(|path| drop(api.get(path)));
 
         for n in 1..=ROUNDS {
             taken += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
-            taken += u64::from(exchange(&mut mqtt, &topic("readings"), damaged(readings(n), &mut random)));
+            taken += u64::from(exchange(
+                &mut mqtt,
+                &topic("readings"),
+                damaged(readings(n), &mut random),
+            ));
             for path in &paths {
                 let (status, body) = api.text("GET", path, "");
                 assert!(status < 500, "seed {seed}, round {n}: {path}: {body}");
             }
             let order = json!({ "device": "d", "point": "p", "value": 2 });
             let (status, body) = api.send("PUT", &format!("/api/commands/own{n}"), &order);
-            assert!(status < 500 || body["title"] == "module not connected", "seed {seed}, round {n}: {body}");
+            assert!(
+                status < 500 || body["title"] == "module not connected",
+                "seed {seed}, round {n}: {body}"
+            );
         }
 
         assert_eq!(provider.operator.status("DELETE", &format!("/api/homes/{name}")), 204);
@@ -127,5 +162,7 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     // Each seed sends 20 mutated messages. Some must be accepted and some refused, or the mutations test little.
     assert!((seeds..19 * seeds).contains(&taken), "{taken} messages were taken");
     neighbour.devices.levels("a-meter", [7]);
-    becomes(&json!([7]), || provider.api(&neighbour.module).history("a-meter", LEVEL));
+    becomes(&json!([7]), || {
+        provider.api(&neighbour.module).history("a-meter", LEVEL)
+    });
 }

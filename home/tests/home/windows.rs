@@ -36,7 +36,9 @@ impl Issued {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Identity::generate(Some("127.0.0.1")).unwrap();
-        let (key, certificate) = identity.pem.split_at(identity.pem.find("-----BEGIN CERTIFICATE").unwrap());
+        let (key, certificate) = identity
+            .pem
+            .split_at(identity.pem.find("-----BEGIN CERTIFICATE").unwrap());
         fs::write(folder.path().join("certificate.pem"), as_windows(certificate)).unwrap();
         fs::write(folder.path().join("key.pem"), as_windows(key)).unwrap();
         Self { folder, identity }
@@ -74,7 +76,12 @@ impl Service {
 fn a_module_presents_such_a_certificate_and_its_client_trusts_it() {
     let issued = Issued::new();
     let certificate = issued.file("certificate.pem");
-    let module = Module::with(&["--certificate", &certificate, "--certificate-key", &issued.file("key.pem")]);
+    let module = Module::with(&[
+        "--certificate",
+        &certificate,
+        "--certificate-key",
+        &issued.file("key.pem"),
+    ]);
     run(&mut module.client(&["devices"])).failure(1, "certificate");
     run(&mut module.client(&["devices", "--trust", &certificate])).success();
 }
@@ -89,7 +96,10 @@ fn a_module_opens_such_secrets() {
     fs::write(module.file("identity.pem"), saved_again("identity.pem")).unwrap();
     let login = module.login();
     // The password is also saved as UTF-16.
-    let password: Vec<u8> = saved_again("mqtt-password").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let password: Vec<u8> = saved_again("mqtt-password")
+        .encode_utf16()
+        .flat_map(u16::to_le_bytes)
+        .collect();
     fs::write(module.file("mqtt-password"), password).unwrap();
 
     module.resume();
@@ -103,7 +113,9 @@ fn a_broker_is_trusted_by_such_a_certificate() {
     let broker = issued.serve(|_| Ok(()));
     let flags = ["--broker".to_owned(), format!("mqtts://{}", broker.address)];
     let mut module = module_command(issued.file("data").as_ref(), &flags);
-    broker.assert_trusted_by(&Process::start(module.env("SSL_CERT_FILE", issued.file("certificate.pem"))));
+    broker.assert_trusted_by(&Process::start(
+        module.env("SSL_CERT_FILE", issued.file("certificate.pem")),
+    ));
 }
 
 /// A provider connects to Valkey and InfluxDB only once it has a database, but it reads their CA certificates before
@@ -126,7 +138,10 @@ fn the_engines_of_a_provider_are_trusted_by_such_a_certificate() {
     let mut provider = program();
     provider.args(["provider", "--data", &issued.file("data")]).args([
         format!("--nats=tls://{}?ca={ca}", nats.address),
-        format!("--database=postgres://user@{}/name?sslmode=verify-full&sslrootcert={ca}", postgres.address),
+        format!(
+            "--database=postgres://user@{}/name?sslmode=verify-full&sslrootcert={ca}",
+            postgres.address
+        ),
         format!("--cache=rediss://127.0.0.1:1?ca={ca}"),
         format!("--series=default=https://127.0.0.1:1/name?ca={ca}"),
     ]);

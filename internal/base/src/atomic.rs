@@ -40,7 +40,12 @@ impl Draft {
         #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let file = options.write(true).create_new(true).open(&temporary)?;
-        Ok(Self { file, temporary, target: target.to_owned(), is_committed: false })
+        Ok(Self {
+            file,
+            temporary,
+            target: target.to_owned(),
+            is_committed: false,
+        })
     }
 
     /// Returns the file, which is open for writing.
@@ -68,7 +73,11 @@ impl Drop for Draft {
 /// content is under one of the two names.
 pub fn rename(complete: &Path, target: &Path) -> io::Result<()> {
     // Windows syncs only a file that is open for writing.
-    move_into_place(&File::options().read(true).write(cfg!(windows)).open(complete)?, complete, target)
+    move_into_place(
+        &File::options().read(true).write(cfg!(windows)).open(complete)?,
+        complete,
+        target,
+    )
 }
 
 /// Syncs the entries of a folder to disk, if the system supports that.
@@ -87,7 +96,9 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
 
 /// Returns the folder that contains a file, which is `.` for a bare file name.
 pub fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    path.parent()
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 /// Syncs `file`, renames it from `name` to `target`, and syncs the target's folder.
@@ -102,7 +113,10 @@ mod tests {
     use super::*;
 
     fn names(folder: &Path) -> Vec<String> {
-        fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+        fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect()
     }
 
     #[test]
@@ -168,6 +182,9 @@ mod tests {
 
     #[test]
     fn a_bare_name_is_in_the_working_folder() {
-        assert_eq!([folder_of(Path::new("a")), folder_of(Path::new("b/a"))], [Path::new("."), Path::new("b")]);
+        assert_eq!(
+            [folder_of(Path::new("a")), folder_of(Path::new("b/a"))],
+            [Path::new("."), Path::new("b")]
+        );
     }
 }

@@ -19,9 +19,14 @@ pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>
 
 /// Returns all certificates in their order. It is an error if there is none.
 pub fn certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all: Vec<_> =
-        CertificateDer::pem_slice_iter(normalise(bytes).as_bytes()).collect::<Result<_, _>>().map_err(invalid)?;
-    if all.is_empty() { Err(invalid("there is no certificate in it")) } else { Ok(all) }
+    let all: Vec<_> = CertificateDer::pem_slice_iter(normalise(bytes).as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(invalid)?;
+    if all.is_empty() {
+        Err(invalid("there is no certificate in it"))
+    } else {
+        Ok(all)
+    }
 }
 
 /// Returns the first private key.
@@ -43,7 +48,9 @@ pub fn normalise(bytes: &[u8]) -> String {
 pub fn system_authorities() -> Vec<CertificateDer<'static>> {
     let file = env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let folders = env::var_os("SSL_CERT_DIR").unwrap_or_default();
-    let folders: Vec<_> = env::split_paths(&folders).filter(|folder| !folder.as_os_str().is_empty()).collect();
+    let folders: Vec<_> = env::split_paths(&folders)
+        .filter(|folder| !folder.as_os_str().is_empty())
+        .collect();
 
     // `rustls_native_certs` honours these variables too, but would skip a certificate that follows a byte order mark.
     if file.is_none() && folders.is_empty() {
@@ -56,7 +63,10 @@ pub fn system_authorities() -> Vec<CertificateDer<'static>> {
 /// Returns the distinct readable certificates in `file` and in the files of `folders`.
 fn authorities_in(file: Option<PathBuf>, folders: &[PathBuf]) -> Vec<CertificateDer<'static>> {
     let entries = folders.iter().flat_map(fs::read_dir).flatten().flatten();
-    let files = entries.map(|entry| entry.path()).filter(|path| path.is_file()).chain(file);
+    let files = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.is_file())
+        .chain(file);
 
     let mut all = Vec::new();
     for bytes in files.flat_map(fs::read) {
@@ -88,7 +98,11 @@ mod tests {
 
     #[test]
     fn a_chain_and_its_key_are_the_same_however_they_were_saved() {
-        let sections = [section("CERTIFICATE", "AQ=="), section("CERTIFICATE", "Ag=="), section("PRIVATE KEY", "Aw==")];
+        let sections = [
+            section("CERTIFICATE", "AQ=="),
+            section("CERTIFICATE", "Ag=="),
+            section("PRIVATE KEY", "Aw=="),
+        ];
         let plain = sections.concat();
 
         for bytes in [
@@ -98,7 +112,12 @@ mod tests {
             as_windows(&plain).encode_utf16().flat_map(u16::to_le_bytes).collect(),
             [b"friendlyName: M\xfcller\n", plain.as_bytes()].concat(),
         ] {
-            assert_eq!(certificates(&bytes).unwrap(), [vec![1].into(), vec![2].into()], "{}", bytes.escape_ascii());
+            assert_eq!(
+                certificates(&bytes).unwrap(),
+                [vec![1].into(), vec![2].into()],
+                "{}",
+                bytes.escape_ascii()
+            );
             assert_eq!(key(&bytes).unwrap().secret_der(), [3]);
         }
     }
@@ -106,8 +125,14 @@ mod tests {
     #[test]
     fn a_missing_or_damaged_section_is_an_error() {
         let encrypted = section("ENCRYPTED PRIVATE KEY", "Aw==");
-        assert_eq!(certificates(encrypted.as_bytes()).unwrap_err().to_string(), "there is no certificate in it");
-        assert_eq!(key(encrypted.as_bytes()).unwrap_err().to_string(), "there is no unencrypted key");
+        assert_eq!(
+            certificates(encrypted.as_bytes()).unwrap_err().to_string(),
+            "there is no certificate in it"
+        );
+        assert_eq!(
+            key(encrypted.as_bytes()).unwrap_err().to_string(),
+            "there is no unencrypted key"
+        );
         assert!(certificates((section("CERTIFICATE", "AQ==") + &section("CERTIFICATE", "?")).as_bytes()).is_err());
     }
 
@@ -116,11 +141,18 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, as_windows(&section("CERTIFICATE", "AQ=="))).unwrap();
-        fs::write(folder.path().join("a"), section("CERTIFICATE", "?") + &section("CERTIFICATE", "Ag==")).unwrap();
+        fs::write(
+            folder.path().join("a"),
+            section("CERTIFICATE", "?") + &section("CERTIFICATE", "Ag=="),
+        )
+        .unwrap();
         fs::write(folder.path().join("b"), as_windows(&section("CERTIFICATE", "Aw=="))).unwrap();
         fs::copy(&file, folder.path().join("c")).unwrap();
 
-        let found = authorities_in(Some(file.path().into()), &[folder.path().join("missing"), folder.path().into()]);
+        let found = authorities_in(
+            Some(file.path().into()),
+            &[folder.path().join("missing"), folder.path().into()],
+        );
         assert_eq!(found, [1, 2, 3].map(|byte| vec![byte].into()));
     }
 }

@@ -14,7 +14,11 @@ pub fn is_missing(path: &Path) -> bool {
 
 /// Returns the text of a file, or `None` if it is missing.
 pub fn read(path: &Path) -> io::Result<Option<String>> {
-    if is_missing(path) { Ok(None) } else { fs::read_to_string(path).map(Some) }
+    if is_missing(path) {
+        Ok(None)
+    } else {
+        fs::read_to_string(path).map(Some)
+    }
 }
 
 /// Like [`read`], but also returns `None` for an empty or zero-filled file, such as an interrupted write leaves behind.
@@ -30,7 +34,11 @@ pub fn read_edited(path: &Path) -> io::Result<Option<String>> {
     }
 
     let bytes = fs::read(path)?;
-    if str::from_utf8(&bytes).is_ok_and(is_blank) { Ok(None) } else { Ok(Some(text::decode(&bytes)?)) }
+    if str::from_utf8(&bytes).is_ok_and(is_blank) {
+        Ok(None)
+    } else {
+        Ok(Some(text::decode(&bytes)?))
+    }
 }
 
 fn is_blank(text: &str) -> bool {

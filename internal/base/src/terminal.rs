@@ -2,7 +2,13 @@
 
 /// Escapes the characters that could control the reader's terminal or reorder the displayed text.
 pub fn escape(text: &str) -> String {
-    let escape = |c: char| if is_unsafe(c) { c.escape_default().collect() } else { c.to_string() };
+    let escape = |c: char| {
+        if is_unsafe(c) {
+            c.escape_default().collect()
+        } else {
+            c.to_string()
+        }
+    };
     text.chars().map(escape).collect()
 }
 

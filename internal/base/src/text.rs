@@ -46,7 +46,9 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
     // If the bytes are not valid UTF-8, `text` is their valid prefix, which gives the line number of the error.
     let (text, is_whole) = match utf_16_units(bytes) {
         Some(units) => {
-            let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
+            let text = String::from_utf16(&units)
+                .ok()
+                .filter(|_| bytes.len().is_multiple_of(2));
             (text.ok_or(NotText { line: 1, reason: BAD_UTF_16 })?, true)
         }
         None => {
@@ -55,7 +57,10 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
         }
     };
 
-    let after = |before: &str, reason| NotText { line: unify_line_ends(before).matches('\n').count() + 1, reason };
+    let after = |before: &str, reason| NotText {
+        line: unify_line_ends(before).matches('\n').count() + 1,
+        reason,
+    };
     match text.split_once('\0') {
         Some((before, _)) => Err(after(before, NUL)),
         None if is_whole => Ok(strip_mark(&text).to_owned()),
@@ -92,10 +97,18 @@ pub fn is_utf_16(bytes: &[u8]) -> bool {
 /// the kernel from reading its first line.
 pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
     if start.starts_with(UTF_8_MARK) || is_utf_16(start) {
-        return Err(format!("{name} begins with a byte order mark: save it as UTF-8 without one"));
+        return Err(format!(
+            "{name} begins with a byte order mark: save it as UTF-8 without one"
+        ));
     }
-    if start.split(|&byte| byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r")) {
-        return Err(format!("{name} has Windows line endings (CRLF): convert it with `dos2unix`"));
+    if start
+        .split(|&byte| byte == b'\n')
+        .next()
+        .is_some_and(|line| line.ends_with(b"\r"))
+    {
+        return Err(format!(
+            "{name} has Windows line endings (CRLF): convert it with `dos2unix`"
+        ));
     }
     Ok(())
 }
@@ -104,7 +117,11 @@ pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
 /// bytes do not begin with such a mark.
 fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
     is_utf_16(bytes).then(|| {
-        let unit = if bytes[0] == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
+        let unit = if bytes[0] == 0xff {
+            u16::from_le_bytes
+        } else {
+            u16::from_be_bytes
+        };
         bytes.as_chunks().0.iter().copied().map(unit).collect()
     })
 }
@@ -112,7 +129,11 @@ fn utf_16_units(bytes: &[u8]) -> Option<Vec<u16>> {
 /// Converts CRLF or CR line endings to LF.
 fn unify_line_ends(text: &str) -> String {
     // In a text that has line feeds, a lone CR is intentional and not a line ending.
-    if text.contains('\n') { text.replace("\r\n", "\n") } else { text.replace('\r', "\n") }
+    if text.contains('\n') {
+        text.replace("\r\n", "\n")
+    } else {
+        text.replace('\r', "\n")
+    }
 }
 
 impl fmt::Display for NotText {
@@ -142,12 +163,18 @@ mod tests {
         let windows = "\u{feff}ä\r\n😀\r\n";
         let utf_8 = ["ä\n😀\n", "ä\r\n😀\n", "ä\r😀\r", windows].map(|text| text.as_bytes().to_vec());
 
-        for bytes in utf_8.into_iter().chain([utf_16(windows, u16::to_le_bytes), utf_16(windows, u16::to_be_bytes)]) {
+        for bytes in utf_8
+            .into_iter()
+            .chain([utf_16(windows, u16::to_le_bytes), utf_16(windows, u16::to_be_bytes)])
+        {
             assert_eq!(decode(&bytes).unwrap(), "ä\n😀\n");
             assert_eq!(decode_lossy(&bytes), "ä\n😀\n");
         }
 
-        assert_eq!(decode_keeping_line_ends(&utf_16(windows, u16::to_le_bytes)).unwrap(), "ä\r\n😀\r\n");
+        assert_eq!(
+            decode_keeping_line_ends(&utf_16(windows, u16::to_le_bytes)).unwrap(),
+            "ä\r\n😀\r\n"
+        );
     }
 
     #[test]
@@ -179,16 +206,24 @@ mod tests {
     #[test]
     fn the_limit_counts_bytes() {
         assert_eq!(read("äb".as_bytes(), 3).unwrap(), "äb");
-        assert_eq!(read("äb".as_bytes(), 2).unwrap_err().to_string(), "it is longer than 2 bytes");
+        assert_eq!(
+            read("äb".as_bytes(), 2).unwrap_err().to_string(),
+            "it is longer than 2 bytes"
+        );
     }
 
     #[test]
     fn a_script_needs_a_plain_first_line() {
         assert_eq!(check_script("a.sh", b"#!/bin/sh\necho '\r'\r\n"), Ok(()));
-        for (start, cause) in
-            [(&b"\xef\xbb\xbf#!"[..], "byte order"), (b"\xff\xfe#\0", "byte order"), (b"#!/bin/sh\r\n", "CRLF")]
-        {
-            assert!(check_script("a.sh", start).is_err_and(|error| error.contains(cause)), "{cause}");
+        for (start, cause) in [
+            (&b"\xef\xbb\xbf#!"[..], "byte order"),
+            (b"\xff\xfe#\0", "byte order"),
+            (b"#!/bin/sh\r\n", "CRLF"),
+        ] {
+            assert!(
+                check_script("a.sh", start).is_err_and(|error| error.contains(cause)),
+                "{cause}"
+            );
         }
     }
 }

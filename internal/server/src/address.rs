@@ -25,7 +25,9 @@ impl Address {
     /// Parses a URL or a list of URLs. `scheme` is the expected scheme without the `s`, `ports` are the default ports
     /// without and with TLS, and `known` has the names of the allowed options.
     pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
-        let mut all = split(url).into_iter().map(|url| Self::parse_one(url, scheme, ports, known));
+        let mut all = split(url)
+            .into_iter()
+            .map(|url| Self::parse_one(url, scheme, ports, known));
         let first = all.next().ok_or("the URL is empty")??;
         all.try_fold(first, |all, next| all.join(next?))
     }
@@ -35,9 +37,20 @@ impl Address {
     fn join(mut self, next: Self) -> Result<Self, String> {
         let differences = [
             ("scheme", self.is_tls != next.is_tls),
-            ("login", self.login.is_some() && next.login.is_some() && self.login != next.login),
-            ("path", !self.path.is_empty() && !next.path.is_empty() && self.path != next.path),
-            ("options", next.options.iter().any(|(name, new)| self.options.get(name).is_some_and(|old| old != new))),
+            (
+                "login",
+                self.login.is_some() && next.login.is_some() && self.login != next.login,
+            ),
+            (
+                "path",
+                !self.path.is_empty() && !next.path.is_empty() && self.path != next.path,
+            ),
+            (
+                "options",
+                next.options
+                    .iter()
+                    .any(|(name, new)| self.options.get(name).is_some_and(|old| old != new)),
+            ),
         ];
         if let Some((part, _)) = differences.into_iter().find(|&(_, differs)| differs) {
             return Err(format!("all servers of a list need the same {part}"));
@@ -45,7 +58,11 @@ impl Address {
 
         self.servers.extend(next.servers);
         self.options.extend(next.options);
-        Ok(Self { login: self.login.or(next.login), path: self.path.max(next.path), ..self })
+        Ok(Self {
+            login: self.login.or(next.login),
+            path: self.path.max(next.path),
+            ..self
+        })
     }
 
     fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
@@ -58,13 +75,17 @@ impl Address {
         };
 
         // Each server of a list may repeat the first server's login. Remove these repetitions.
-        let rest =
-            rest.split_once('@').map_or_else(|| rest.to_owned(), |(login, _)| rest.replace(&format!(",{login}@"), ","));
+        let rest = rest.split_once('@').map_or_else(
+            || rest.to_owned(),
+            |(login, _)| rest.replace(&format!(",{login}@"), ","),
+        );
         let rest = rest.as_str();
 
         // Split off the login before anything else, because a password that is not percent-encoded may contain any of
         // the other separators.
-        let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
+        let (login, rest) = rest
+            .rsplit_once('@')
+            .map_or((None, rest), |(login, rest)| (Some(login), rest));
         let login = login.map(|login| {
             let (user, password) = login.split_once(':').ok_or("write the login as USER:PASSWORD@")?;
             Ok::<_, String>((decode(user)?, decode(password)?))
@@ -73,20 +94,38 @@ impl Address {
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let servers = servers.split(',').map(|text| server(text, ports[usize::from(is_tls)]));
-        let servers =
-            servers.collect::<Option<_>>().ok_or("write each server as HOST:PORT, with a port up to 65535")?;
+        let servers = servers
+            .collect::<Option<_>>()
+            .ok_or("write each server as HOST:PORT, with a port up to 65535")?;
 
         let mut options = BTreeMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
-            let unknown = || format!("the URL has an unknown option: those after `?` are {}=", known.join("=, "));
-            let (name, value) = option.split_once('=').filter(|(name, _)| known.contains(name)).ok_or_else(unknown)?;
+            let unknown = || {
+                format!(
+                    "the URL has an unknown option: those after `?` are {}=",
+                    known.join("=, ")
+                )
+            };
+            let (name, value) = option
+                .split_once('=')
+                .filter(|(name, _)| known.contains(name))
+                .ok_or_else(unknown)?;
             options.insert(name.to_owned(), decode(value)?);
         }
-        if let Some(name) = ["ca", "cert", "key"].into_iter().find(|&name| !is_tls && options.contains_key(name)) {
+        if let Some(name) = ["ca", "cert", "key"]
+            .into_iter()
+            .find(|&name| !is_tls && options.contains_key(name))
+        {
             return Err(format!("`{name}=` needs TLS: begin the URL with {scheme}s://"));
         }
 
-        Ok(Self { is_tls, login: login.transpose()?, servers, path: path.trim_end_matches('/').to_owned(), options })
+        Ok(Self {
+            is_tls,
+            login: login.transpose()?,
+            servers,
+            path: path.trim_end_matches('/').to_owned(),
+            options,
+        })
     }
 }
 
@@ -98,7 +137,11 @@ pub fn split(list: &str) -> Vec<&str> {
     let mut urls = Vec::new();
     let mut start = 0;
     for (comma, _) in list.match_indices(',') {
-        if list[comma + 1..].trim_start().split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme)) {
+        if list[comma + 1..]
+            .trim_start()
+            .split_once("://")
+            .is_some_and(|(scheme, _)| is_scheme(scheme))
+        {
             urls.push(list[start..comma].trim());
             start = comma + 1;
         }
@@ -110,7 +153,9 @@ pub fn split(list: &str) -> Vec<&str> {
 
 fn decode(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
-    decoded.map(Into::into).map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
+    decoded
+        .map(Into::into)
+        .map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
 }
 
 /// Validates one server, and returns it as `HOST:PORT`, with the port `usual` if it names none. Returns `None` if the
@@ -123,7 +168,12 @@ fn server(text: &str, usual: u16) -> Option<String> {
 
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(ip) => ip.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte)),
+        None => {
+            !host.is_empty()
+                && host
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+        }
     };
     is_host.then(|| format!("{host}:{port}"))
 }
@@ -139,16 +189,34 @@ mod tests {
     #[test]
     fn all_parts_are_read() {
         let address = parse("KAFKAS://ci:a%40/b?@b1,[::1]:1,[::2]/x/?ca=/a%20b.pem&prefix=p.").unwrap();
-        assert_eq!((address.is_tls, address.login), (true, Some(("ci".to_owned(), "a@/b?".to_owned()))));
-        assert_eq!((address.servers.join(" ").as_str(), address.path.as_str()), ("b1:9093 [::1]:1 [::2]:9093", "/x"));
-        assert_eq!((address.options["ca"].as_str(), address.options["prefix"].as_str()), ("/a b.pem", "p."));
+        assert_eq!(
+            (address.is_tls, address.login),
+            (true, Some(("ci".to_owned(), "a@/b?".to_owned())))
+        );
+        assert_eq!(
+            (address.servers.join(" ").as_str(), address.path.as_str()),
+            ("b1:9093 [::1]:1 [::2]:9093", "/x")
+        );
+        assert_eq!(
+            (address.options["ca"].as_str(), address.options["prefix"].as_str()),
+            ("/a b.pem", "p.")
+        );
     }
 
     #[test]
     fn a_list_may_repeat_the_scheme_and_the_login() {
-        for rest in ["u:p,q@a,kafka://u:p,q@b", "u:p,q@a, kafka://b", "a,kafka://u:p,q@b", "u:p,q@a,u:p,q@b"] {
+        for rest in [
+            "u:p,q@a,kafka://u:p,q@b",
+            "u:p,q@a, kafka://b",
+            "a,kafka://u:p,q@b",
+            "u:p,q@a,u:p,q@b",
+        ] {
             let Address { servers, login, .. } = parse(&format!("kafka://{rest}")).unwrap();
-            assert_eq!((servers.join(" ").as_str(), login.unwrap().1.as_str()), ("a:9092 b:9092", "p,q"), "{rest}");
+            assert_eq!(
+                (servers.join(" ").as_str(), login.unwrap().1.as_str()),
+                ("a:9092 b:9092", "p,q"),
+                "{rest}"
+            );
         }
     }
 

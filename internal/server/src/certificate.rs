@@ -38,7 +38,9 @@ impl Certificate {
         own: &Self,
     ) -> Result<Option<Self>, Error> {
         match files {
-            Some(_) if plain_http => Err(Error("--plain-http and --certificate exclude each other: omit one".into())),
+            Some(_) if plain_http => Err(Error(
+                "--plain-http and --certificate exclude each other: omit one".into(),
+            )),
             Some((file, key)) => {
                 let certificate = Self::open(file, key)?;
                 // An expired or not yet valid certificate causes only a warning, because hosts do not use it, and their
@@ -66,7 +68,10 @@ impl Certificate {
 
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
         let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
-        Ok(Self { acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(), der })
+        Ok(Self {
+            acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(),
+            der,
+        })
     }
 
     fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
@@ -121,7 +126,11 @@ impl Certificate {
 
     /// Returns the fingerprint, as browsers and `openssl x509 -fingerprint -sha256` show it.
     pub fn fingerprint(&self) -> String {
-        Sha256::digest(&self.der).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+        Sha256::digest(&self.der)
+            .iter()
+            .map(|byte| format!("{byte:02X}"))
+            .collect::<Vec<_>>()
+            .join(":")
     }
 }
 
@@ -132,7 +141,10 @@ impl Debug for Certificate {
 }
 
 /// Returns the provider of cryptography for TLS.
-#[allow(deprecated, reason = "gRPC brings ring, and a second library of this kind would take long to compile")]
+#[allow(
+    deprecated,
+    reason = "gRPC brings ring, and a second library of this kind would take long to compile"
+)]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -30,7 +30,13 @@ pub fn lock(data: &Path) -> Result<Lock, Error> {
 
     let path = data.join("lock");
     let wrong = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
-    let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path).map_err(wrong)?;
+    let mut file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(&path)
+        .map_err(wrong)?;
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         let mut owner = String::new();
         let _ = file.read_to_string(&mut owner);

@@ -37,8 +37,11 @@ impl Identity {
             write_secret(path, &pem)?;
         }
 
-        let unreadable =
-            |problem: &str| wrong(format!("{problem}: restore it from a backup, or delete it and {after_loss}"));
+        let unreadable = |problem: &str| {
+            wrong(format!(
+                "{problem}: restore it from a backup, or delete it and {after_loss}"
+            ))
+        };
         let pem = fs::read(path).map_err(|error| unreadable(&error.to_string()))?;
         Self::from_pem(base::pem::normalise(&pem)).map_err(|error| unreadable(&error.0))
     }
@@ -70,6 +73,12 @@ fn new(host: Option<&str>) -> Result<String, rcgen::Error> {
     params.distinguished_name.push(DnType::CommonName, SERVER_NAME);
     let certificate = params.self_signed(&key)?;
 
-    let sections = [Pem::new("PRIVATE KEY", key.serialized_der()), Pem::new("CERTIFICATE", certificate.der().to_vec())];
-    Ok(pem::encode_many_config(&sections, EncodeConfig::new().set_line_ending(LineEnding::LF)))
+    let sections = [
+        Pem::new("PRIVATE KEY", key.serialized_der()),
+        Pem::new("CERTIFICATE", certificate.der().to_vec()),
+    ];
+    Ok(pem::encode_many_config(
+        &sections,
+        EncodeConfig::new().set_line_ending(LineEnding::LF),
+    ))
 }

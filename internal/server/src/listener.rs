@@ -132,7 +132,9 @@ pub async fn serve_until(
             let _place = place;
             if let Some(plain) = plain {
                 let mut first = [0];
-                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else { return };
+                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else {
+                    return;
+                };
                 // An HTTP request begins with a capital letter, and a TLS handshake does not.
                 if first[0].is_ascii_uppercase() {
                     return answer(stream, peer, plain, HANDSHAKE_MAX, open).await;
@@ -194,7 +196,11 @@ pub async fn read_body(request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let problem = match timeout(IDLE_MAX, to_bytes(body, BODY_MAX)).await {
         Ok(Ok(bytes)) => return next.run(Request::from_parts(parts, Body::from(bytes))).await,
-        Ok(Err(_)) => Problem::new(413, "the body is too long", format!("it may have {BODY_MAX} bytes: send less")),
+        Ok(Err(_)) => Problem::new(
+            413,
+            "the body is too long",
+            format!("it may have {BODY_MAX} bytes: send less"),
+        ),
         Err(_) => Problem::new(408, "the body does not come", "send all of it within a minute"),
     };
     problem.into_response()
@@ -211,7 +217,10 @@ mod tests {
     async fn idle_connections_end_and_silent_answers_go_on() {
         let silent = get(async || {
             let first = futures_util::stream::iter([Ok::<_, std::io::Error>("first")]);
-            Body::from_stream(futures_util::StreamExt::chain(first, futures_util::stream::once(pending())))
+            Body::from_stream(futures_util::StreamExt::chain(
+                first,
+                futures_util::stream::once(pending()),
+            ))
         });
         let router = Router::new().route("/", get(async || "ok")).route("/silent", silent);
 
@@ -221,7 +230,10 @@ mod tests {
             let idle = Duration::from_millis(100);
             let server = tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), idle, open));
 
-            client.write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes()).await.unwrap();
+            client
+                .write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes())
+                .await
+                .unwrap();
             client.read_buf(&mut Vec::new()).await.unwrap();
 
             let patience = Duration::from_secs(if ends { 20 } else { 1 });

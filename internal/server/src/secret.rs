@@ -14,7 +14,9 @@ use crate::Error;
 /// Generates the bytes of a new secret with the system's random number generator.
 pub fn draw() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
-    SysRng.try_fill_bytes(&mut bytes).map_err(|error| Error(format!("the system gives no random numbers: {error}")))?;
+    SysRng
+        .try_fill_bytes(&mut bytes)
+        .map_err(|error| Error(format!("the system gives no random numbers: {error}")))?;
     Ok(bytes)
 }
 

@@ -63,14 +63,23 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
     let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
 
     let wrong = |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
-    let secret = std::fs::read(key).and_then(|bytes| base::pem::key(&bytes)).map_err(|error| wrong(&error))?;
-    let pair =
-        CertifiedKey::new(chain, provider().key_provider.load_private_key(secret).map_err(|error| wrong(&error))?);
+    let secret = std::fs::read(key)
+        .and_then(|bytes| base::pem::key(&bytes))
+        .map_err(|error| wrong(&error))?;
+    let pair = CertifiedKey::new(
+        chain,
+        provider()
+            .key_provider
+            .load_private_key(secret)
+            .map_err(|error| wrong(&error))?,
+    );
 
     // Only a definite mismatch is refused here. Other errors are left to the server, because rustls cannot read X.509
     // version 1, which `openssl x509 -req` creates.
     if pair.keys_match() == Err(InconsistentKeys::KeyMismatch.into()) {
-        return Err(format!("the client key {key} does not belong to the certificate {certificate}"));
+        return Err(format!(
+            "the client key {key} does not belong to the certificate {certificate}"
+        ));
     }
 
     Ok(Arc::new(pair.into()))
@@ -79,7 +88,11 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
 /// Returns TLS settings that trust only the authorities in a PEM text.
 pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
     let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(base::pem::certificates(pem).map_err(|error| error.to_string())?).0 == 0 {
+    if roots
+        .add_parsable_certificates(base::pem::certificates(pem).map_err(|error| error.to_string())?)
+        .0
+        == 0
+    {
         return Err("there is no valid certificate in it".to_owned());
     }
     with_roots(roots)
@@ -97,12 +110,24 @@ pub async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Resul
         let stream = TcpStream::connect(server).await?;
         stream.set_nodelay(true)?;
 
-        let Some(tls) = tls else { return Ok(Box::new(stream) as Box<dyn Stream>) };
-        let host = server.rsplit_once(':').map_or(server, |(host, _)| host).trim_matches(['[', ']']);
+        let Some(tls) = tls else {
+            return Ok(Box::new(stream) as Box<dyn Stream>);
+        };
+        let host = server
+            .rsplit_once(':')
+            .map_or(server, |(host, _)| host)
+            .trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Ok(Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?))
+        Ok(Box::new(
+            TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?,
+        ))
     };
 
-    let too_slow = |_| Err(io::Error::other(format!("no connection within {} s", CONNECT_MAX.as_secs())));
+    let too_slow = |_| {
+        Err(io::Error::other(format!(
+            "no connection within {} s",
+            CONNECT_MAX.as_secs()
+        )))
+    };
     timeout(CONNECT_MAX, connect).await.unwrap_or_else(too_slow)
 }

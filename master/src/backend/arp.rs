@@ -127,7 +127,9 @@ mod tests {
 
     #[test]
     fn a_table_that_stays_too_small_says_what_to_do() {
-        let note = Neighbours::TooFew { limit: 1024, why: "denied".to_owned() }.note().expect("there is a note");
+        let note = Neighbours::TooFew { limit: 1024, why: "denied".to_owned() }
+            .note()
+            .expect("there is a note");
         assert!(note.contains("sysctl -w net.ipv4.neigh.default.gc_thresh1=100000") && note.contains("denied"));
     }
 }

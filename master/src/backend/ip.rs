@@ -18,12 +18,17 @@ pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => {
             let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            let hint = if said.contains("not permitted") { " (this needs root)" } else { "" };
+            let hint = if said.contains("not permitted") {
+                " (this needs root)"
+            } else {
+                ""
+            };
             Err(BackendError::new(what(), format!("{said}{hint}")))
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(BackendError::new(what(), "ip is not installed (on Debian: apt-get install iproute2)"))
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(BackendError::new(
+            what(),
+            "ip is not installed (on Debian: apt-get install iproute2)",
+        )),
         Err(error) => Err(BackendError::new(what(), error)),
     }
 }
@@ -32,7 +37,11 @@ async fn output(arguments: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("ip");
     // A process group of its own protects `ip` from a Ctrl-C in the terminal. It is killed if the caller stops waiting
     // for it.
-    command.args(arguments).stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+    command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .process_group(0)
+        .kill_on_drop(true);
     command.output().await
 }
 
@@ -80,7 +89,10 @@ pub async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
 
 /// Creates a veth pair in this program's interface group, without bringing it up.
 async fn add_pair(one: &str, other: &str) -> Result<String, BackendError> {
-    ip(&["link", "add", one, "group", GROUP, "type", "veth", "peer", "name", other, "group", GROUP]).await
+    ip(&[
+        "link", "add", one, "group", GROUP, "type", "veth", "peer", "name", other, "group", GROUP,
+    ])
+    .await
 }
 
 /// Removes a network interface that [`make_pair`] created, and returns true. Returns false and removes nothing if the
@@ -110,7 +122,9 @@ mod tests {
 
         let one = format!("hst{}a", std::process::id());
         let other = format!("hst{}b", std::process::id());
-        ip(&["link", "add", &one, "type", "veth", "peer", "name", &other]).await.unwrap();
+        ip(&["link", "add", &one, "type", "veth", "peer", "name", &other])
+            .await
+            .unwrap();
 
         assert!(!remove_link(&one).await.unwrap(), "it is not ours");
         assert!(link_exists(&one));

@@ -24,7 +24,11 @@ impl Local {
     /// `logs`.
     #[must_use]
     pub fn new(instance: &Instance, state: StateFolder, program: PathBuf, logs: PathBuf) -> Self {
-        Self { program, octet: instance.octet(), processes: Processes::new(state, logs) }
+        Self {
+            program,
+            octet: instance.octet(),
+            processes: Processes::new(state, logs),
+        }
     }
 }
 
@@ -34,7 +38,10 @@ impl Backend for Local {
         let [high, low] = number
             .ok_or_else(|| BackendError::new(format!("an address for node {}", index + 1), "127.x.0.0/16 is full"))?
             .to_be_bytes();
-        Ok(SocketAddr::from((Ipv4Addr::new(127, self.octet, high, low), GOSSIP_PORT)))
+        Ok(SocketAddr::from((
+            Ipv4Addr::new(127, self.octet, high, low),
+            GOSSIP_PORT,
+        )))
     }
 
     fn control_addr(&self) -> SocketAddr {

@@ -135,14 +135,21 @@ impl Subnet {
         }
 
         let subnet = Self { base: address.to_bits(), prefix };
-        if subnet.base & (subnet.size() - 1) == 0 { Ok(subnet) } else { Err(wrong()) }
+        if subnet.base & (subnet.size() - 1) == 0 {
+            Ok(subnet)
+        } else {
+            Err(wrong())
+        }
     }
 
     /// Returns the network of an instance. The default instance has 10.77.0.0/16, and the others have a second octet
     /// that depends on their name, so that several can run at the same time.
     #[must_use]
     pub fn of_instance(instance: &Instance) -> Self {
-        Self { base: u32::from_be_bytes([10, instance.octet(), 0, 0]), prefix: 16 }
+        Self {
+            base: u32::from_be_bytes([10, instance.octet(), 0, 0]),
+            prefix: 16,
+        }
     }
 
     fn size(self) -> u32 {
@@ -212,11 +219,15 @@ impl Instance {
     pub fn parse(text: &str) -> Result<Self, String> {
         let valid = (1..=20).contains(&text.len())
             && text.starts_with(|c: char| c.is_ascii_lowercase())
-            && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+            && text
+                .bytes()
+                .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
         if valid {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!("{text:?} is not an instance name: 1 to 20 of a-z, 0-9 and '-', a letter first"))
+            Err(format!(
+                "{text:?} is not an instance name: 1 to 20 of a-z, 0-9 and '-', a letter first"
+            ))
         }
     }
 
@@ -242,7 +253,11 @@ impl Instance {
     /// is a short hash of the instance's name, because the kernel allows at most 15 bytes.
     #[must_use]
     pub fn interface(&self, stem: &str) -> String {
-        if self.0 == Self::DEFAULT { stem.to_owned() } else { format!("{stem}-{:06x}", self.tag()) }
+        if self.0 == Self::DEFAULT {
+            stem.to_owned()
+        } else {
+            format!("{stem}-{:06x}", self.tag())
+        }
     }
 
     fn tag(&self) -> u64 {
@@ -270,12 +285,24 @@ mod tests {
         assert_eq!(small.node(10).map(|ip| ip.to_string()), Some("192.168.3.27".to_owned()));
         assert_eq!(small.node(11), None);
         assert_eq!(small.master().to_string(), "192.168.3.29");
-        assert!(small.gossip_addr(11).is_err_and(|error| error.to_string().contains("--subnet")));
+        assert!(
+            small
+                .gossip_addr(11)
+                .is_err_and(|error| error.to_string().contains("--subnet"))
+        );
     }
 
     #[test]
     fn public_misaligned_and_tiny_networks_are_refused() {
-        for text in ["8.8.0.0/16", "10.77.0.1/16", "10.77.0.0/30", "10.0.0.0/7", "10.77.0.0", "fe80::/64", "x/16"] {
+        for text in [
+            "8.8.0.0/16",
+            "10.77.0.1/16",
+            "10.77.0.0/30",
+            "10.0.0.0/7",
+            "10.77.0.0",
+            "fe80::/64",
+            "x/16",
+        ] {
             assert!(Subnet::parse(text).is_err(), "{text}");
         }
     }

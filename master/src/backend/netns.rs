@@ -76,7 +76,12 @@ impl Netns {
     /// because it changes the mode only of the interfaces that are created later.
     pub(crate) async fn reflect(&mut self, seed: u64) -> Result<Reflector, BackendError> {
         self.mode = "vepa";
-        Reflector::start_behind(&self.instance.interface(PARENT), &self.instance.interface(OUTSIDE), seed).await
+        Reflector::start_behind(
+            &self.instance.interface(PARENT),
+            &self.instance.interface(OUTSIDE),
+            seed,
+        )
+        .await
     }
 
     /// Creates the veth pair, and gives the master's end its address.
@@ -134,7 +139,10 @@ impl Backend for Netns {
 
             let mut command = Command::new("ip");
             // `ip netns exec` replaces itself with the node's program, so killing this process kills the node.
-            command.args(["netns", "exec", &self.namespace(&node.name)]).arg(&self.program).args(&node.arguments);
+            command
+                .args(["netns", "exec", &self.namespace(&node.name)])
+                .arg(&self.program)
+                .args(&node.arguments);
             command.current_dir(&node.folder);
             self.processes.start(&node.name, &node.token, command).await?;
         }
@@ -175,7 +183,10 @@ async fn refuse_used(subnet: Subnet) -> Result<(), BackendError> {
         None => Ok(()),
         Some(route) => Err(BackendError::new(
             format!("use the network {subnet}"),
-            format!("this machine has a route into it already ({}): give another with --subnet", route.trim()),
+            format!(
+                "this machine has a route into it already ({}): give another with --subnet",
+                route.trim()
+            ),
         )),
     }
 }
@@ -197,7 +208,10 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
     }
 
     found.add(namespaces.len(), "network namespace");
-    found.add(usize::from(remove_link(&instance.interface(PARENT)).await?), "pair of network interfaces");
+    found.add(
+        usize::from(remove_link(&instance.interface(PARENT)).await?),
+        "pair of network interfaces",
+    );
     Ok(())
 }
 

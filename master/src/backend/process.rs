@@ -54,7 +54,11 @@ impl StateFolder {
         let path = base.join(instance.as_str());
         let tokens = path.join(TOKENS);
         let fail = |why: io::Error| BackendError::new(format!("use {}", tokens.display()), why);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&tokens).map_err(fail)?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&tokens)
+            .map_err(fail)?;
 
         let lock_path = path.join("lock");
         let lock = OpenOptions::new()
@@ -72,7 +76,10 @@ impl StateFolder {
                 }
                 other => other.to_string(),
             };
-            BackendError::new(format!("take over instance {:?} ({})", instance.as_str(), lock_path.display()), why)
+            BackendError::new(
+                format!("take over instance {:?} ({})", instance.as_str(), lock_path.display()),
+                why,
+            )
         })?;
 
         Ok(Self { path, _lock: lock })
@@ -133,10 +140,19 @@ impl StateFolder {
 /// necessary. Every user can write to `/tmp`, so the folder is refused if another user owns it or may write to it.
 fn base_folder() -> Result<PathBuf, BackendError> {
     let user = rustix::process::geteuid().as_raw();
-    let runtime = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_dir());
-    let path = runtime.map_or_else(|| PathBuf::from(format!("/tmp/hearsay-{user}")), |dir| dir.join("hearsay"));
+    let runtime = std::env::var_os("XDG_RUNTIME_DIR")
+        .map(PathBuf::from)
+        .filter(|path| path.is_dir());
+    let path = runtime.map_or_else(
+        || PathBuf::from(format!("/tmp/hearsay-{user}")),
+        |dir| dir.join("hearsay"),
+    );
     let fail = |why: io::Error| BackendError::new(format!("use {}", path.display()), why);
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(fail)?;
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&path)
+        .map_err(fail)?;
 
     let owner = fs::symlink_metadata(&path).map_err(fail)?;
     if owner.uid() != user || !owner.is_dir() || owner.mode() & 0o022 != 0 {
@@ -151,7 +167,9 @@ fn base_folder() -> Result<PathBuf, BackendError> {
 fn has_token(pid: u32, tokens: &[OsString]) -> bool {
     let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
     environment.split(|&byte| byte == 0).any(|variable| {
-        let value = variable.strip_prefix(token::VARIABLE.as_bytes()).and_then(|rest| rest.strip_prefix(b"="));
+        let value = variable
+            .strip_prefix(token::VARIABLE.as_bytes())
+            .and_then(|rest| rest.strip_prefix(b"="));
         value.is_some_and(|value| tokens.iter().any(|token| token.as_encoded_bytes() == value))
     })
 }
@@ -159,7 +177,9 @@ fn has_token(pid: u32, tokens: &[OsString]) -> bool {
 /// Kills the process `pid` if `wanted` returns true, and waits up to five seconds for it to exit. Returns true if the
 /// signal was sent.
 fn kill_if(pid: u32, wanted: impl FnOnce() -> bool) -> io::Result<bool> {
-    let Some(id) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return Ok(false) };
+    let Some(id) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
+        return Ok(false);
+    };
 
     // A pidfd keeps referring to this process even if its id is reused. It is opened before `wanted` checks the
     // process, so that the signal cannot hit a different one.
@@ -236,7 +256,11 @@ impl Processes {
         // This master can be killed at any time, so the token must be recorded before the process exists.
         self.state.note(token).map_err(fail)?;
 
-        command.stdin(Stdio::null()).stdout(log.try_clone().map_err(fail)?).stderr(log).process_group(0);
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().map_err(fail)?)
+            .stderr(log)
+            .process_group(0);
         let child = command.spawn().map_err(|why| {
             let program = command.as_std().get_program().to_string_lossy().into_owned();
             BackendError::new(format!("start {name} with {program}"), why)
@@ -256,7 +280,10 @@ impl Processes {
         let Some(child) = self.running.get_mut(name) else {
             return Err(BackendError::new(format!("kill {name}"), "it was not started"));
         };
-        child.kill().await.map_err(|why| BackendError::new(format!("kill {name}"), why))?;
+        child
+            .kill()
+            .await
+            .map_err(|why| BackendError::new(format!("kill {name}"), why))?;
         self.running.remove(name);
         Ok(())
     }
@@ -266,7 +293,10 @@ impl Processes {
         let mut ended = Vec::new();
         for (name, child) in &mut self.running {
             if let Ok(Some(status)) = child.try_wait() {
-                ended.push((name.clone(), format!("its process ended with {status}{}", last_words(&self.logs, name))));
+                ended.push((
+                    name.clone(),
+                    format!("its process ended with {status}{}", last_words(&self.logs, name)),
+                ));
             }
         }
         ended
@@ -314,7 +344,9 @@ fn bind_to_core(pid: Option<u32>, turn: usize) {
     let pid = pid.and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
     let Ok(allowed) = sched_getaffinity(None) else { return };
     let cores = (0..CpuSet::MAX_CPU).filter(|&core| allowed.is_set(core));
-    let Some(core) = cores.cycle().nth(turn % allowed.count().max(1) as usize) else { return };
+    let Some(core) = cores.cycle().nth(turn % allowed.count().max(1) as usize) else {
+        return;
+    };
 
     let mut one = CpuSet::new();
     one.set(core);
@@ -361,7 +393,10 @@ mod tests {
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
         let mut processes = Processes::new(state, base.path().to_owned());
 
-        processes.start("n001", &Token::random(), sleeper()).await.expect("sleep is there");
+        processes
+            .start("n001", &Token::random(), sleeper())
+            .await
+            .expect("sleep is there");
         let process = format!("/proc/{}", processes.running["n001"].id().expect("it runs"));
         assert!(Path::new(&process).exists());
         assert!(processes.ended().is_empty());
@@ -375,7 +410,12 @@ mod tests {
     async fn what_a_master_started_just_before_it_was_killed_is_found_and_nothing_else() {
         let base = tempfile::tempdir().expect("a temporary folder");
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
-        let with = |token: &Token| sleeper().env(token::VARIABLE, token.secret()).spawn().expect("sleep is there");
+        let with = |token: &Token| {
+            sleeper()
+                .env(token::VARIABLE, token.secret())
+                .spawn()
+                .expect("sleep is there")
+        };
         let token = Token::random();
         state.note(&token).expect("written");
         let mut left = with(&token);
@@ -386,7 +426,11 @@ mod tests {
         assert!(stranger.try_wait().expect("it is ours").is_none(), "the stranger lives");
         stranger.kill().await.expect("it is ours");
 
-        assert_eq!(state.sweep().expect("the folder can be read"), 0, "nothing is left to sweep");
+        assert_eq!(
+            state.sweep().expect("the folder can be read"),
+            0,
+            "nothing is left to sweep"
+        );
     }
 
     #[tokio::test]
@@ -399,7 +443,10 @@ mod tests {
         let mut command = Command::new("touch");
         command.arg(&mark);
 
-        let error = processes.start("n001", &Token::random(), command).await.expect_err("there is no place for notes");
+        let error = processes
+            .start("n001", &Token::random(), command)
+            .await
+            .expect_err("there is no place for notes");
         assert!(error.to_string().contains("start n001"), "{error}");
 
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -415,7 +462,9 @@ mod tests {
 
         drop(first);
         // A process that another test is starting right now inherits the lock, and holds it until its `exec`.
-        until("the lock ends with its master", || StateFolder::open_in(base.path(), &instance()).is_ok());
+        until("the lock ends with its master", || {
+            StateFolder::open_in(base.path(), &instance()).is_ok()
+        });
     }
 
     #[tokio::test]
@@ -425,11 +474,17 @@ mod tests {
         let mut processes = Processes::new(state, base.path().to_owned());
         let mut command = Command::new("sh");
         command.args(["-c", "echo no such flag >&2; exit 3"]);
-        processes.start("n001", &Token::random(), command).await.expect("sh is there");
+        processes
+            .start("n001", &Token::random(), command)
+            .await
+            .expect("sh is there");
 
         let ended = until_seen_async("its end", async || processes.ended(), |ended| !ended.is_empty()).await;
         assert_eq!(ended.len(), 1);
-        assert!(ended[0].1.contains("exit status: 3") && ended[0].1.ends_with("no such flag"), "{ended:?}");
+        assert!(
+            ended[0].1.contains("exit status: 3") && ended[0].1.ends_with("no such flag"),
+            "{ended:?}"
+        );
         processes.stop_all().await;
     }
 }

@@ -79,7 +79,8 @@ impl<B: Backend> Conductor<B> {
         }
 
         let plural = if names.len() == 1 { "" } else { "s" };
-        self.display.phase(&format!("starting {} node{plural}", names.len()), names.len() as u64);
+        self.display
+            .phase(&format!("starting {} node{plural}", names.len()), names.len() as u64);
 
         let mut started = 0;
         for batch in names.chunks(self.backend.batch().max(1)) {
@@ -111,11 +112,22 @@ impl<B: Backend> Conductor<B> {
             ("--log", self.options.node_log.clone()),
         ];
 
-        let record = self.options.inputs.iter().filter(|_| self.program().is_none()).flat_map(|folder| {
-            let max = self.plan().record.inputs_max_mib.to_string();
-            [("--record", folder.to_string_lossy().into_owned()), ("--record-max", max)]
-        });
-        let obey = self.sweep.has_datagram_orders().then(|| ("--obey", "network".to_owned()));
+        let record = self
+            .options
+            .inputs
+            .iter()
+            .filter(|_| self.program().is_none())
+            .flat_map(|folder| {
+                let max = self.plan().record.inputs_max_mib.to_string();
+                [
+                    ("--record", folder.to_string_lossy().into_owned()),
+                    ("--record-max", max),
+                ]
+            });
+        let obey = self
+            .sweep
+            .has_datagram_orders()
+            .then(|| ("--obey", "network".to_owned()));
         let arguments = arguments.into_iter().chain(record).chain(obey);
         let mut arguments: Vec<String> = arguments.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
 
@@ -129,7 +141,13 @@ impl<B: Backend> Conductor<B> {
 
         let folder = self.options.folder.clone();
         let token = self.collector.token().clone();
-        NodeSpec { name: name.to_owned(), addr, arguments, folder, token }
+        NodeSpec {
+            name: name.to_owned(),
+            addr,
+            arguments,
+            folder,
+            token,
+        }
     }
 
     /// Orders each node that has connected to join. Its seeds are chosen among the nodes that have joined or were
@@ -145,8 +163,16 @@ impl<B: Backend> Conductor<B> {
             return;
         }
 
-        let mut members = owned(&self.fleet.names(|node| node.is_living() && node.state != State::Starting));
-        let ready = owned(&self.fleet.names(|node| node.state == State::Starting && node.link.is_some()));
+        let mut members = owned(
+            &self
+                .fleet
+                .names(|node| node.is_living() && node.state != State::Starting),
+        );
+        let ready = owned(
+            &self
+                .fleet
+                .names(|node| node.state == State::Starting && node.link.is_some()),
+        );
         let first = self.fleet.iter().next().map(|node| node.name.clone());
 
         for name in ready {
@@ -165,7 +191,11 @@ impl<B: Backend> Conductor<B> {
     /// Sends the list of nodes and the topology to the new nodes of a program. Does nothing until all of them have
     /// connected, so that none of the program's first messages is lost.
     fn initialise_programs(&mut self) {
-        if self.fleet.iter().any(|node| node.state == State::Starting && node.link.is_none()) {
+        if self
+            .fleet
+            .iter()
+            .any(|node| node.state == State::Starting && node.link.is_none())
+        {
             return;
         }
 
@@ -182,8 +212,13 @@ impl<B: Backend> Conductor<B> {
     /// member yet, the first node founds the cluster.
     fn join_at_once(&mut self) {
         let starting = owned(&self.fleet.names(|node| node.state == State::Starting));
-        let member = self.fleet.iter().find(|node| node.is_living() && node.state != State::Starting);
-        let seed = member.or_else(|| self.fleet.iter().next()).map(|node| (node.name.clone(), node.addr));
+        let member = self
+            .fleet
+            .iter()
+            .find(|node| node.is_living() && node.state != State::Starting);
+        let seed = member
+            .or_else(|| self.fleet.iter().next())
+            .map(|node| (node.name.clone(), node.addr));
         let Some(seed) = seed else { return };
 
         let connected = |name: &String| self.fleet.get(name).is_some_and(|node| node.link.is_some());
@@ -203,7 +238,11 @@ impl<B: Backend> Conductor<B> {
     /// Draws up to three of `members` as the seeds through which the node `name` joins.
     fn seeds(&self, name: &str, members: &[String]) -> Vec<SocketAddr> {
         let chosen = schedule::seeds(self.seed, name, members.len());
-        chosen.into_iter().filter_map(|index| self.fleet.get(&members[index])).map(|node| node.addr).collect()
+        chosen
+            .into_iter()
+            .filter_map(|index| self.fleet.get(&members[index]))
+            .map(|node| node.addr)
+            .collect()
     }
 
     /// Waits until all nodes in `names` have connected and were ordered to join. Returns the time of that order if the
@@ -219,7 +258,8 @@ impl<B: Backend> Conductor<B> {
                 return Ok(self.burst_ns);
             }
 
-            self.display.progress((names.len() - silent.len().min(names.len())) as u64);
+            self.display
+                .progress((names.len() - silent.len().min(names.len())) as u64);
             if Instant::now() >= deadline {
                 return Err(ExperimentError::Silent { limit, names: convergence::list(&silent) });
             }
@@ -251,7 +291,8 @@ impl<B: Backend> Conductor<B> {
         let limit = self.plan().cluster.convergence_limit.get();
         let deadline = Instant::now() + limit;
 
-        self.display.phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
+        self.display
+            .phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
         self.views.clear();
         let mut ask = everybody.clone();
 
@@ -271,7 +312,11 @@ impl<B: Backend> Conductor<B> {
             }
 
             if Instant::now() >= deadline {
-                return Err(ExperimentError::NotConverged { size, limit, text: self.who_misses_whom(&ask).await? });
+                return Err(ExperimentError::NotConverged {
+                    size,
+                    limit,
+                    text: self.who_misses_whom(&ask).await?,
+                });
             }
 
             let next = round + VIEW_INTERVAL;

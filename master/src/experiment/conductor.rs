@@ -269,7 +269,10 @@ impl<B: Backend> Conductor<B> {
         match error {
             ExperimentError::Vanished { name, reason } => {
                 let ended = self.backend.ended().await.into_iter().find(|(ended, _)| *ended == name);
-                ExperimentError::Vanished { name, reason: ended.map_or(reason, |(_, cause)| cause) }
+                ExperimentError::Vanished {
+                    name,
+                    reason: ended.map_or(reason, |(_, cause)| cause),
+                }
             }
             other => other,
         }
@@ -290,9 +293,14 @@ impl<B: Backend> Conductor<B> {
             node.lost_since = None;
         }
         let names = owned(&self.fleet.names(|node| node.is_living() && node.link.is_some()));
-        self.collect_within(&names, limit).await.unwrap_or_else(|error| tracing::warn!("the last collection: {error}"));
+        self.collect_within(&names, limit)
+            .await
+            .unwrap_or_else(|error| tracing::warn!("the last collection: {error}"));
 
-        let end = self.store.tell(RecordBody::RunEnded { complete: false }).and_then(|()| self.store.flush());
+        let end = self
+            .store
+            .tell(RecordBody::RunEnded { complete: false })
+            .and_then(|()| self.store.flush());
         if let Err(error) = end {
             self.display.warn(&error.to_string());
         }
@@ -321,7 +329,9 @@ impl<B: Backend> Conductor<B> {
 
         let limit = Instant::now() + Duration::from_secs(2);
         while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < limit {
-            let Ok(notice) = tokio::time::timeout_at(limit, self.collector.next()).await else { break };
+            let Ok(notice) = tokio::time::timeout_at(limit, self.collector.next()).await else {
+                break;
+            };
             if let Notice::Closed { name, link, .. } = notice {
                 self.take_closed(&name, link);
             }
@@ -339,21 +349,27 @@ impl<B: Backend> Conductor<B> {
     /// Does the same as [`Self::order`], for an order that was added in a later version of the protocol. Returns an
     /// error if the node's executable is too old to understand the order.
     pub(super) fn order_detailed(&self, name: &str, order: DetailedOrder) -> Result<bool, BackendError> {
-        let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else { return Ok(false) };
+        let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else {
+            return Ok(false);
+        };
         if link.understands(&order) {
             return Ok(link.send_detailed(order));
         }
 
         let (what, remedy) = match order {
-            DetailedOrder::Extended(_) => {
-                ("a loss in bursts", "let the network lose the datagrams, with place = \"network\"")
-            }
+            DetailedOrder::Extended(_) => (
+                "a loss in bursts",
+                "let the network lose the datagrams, with place = \"network\"",
+            ),
             DetailedOrder::StartFault { .. } => {
                 ("this fault", "let the network carry it out, with place = \"network\"")
             }
             _ => ("application traffic", "use the hearsay-node of this version"),
         };
-        Err(BackendError::new(format!("order {what} at {name}"), format!("its program has none: {remedy}")))
+        Err(BackendError::new(
+            format!("order {what} at {name}"),
+            format!("its program has none: {remedy}"),
+        ))
     }
 
     /// Collects the records of the nodes in `names`, and flushes them to the file.
@@ -441,7 +457,11 @@ impl<B: Backend> Conductor<B> {
     fn check_lost(&self) -> Result<(), ExperimentError> {
         let limit = self.options.reconnect_limit;
         let gone = |since: Instant| since.elapsed() >= limit;
-        match self.fleet.iter().find(|node| node.is_living() && node.lost_since.is_some_and(gone)) {
+        match self
+            .fleet
+            .iter()
+            .find(|node| node.is_living() && node.lost_since.is_some_and(gone))
+        {
             Some(node) => Err(ExperimentError::Vanished {
                 name: node.name.clone(),
                 reason: format!("its connection to the master ended and did not come back within {limit:?}"),
@@ -468,7 +488,11 @@ impl<B: Backend> Conductor<B> {
             Notice::Report { name, link, at_ns, report } => {
                 let current = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
                 // Reports of an old connection are ignored, because the node sends them again over the new one.
-                if current == Some(link) { self.take_report(name, at_ns, report) } else { Ok(()) }
+                if current == Some(link) {
+                    self.take_report(name, at_ns, report)
+                } else {
+                    Ok(())
+                }
             }
             Notice::Closed { name, link, at_ns } => {
                 self.closed_at_ns.insert(name.clone(), at_ns);
@@ -485,7 +509,9 @@ impl<B: Backend> Conductor<B> {
     /// Handles a node that has connected: for the first time, again after losing its connection, or after a restart.
     /// `life` identifies the node's process, and thus tells a reconnect from a restart.
     fn take_hello(&mut self, name: &str, boot_id: String, life: u64, link: Link) -> Result<(), ExperimentError> {
-        let Some(node) = self.fleet.get_mut(name) else { return Ok(()) };
+        let Some(node) = self.fleet.get_mut(name) else {
+            return Ok(());
+        };
         // A node that left or was killed must not connect. Dropping the link closes the connection.
         if !node.is_living() {
             return Ok(());
@@ -597,7 +623,11 @@ impl<B: Backend> Conductor<B> {
 
     /// Estimates and records the clock offsets of the nodes that do not read the same clock as the master.
     pub(super) async fn sync_clocks(&mut self) -> Result<(), ExperimentError> {
-        let names = owned(&self.fleet.names(|node| node.is_living() && !clock_sync::same_clock(&node.boot_id)));
+        let names = owned(
+            &self
+                .fleet
+                .names(|node| node.is_living() && !clock_sync::same_clock(&node.boot_id)),
+        );
         for name in names {
             self.clocks.remove(&name);
             let limit = Instant::now() + Duration::from_secs(5);
@@ -610,7 +640,9 @@ impl<B: Backend> Conductor<B> {
 
             match clock_sync::estimate(&self.clocks.remove(&name).unwrap_or_default()) {
                 Some(offset) => self.tell_offset(&name, offset)?,
-                None => self.warn(format!("{name} did not answer with its clock: its stamps cannot be compared"))?,
+                None => self.warn(format!(
+                    "{name} did not answer with its clock: its stamps cannot be compared"
+                ))?,
             }
         }
         Ok(())
@@ -619,7 +651,8 @@ impl<B: Backend> Conductor<B> {
     /// Writes a record with the clock offset of a node.
     fn tell_offset(&mut self, name: &str, offset: Offset) -> Result<(), StoreError> {
         let Offset { offset_ns, error_ns } = offset;
-        self.store.tell(RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns })
+        self.store
+            .tell(RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns })
     }
 
     // ---- warnings ----

@@ -11,7 +11,10 @@ const NAMED_MAX: usize = 10;
 /// node that has not reported a number is included.
 #[must_use]
 pub fn behind<'a>(size: u32, nodes: impl IntoIterator<Item = &'a str>, alive: &BTreeMap<String, u32>) -> Vec<&'a str> {
-    nodes.into_iter().filter(|name| alive.get(*name) != Some(&size)).collect()
+    nodes
+        .into_iter()
+        .filter(|name| alive.get(*name) != Some(&size))
+        .collect()
 }
 
 /// Explains which nodes lack which members. `nodes` maps all node names to gossip addresses. `behind` lists the nodes
@@ -33,8 +36,11 @@ pub fn explain(
         };
 
         let seen: BTreeSet<SocketAddr> = view.iter().copied().collect();
-        let missing: Vec<&str> =
-            nodes.iter().filter(|(_, addr)| !seen.contains(addr)).map(|(name, _)| name.as_str()).collect();
+        let missing: Vec<&str> = nodes
+            .iter()
+            .filter(|(_, addr)| !seen.contains(addr))
+            .map(|(name, _)| name.as_str())
+            .collect();
         if !missing.is_empty() {
             complaints.push(format!("{name} misses {}", list(&missing)));
         }
@@ -91,7 +97,10 @@ mod tests {
     #[test]
     fn a_node_is_behind_when_it_sees_too_few_too_many_or_did_not_tell() {
         let alive = BTreeMap::from([("n001".to_owned(), 4), ("n002".to_owned(), 3), ("n003".to_owned(), 5)]);
-        assert_eq!(behind(4, ["n001", "n002", "n003", "n004"], &alive), ["n002", "n003", "n004"]);
+        assert_eq!(
+            behind(4, ["n001", "n002", "n003", "n004"], &alive),
+            ["n002", "n003", "n004"]
+        );
     }
 
     #[test]

@@ -69,9 +69,14 @@ impl<B: Backend> Conductor<B> {
 
     /// Queues an application's request for an outage, until the application's node is awake during a run.
     pub(super) fn take_request(&mut self, name: String, outage: Outage) -> Result<(), ExperimentError> {
-        if self.requests.get(&name).is_some_and(|waiting| waiting.len() >= REQUESTS_MAX) {
-            return self
-                .warn_peer(format!("the application of {name} asks for more than {REQUESTS_MAX} outages at once"));
+        if self
+            .requests
+            .get(&name)
+            .is_some_and(|waiting| waiting.len() >= REQUESTS_MAX)
+        {
+            return self.warn_peer(format!(
+                "the application of {name} asks for more than {REQUESTS_MAX} outages at once"
+            ));
         }
         self.requests.entry(name).or_default().push(outage);
         Ok(())
@@ -98,7 +103,11 @@ impl<B: Backend> Conductor<B> {
         };
 
         // Requested faults are numbered from `APPLICATION_FAULTS`, above the indices of the plan's faults.
-        let earlier = self.all_strikes.iter().filter(|strike| strike.fault >= APPLICATION_FAULTS).count();
+        let earlier = self
+            .all_strikes
+            .iter()
+            .filter(|strike| strike.fault >= APPLICATION_FAULTS)
+            .count();
         let fault = APPLICATION_FAULTS + u32::try_from(earlier).ok()?;
         Some(Strike {
             fault,
@@ -111,13 +120,20 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns where a fault of the current run is carried out: at the node or in the network.
     fn place_of(&self, strike: &Strike) -> Place {
-        if strike.fault < APPLICATION_FAULTS { self.extended().place(&self.setting, strike.fault) } else { Place::Node }
+        if strike.fault < APPLICATION_FAULTS {
+            self.extended().place(&self.setting, strike.fault)
+        } else {
+            Place::Node
+        }
     }
 
     /// Carries out a strike on those of its victims that have neither left nor crashed.
     async fn strike(&mut self, mut strike: Strike) -> Result<(), ExperimentError> {
         let nodes = self.fleet.addresses();
-        let model = self.run.as_ref().and_then(|run| self.extended().model(run, &strike, run.key.size));
+        let model = self
+            .run
+            .as_ref()
+            .and_then(|run| self.extended().model(run, &strike, run.key.size));
         let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
 
         let living: BTreeSet<&str> = self.fleet.living().into_iter().collect();
@@ -134,14 +150,16 @@ impl<B: Backend> Conductor<B> {
             Action::Crash(crash) => return self.crash(&strike, crash.restart).await,
             Action::Churn(_) => unreachable!("a plan with churn is refused before it starts"),
         };
-        self.impair(&strike, &model.expect("it affects the datagrams of a run"), state).await
+        self.impair(&strike, &model.expect("it affects the datagrams of a run"), state)
+            .await
     }
 
     /// Writes the record that the fault was ordered for the node `target`.
     fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
         let fault = strike.fault;
         let text = strike.text.clone();
-        self.store.tell(RecordBody::FaultOrdered { fault, text, target: target.to_owned() })?;
+        self.store
+            .tell(RecordBody::FaultOrdered { fault, text, target: target.to_owned() })?;
         Ok(())
     }
 
@@ -158,8 +176,10 @@ impl<B: Backend> Conductor<B> {
         state: Option<State>,
     ) -> Result<(), ExperimentError> {
         let in_network = self.place_of(strike) == Place::Network;
-        let has_restarts =
-            self.all_strikes.iter().any(|it| matches!(it.action, Action::Crash(it) if it.restart.is_some()));
+        let has_restarts = self
+            .all_strikes
+            .iter()
+            .any(|it| matches!(it.action, Action::Crash(it) if it.restart.is_some()));
 
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
@@ -176,14 +196,18 @@ impl<B: Backend> Conductor<B> {
                 // A node that is restarting is sent its saved faults once it has connected.
                 _ if is_starting => continue,
                 Action::Sleep(sleep) if in_network => {
-                    self.order_by_datagram(name, strike.fault, Outage::Sleep(sleep.duration)).await?;
+                    self.order_by_datagram(name, strike.fault, Outage::Sleep(sleep.duration))
+                        .await?;
                     true
                 }
                 _ => in_network || self.order_fault(name, strike.fault, model)?,
             };
 
             if !is_ordered {
-                self.warn(format!("{name} does not suffer \"{}\": it is not connected just now", strike.text))?;
+                self.warn(format!(
+                    "{name} does not suffer \"{}\": it is not connected just now",
+                    strike.text
+                ))?;
             } else if let Some(state) = state {
                 self.set_state(name, state);
             }
@@ -209,7 +233,8 @@ impl<B: Backend> Conductor<B> {
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
     async fn collect_victims(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
-        self.collect(&strike.victims.iter().filter(has_connected).cloned().collect::<Vec<_>>()).await
+        self.collect(&strike.victims.iter().filter(has_connected).cloned().collect::<Vec<_>>())
+            .await
     }
 
     /// Orders the victims to leave the cluster gracefully.
@@ -255,10 +280,15 @@ impl<B: Backend> Conductor<B> {
             while !self.closed_at_ns.contains_key(name) && Instant::now() < limit {
                 self.pump(limit).await?;
             }
-            let at_ns = killed_ns.into_iter().chain(self.closed_at_ns.get(name).copied()).min().ok_or_else(|| {
-                BackendError::new(format!("crash {name}"), "it did not obey the datagram of the network")
-            })?;
-            self.store.tell_at(at_ns, RecordBody::NodeKilled { name: name.clone() })?;
+            let at_ns = killed_ns
+                .into_iter()
+                .chain(self.closed_at_ns.get(name).copied())
+                .min()
+                .ok_or_else(|| {
+                    BackendError::new(format!("crash {name}"), "it did not obey the datagram of the network")
+                })?;
+            self.store
+                .tell_at(at_ns, RecordBody::NodeKilled { name: name.clone() })?;
         }
 
         Ok(self.store.flush()?)

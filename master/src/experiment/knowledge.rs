@@ -32,7 +32,10 @@ impl Knowledge {
                 self.informed.entry(event.clone()).or_default().insert(node.to_owned());
             }
             RecordBody::MemberChanged { member, state, .. } => {
-                self.opinions.entry(node.to_owned()).or_default().insert(*member, *state);
+                self.opinions
+                    .entry(node.to_owned())
+                    .or_default()
+                    .insert(*member, *state);
             }
             RecordBody::Counters { counts } if counts.contains_key("messages_received") => {
                 self.addressed.insert(node.to_owned());
@@ -77,17 +80,25 @@ impl Knowledge {
     pub(super) fn inventors(&self) -> BTreeSet<&str> {
         let started: BTreeSet<&EventKey> = self.started.values().map(|(event, _)| event).collect();
         let invented = self.informed.iter().filter(|(event, _)| !started.contains(event));
-        invented.flat_map(|(_, nodes)| nodes.iter().map(String::as_str)).collect()
+        invented
+            .flat_map(|(_, nodes)| nodes.iter().map(String::as_str))
+            .collect()
     }
 
     /// Returns the nodes that know another node's event although their adapter has never delivered a message to them.
     /// This is meaningful only for Maelstrom programs, where it shows that traffic bypasses the adapter.
     pub(super) fn informed_without_messages(&self) -> Vec<&str> {
         let receivers = self.started.values().flat_map(|(event, origin)| {
-            self.informed.get(event).into_iter().flatten().filter(move |node| *node != origin)
+            self.informed
+                .get(event)
+                .into_iter()
+                .flatten()
+                .filter(move |node| *node != origin)
         });
-        let nodes: BTreeSet<&str> =
-            receivers.filter(|node| !self.addressed.contains(*node)).map(String::as_str).collect();
+        let nodes: BTreeSet<&str> = receivers
+            .filter(|node| !self.addressed.contains(*node))
+            .map(String::as_str)
+            .collect();
         nodes.into_iter().collect()
     }
 
@@ -95,7 +106,11 @@ impl Knowledge {
     #[must_use]
     pub fn missing<'a>(&self, event: &EventKey, awaited: &[&'a str]) -> Vec<&'a str> {
         let informed = self.informed.get(event);
-        awaited.iter().filter(|name| informed.is_none_or(|set| !set.contains(**name))).copied().collect()
+        awaited
+            .iter()
+            .filter(|name| informed.is_none_or(|set| !set.contains(**name)))
+            .copied()
+            .collect()
     }
 
     /// Returns the nodes in `observers` that have not declared `member` dead, or have seen it alive since.
@@ -105,7 +120,11 @@ impl Knowledge {
             let opinion = self.opinions.get(observer).and_then(|opinions| opinions.get(&member));
             matches!(opinion, Some(MemberState::Dead | MemberState::Forgotten))
         };
-        observers.iter().filter(|observer| !holds_dead(observer)).copied().collect()
+        observers
+            .iter()
+            .filter(|observer| !holds_dead(observer))
+            .copied()
+            .collect()
     }
 }
 
@@ -193,7 +212,11 @@ mod tests {
             for state in &states {
                 knowledge.learn("n001", &changed(member, *state));
             }
-            assert_eq!(knowledge.not_declared_dead(member, &["n001"]).is_empty(), dead, "{states:?}");
+            assert_eq!(
+                knowledge.not_declared_dead(member, &["n001"]).is_empty(),
+                dead,
+                "{states:?}"
+            );
         }
     }
 }

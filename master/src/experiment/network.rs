@@ -34,7 +34,9 @@ impl Network {
 
 impl<B: Backend> Conductor<B> {
     fn network(&mut self) -> Result<&mut Network, BackendError> {
-        self.network.as_mut().ok_or_else(|| BackendError::new("order a fault in the network", "there is no reflector"))
+        self.network
+            .as_mut()
+            .ok_or_else(|| BackendError::new("order a fault in the network", "there is no reflector"))
     }
 
     /// Resets the reflector's counters and random seed for a run, and records counts of zero for each node. Does
@@ -42,7 +44,9 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let judge = self.extended().extensions.judge;
         let nodes = Some(self.network_names().into_keys().collect());
-        let Some(network) = &mut self.network else { return Ok(()) };
+        let Some(network) = &mut self.network else {
+            return Ok(());
+        };
 
         let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
         network.client.call(&Instruction::Reset { seed, judge, nodes }).await?;
@@ -59,9 +63,17 @@ impl<B: Backend> Conductor<B> {
         strike: &Strike,
         model: &netem::Fault<SocketAddr>,
     ) -> Result<(), ExperimentError> {
-        let hosts = strike.victims.iter().filter_map(|name| self.fleet.get(name)).map(|node| node.addr.ip()).collect();
+        let hosts = strike
+            .victims
+            .iter()
+            .filter_map(|name| self.fleet.get(name))
+            .map(|node| node.addr.ip())
+            .collect();
         let fault = Fault { id: strike.fault, model: model.map(SocketAddr::ip) };
-        self.network()?.client.call(&Instruction::Impair { hosts, fault }).await?;
+        self.network()?
+            .client
+            .call(&Instruction::Impair { hosts, fault })
+            .await?;
         Ok(())
     }
 
@@ -80,12 +92,18 @@ impl<B: Backend> Conductor<B> {
         let network = self.network()?;
         network.orders += 1;
         let payload = DatagramOrder::new(life, network.orders, fault, outage).encode(&token);
-        network.client.call(&Instruction::Inject { from: network.source, to, payload }).await.map(drop)
+        network
+            .client
+            .call(&Instruction::Inject { from: network.source, to, payload })
+            .await
+            .map(drop)
     }
 
     /// Ends all faults in the network, and writes the records of what the reflector did in this run.
     pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
-        let Some(network) = &mut self.network else { return Ok(()) };
+        let Some(network) = &mut self.network else {
+            return Ok(());
+        };
 
         network.client.call(&Instruction::Heal).await?;
         let tally = network.client.call(&Instruction::Collect).await?.unwrap_or_default();
@@ -101,9 +119,16 @@ impl<B: Backend> Conductor<B> {
 
         let counts: BTreeMap<IpAddr, FaultCounts> = counts.into_iter().collect();
         for (host, name) in &names {
-            self.tell_network(name, now_ns, RecordBody::Faults(counts.get(host).copied().unwrap_or_default()))?;
+            self.tell_network(
+                name,
+                now_ns,
+                RecordBody::Faults(counts.get(host).copied().unwrap_or_default()),
+            )?;
         }
-        for (name, counts) in bandwidth.into_iter().filter_map(|(host, counts)| Some((names.get(&host)?, counts))) {
+        for (name, counts) in bandwidth
+            .into_iter()
+            .filter_map(|(host, counts)| Some((names.get(&host)?, counts)))
+        {
             let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
             self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
         }
@@ -115,7 +140,10 @@ impl<B: Backend> Conductor<B> {
             ("lateness_median_ns", tally.lateness_median_ns),
             ("lateness_p99_ns", tally.lateness_p99_ns),
         ];
-        let counts = counters.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        let counts = counters
+            .into_iter()
+            .map(|(name, count)| (name.to_owned(), count))
+            .collect();
         self.tell_network(NETWORK, now_ns, RecordBody::Counters { counts })?;
 
         if frames_dropped > 0 {
@@ -128,12 +156,16 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns, by node address, the name under which the reflector's records about that node are stored.
     fn network_names(&self) -> BTreeMap<IpAddr, String> {
-        self.fleet.iter().map(|node| (node.addr.ip(), format!("{NETWORK}/{}", node.name))).collect()
+        self.fleet
+            .iter()
+            .map(|node| (node.addr.ip(), format!("{NETWORK}/{}", node.name)))
+            .collect()
     }
 
     /// Writes a record on behalf of the reflector, under `name` and with the next free record number.
     fn tell_network(&mut self, name: &str, at_ns: u64, what: RecordBody) -> Result<(), ExperimentError> {
-        self.store.node_record(name, Record { number: self.store.next(name), at_ns, what })?;
+        self.store
+            .node_record(name, Record { number: self.store.next(name), at_ns, what })?;
         Ok(())
     }
 }

@@ -64,7 +64,12 @@ impl<B: Backend> Conductor<B> {
     /// and marks the nodes that have joined as members.
     pub(super) async fn advance_restarts(&mut self) -> Result<(), ExperimentError> {
         let now = Instant::now();
-        let due: Vec<String> = self.restarts.due.extract_if(.., |_, at| *at <= now).map(|(name, _)| name).collect();
+        let due: Vec<String> = self
+            .restarts
+            .due
+            .extract_if(.., |_, at| *at <= now)
+            .map(|(name, _)| name)
+            .collect();
         for name in due {
             self.fleet.revive(&name);
             self.views.remove(&name);
@@ -73,7 +78,9 @@ impl<B: Backend> Conductor<B> {
             self.restarts.next_question = Some(now);
         }
 
-        let Some(is_time) = self.restarts.next_question.map(|at| at <= now) else { return Ok(()) };
+        let Some(is_time) = self.restarts.next_question.map(|at| at <= now) else {
+            return Ok(());
+        };
         for name in self.rejoining() {
             let node = self.fleet.get_mut(&name).expect("it is in the fleet");
             match node.state {
@@ -110,7 +117,9 @@ impl<B: Backend> Conductor<B> {
     fn resume_faults(&mut self, name: &str) -> Result<(), ExperimentError> {
         for (fault, model, since) in self.restarts.faults.get(name).into_iter().flatten() {
             let mut rest = model.clone();
-            rest.duration = model.duration.and_then(|all| Span::new(all.get().saturating_sub(since.elapsed())).ok());
+            rest.duration = model
+                .duration
+                .and_then(|all| Span::new(all.get().saturating_sub(since.elapsed())).ok());
             if rest.duration.is_none_or(|rest| !rest.get().is_zero()) {
                 self.order_fault(name, *fault, &rest)?;
             }

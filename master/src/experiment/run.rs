@@ -84,9 +84,14 @@ impl<B: Backend> Conductor<B> {
     async fn await_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
         let round = match self.program() {
             Some(_) => PROGRAM_ROUND.min(self.plan().events.quiet.get()),
-            None => self.extended().protocol(&key.setting).config().map_or(Duration::ZERO, |it| it.gossip_interval),
+            None => self
+                .extended()
+                .protocol(&key.setting)
+                .config()
+                .map_or(Duration::ZERO, |it| it.gossip_interval),
         };
-        self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round)).await
+        self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round))
+            .await
     }
 
     /// Starts the run's clock and the faults that are due at time zero. Waits until the nodes have applied these
@@ -120,7 +125,9 @@ impl<B: Backend> Conductor<B> {
         }
         if !self.requests.is_empty() {
             let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
-            self.warn(format!("the applications of {names} asked for outages too late for this run"))?;
+            self.warn(format!(
+                "the applications of {names} asked for outages too late for this run"
+            ))?;
         }
 
         self.run = None;
@@ -134,7 +141,9 @@ impl<B: Backend> Conductor<B> {
 
     /// Starts one event and waits until all nodes have received it.
     async fn run_event(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
-        let Some(started) = self.start_event(key, index).await? else { return Ok(()) };
+        let Some(started) = self.start_event(key, index).await? else {
+            return Ok(());
+        };
         self.await_events(&[started], Instant::now()).await
     }
 
@@ -143,7 +152,8 @@ impl<B: Backend> Conductor<B> {
         let begin = Instant::now();
         let mut started = Vec::new();
         for index in 0..self.plan().events.count {
-            self.wait_until(begin + origins::start(self.seed, key, index, every)).await?;
+            self.wait_until(begin + origins::start(self.seed, key, index, every))
+                .await?;
             started.extend(self.start_event(key, index).await?);
             self.display.progress(u64::from(index) + 1);
         }
@@ -153,7 +163,9 @@ impl<B: Backend> Conductor<B> {
     /// Orders a node to start the event `index`. If no node can start it, writes a warning and returns `None`.
     async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<Started>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
-            return self.warn(origins::not_started(index, self.extended().origin(&key.setting))).map(|()| None);
+            return self
+                .warn(origins::not_started(index, self.extended().origin(&key.setting)))
+                .map(|()| None);
         };
 
         let payload_bytes = self.plan().events.payload_bytes;
@@ -202,13 +214,21 @@ impl<B: Backend> Conductor<B> {
     /// Collects the records of the nodes in `names` that are still members.
     async fn collect_members(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         let members: BTreeSet<&str> = self.fleet.members().into_iter().collect();
-        let names: Vec<String> = names.iter().filter(|name| members.contains(name.as_str())).cloned().collect();
+        let names: Vec<String> = names
+            .iter()
+            .filter(|name| members.contains(name.as_str()))
+            .cloned()
+            .collect();
         self.collect(&names).await
     }
 
     /// Returns the current members, except those that were restarted after `time`.
     fn awaited(&self, time: Instant) -> Vec<&str> {
-        self.fleet.members().into_iter().filter(|name| !self.restarts.is_born_after(name, time)).collect()
+        self.fleet
+            .members()
+            .into_iter()
+            .filter(|name| !self.restarts.is_born_after(name, time))
+            .collect()
     }
 
     /// Chooses the node that starts the event `index`. If the plan names no origin, it draws a node that is awake, and
@@ -255,7 +275,9 @@ impl<B: Backend> Conductor<B> {
     fn settle(&mut self, Started { index, origin, at }: &Started) -> Result<(), ExperimentError> {
         let living = self.awaited(*at);
         let Some(event) = self.knowledge.event(*index).cloned() else {
-            return self.warn(format!("{origin} was ordered to start event {index} but has not reported it"));
+            return self.warn(format!(
+                "{origin} was ordered to start event {index} but has not reported it"
+            ));
         };
 
         let missing = self.knowledge.missing(&event, &living);
@@ -272,7 +294,8 @@ impl<B: Backend> Conductor<B> {
             ));
         }
 
-        self.store.tell(RecordBody::EventCompleted { event, expected, informed, missing })?;
+        self.store
+            .tell(RecordBody::EventCompleted { event, expected, informed, missing })?;
         Ok(())
     }
 
@@ -282,8 +305,12 @@ impl<B: Backend> Conductor<B> {
     /// rejoined, nodes that slept or were cut off have caught up, and every survivor has declared every crashed node
     /// dead.
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
-        let pending =
-            |it: &Self| [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()].into_iter().flatten().max();
+        let pending = |it: &Self| {
+            [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()]
+                .into_iter()
+                .flatten()
+                .max()
+        };
         if pending(self).is_some() {
             self.display.phase("waiting for faults to begin and to end", 1);
         }
@@ -307,7 +334,10 @@ impl<B: Backend> Conductor<B> {
         let deadline = Instant::now() + limit.get();
         while let Some(next) = self.restarts.next_step() {
             if Instant::now() >= deadline {
-                return self.warn(format!("{} did not join again within {limit}", self.rejoining().join(", ")));
+                return self.warn(format!(
+                    "{} did not join again within {limit}",
+                    self.rejoining().join(", ")
+                ));
             }
             self.wait_until(next).await?;
         }
@@ -332,8 +362,10 @@ impl<B: Backend> Conductor<B> {
             let living = owned(&self.fleet.names(|node| node.is_living() && away.contains(&node.name)));
             let living: Vec<&str> = living.iter().map(String::as_str).collect();
             let events: Vec<EventKey> = self.knowledge.events().map(|(_, event)| event.clone()).collect();
-            let behind: BTreeSet<&str> =
-                events.iter().flat_map(|event| self.knowledge.missing(event, &living)).collect();
+            let behind: BTreeSet<&str> = events
+                .iter()
+                .flat_map(|event| self.knowledge.missing(event, &living))
+                .collect();
             if behind.is_empty() {
                 return Ok(());
             }
@@ -341,8 +373,10 @@ impl<B: Backend> Conductor<B> {
             let behind: Vec<&str> = behind.into_iter().collect();
             if Instant::now() >= deadline {
                 let names = super::convergence::list(&behind);
-                return self
-                    .warn(format!("{names} did not catch up with all events within {}", self.plan().events.limit));
+                return self.warn(format!(
+                    "{names} did not catch up with all events within {}",
+                    self.plan().events.limit
+                ));
             }
 
             self.collect(&owned(&behind)).await?;
@@ -365,7 +399,10 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        self.display.phase("waiting until all survivors have declared the crashed dead", crashed.len() as u64);
+        self.display.phase(
+            "waiting until all survivors have declared the crashed dead",
+            crashed.len() as u64,
+        );
         let limit = DEATH_LIMIT_MIN.max(self.plan().events.limit.get());
         let deadline = Instant::now() + limit;
         let mut pending = owned(&self.fleet.living());
@@ -389,7 +426,10 @@ impl<B: Backend> Conductor<B> {
                 let complaints: Vec<String> = unaware
                     .iter()
                     .map(|(name, observers)| {
-                        format!("{name} was not declared dead by {}", super::convergence::list(observers))
+                        format!(
+                            "{name} was not declared dead by {}",
+                            super::convergence::list(observers)
+                        )
                     })
                     .collect();
                 return self.warn(format!("within {limit:?} {}", complaints.join("; ")));

@@ -24,8 +24,15 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        if self.fleet.iter().any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended())) {
-            self.display.phase(&format!("waiting {idle}, since these nodes cannot say when their join news ends"), 1);
+        if self
+            .fleet
+            .iter()
+            .any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended()))
+        {
+            self.display.phase(
+                &format!("waiting {idle}, since these nodes cannot say when their join news ends"),
+                1,
+            );
             self.pause(Instant::now() + idle.get()).await?;
         }
 
@@ -38,7 +45,9 @@ impl<B: Backend> Conductor<B> {
     /// Orders these nodes to start the requests and responses of a simulated application, if the plan's current setting
     /// has such traffic.
     pub(super) fn start_traffic(&mut self, names: &[String]) -> Result<(), ExperimentError> {
-        let Some(traffic) = self.extended().traffic(&self.setting) else { return Ok(()) };
+        let Some(traffic) = self.extended().traffic(&self.setting) else {
+            return Ok(());
+        };
         let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
         let order = DetailedOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
 
@@ -78,7 +87,8 @@ impl<B: Backend> Conductor<B> {
             }
 
             if !std::mem::replace(&mut is_announced, true) {
-                self.display.phase("waiting until the news of the joins has ended", asked as u64);
+                self.display
+                    .phase("waiting until the news of the joins has ended", asked as u64);
             }
             self.display.progress((asked - busy) as u64);
             self.pause(next).await?;

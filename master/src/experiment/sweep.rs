@@ -36,7 +36,14 @@ pub(crate) struct Sweep {
 
 impl Sweep {
     pub(crate) fn new(plan: ExtendedPlan, runs: Vec<Run>) -> Self {
-        Self { plan, runs, retries: false, token: Token::random(), network: None, pace: Pace::default() }
+        Self {
+            plan,
+            runs,
+            retries: false,
+            token: Token::random(),
+            network: None,
+            pace: Pace::default(),
+        }
     }
 
     /// Returns a sweep over all runs of a plan that has no extensions. Such a sweep does not measure idle traffic.
@@ -67,7 +74,9 @@ fn shares_cluster(plan: &ExtendedPlan, before: &Run, run: &Run) -> bool {
     before.index + 1 == run.index
         && before.repetition == run.repetition
         && plan.protocol(settings[0]) == plan.protocol(settings[1])
-        && settings.iter().all(|setting| plan.program(setting).is_none() && plan.traffic(setting).is_none())
+        && settings
+            .iter()
+            .all(|setting| plan.program(setting).is_none() && plan.traffic(setting).is_none())
 }
 
 /// The speed of the experiment so far, from which the remaining time is estimated.
@@ -97,7 +106,11 @@ impl Pace {
         let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
 
         let each = runs.windows(2).map(|pair| {
-            let present = if shares_cluster(plan, &pair[0], &pair[1]) { pair[0].key.size } else { 0 };
+            let present = if shares_cluster(plan, &pair[0], &pair[1]) {
+                pair[0].key.size
+            } else {
+                0
+            };
             per_run + per_node * pair[1].key.size.saturating_sub(present)
         });
         Some(each.sum())
@@ -116,7 +129,9 @@ impl<B: Backend> Conductor<B> {
         for (position, run) in runs.iter().enumerate() {
             let before = position.checked_sub(1);
             let left = before.and_then(|before| self.sweep.pace.left(self.extended(), &runs[before..]));
-            let left = left.map(|left| format!(" ({} in all)", time_left(left))).unwrap_or_default();
+            let left = left
+                .map(|left| format!(" ({} in all)", time_left(left)))
+                .unwrap_or_default();
             let cluster = if self.extended().extensions.repeat > 1 {
                 format!(", cluster {}", run.repetition + 1)
             } else {
@@ -124,7 +139,10 @@ impl<B: Backend> Conductor<B> {
             };
             let number = run.index + 1;
             let key = &run.key;
-            self.display.note(&format!("run {number} of {count}: {} nodes, {}{cluster}{left}", key.size, key.setting));
+            self.display.note(&format!(
+                "run {number} of {count}: {} nodes, {}{cluster}{left}",
+                key.size, key.setting
+            ));
 
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
@@ -157,7 +175,10 @@ impl<B: Backend> Conductor<B> {
 
         self.discard_cluster().await?;
         self.store.discard_run()?;
-        self.warn(format!("run {} is tried a second time, after this failure: {error}", run.index + 1))?;
+        self.warn(format!(
+            "run {} is tried a second time, after this failure: {error}",
+            run.index + 1
+        ))?;
         self.attempt(run).await
     }
 
@@ -206,7 +227,12 @@ mod tests {
         let runs = plan.runs();
         assert_eq!(Pace::default().left(&plan, &runs), None);
 
-        let pace = Pace { nodes: 4, starting: Duration::from_secs(4), runs: 1, total: Duration::from_secs(104) };
+        let pace = Pace {
+            nodes: 4,
+            starting: Duration::from_secs(4),
+            runs: 1,
+            total: Duration::from_secs(104),
+        };
         assert_eq!(pace.left(&plan, &runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
     }
 }

@@ -23,7 +23,13 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
     let plan = &job.plan.plan;
     let system = |what| move |error| LaunchError::System(what, error);
 
-    let resume = job.extras.resume.as_deref().map(Path::canonicalize).transpose().map_err(system("find the result"))?;
+    let resume = job
+        .extras
+        .resume
+        .as_deref()
+        .map(Path::canonicalize)
+        .transpose()
+        .map_err(system("find the result"))?;
     let out = resume.as_deref().and_then(Path::parent).unwrap_or(&request.out);
     std::fs::create_dir_all(out).map_err(system("create the folder of results"))?;
     let out = out.canonicalize().map_err(system("find the folder of results"))?;
@@ -43,9 +49,14 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         ("--owner", format!("{user}:{group}")),
         ("--place", job.plan.extensions.place.to_string()),
     ];
-    let sweep = [resume.map(|folder| ("--resume", text(&folder))), job.part.map(|part| ("--part", part.to_string()))];
-    let arguments =
-        arguments.into_iter().chain(sweep.into_iter().flatten()).flat_map(|(flag, value)| [flag.to_owned(), value]);
+    let sweep = [
+        resume.map(|folder| ("--resume", text(&folder))),
+        job.part.map(|part| ("--part", part.to_string())),
+    ];
+    let arguments = arguments
+        .into_iter()
+        .chain(sweep.into_iter().flatten())
+        .flat_map(|(flag, value)| [flag.to_owned(), value]);
     let arguments = arguments.chain(plan.record.inputs.then(|| "--record-inputs".to_owned()));
     let head = ["run".to_owned(), text(&plan_path), "--inside".to_owned()];
 
@@ -68,7 +79,11 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         ],
     };
 
-    let additions = Additions { reflector: job.plan.uses_reflector(), image: job.plan.extensions.image.clone(), files };
+    let additions = Additions {
+        reflector: job.plan.uses_reflector(),
+        image: job.plan.extensions.image.clone(),
+        files,
+    };
     match host::run_with(&launch, &additions, signals, &say).await? {
         Ending::Exit(0) => Ok(()),
         Ending::Exit(INTERRUPTED) => Err(LaunchError::Interrupted("a signal")),
@@ -90,7 +105,10 @@ pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(
 
     if let Some(owner) = request.owner {
         let latest = Some(request.out.join("latest")).filter(|latest| latest.is_symlink());
-        let given = [Some(path), latest].iter().flatten().try_for_each(|path| give_away(path, owner));
+        let given = [Some(path), latest]
+            .iter()
+            .flatten()
+            .try_for_each(|path| give_away(path, owner));
         given.map_err(|error| LaunchError::System("give the result to its owner", error))?;
     }
 
@@ -105,7 +123,9 @@ async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, Backe
         folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
     }
 
-    let user = job.runs_in_plan_folder().then(|| request.owner.map_or(0, |(user, _)| user));
+    let user = job
+        .runs_in_plan_folder()
+        .then(|| request.owner.map_or(0, |(user, _)| user));
     let backend = Containers::connect(&request.instance, request.subnet, folder.path.join("nodes")).await?;
     backend.with_application(user).with_folder(folder.inputs.clone())
 }

@@ -47,19 +47,31 @@ impl Folder {
         let (path, lock, store, done) = if let Some(path) = &job.extras.resume {
             let lock = lock(path)?;
             let (store, done) = Store::resume(path)?;
-            say(&format!("resuming {}: {} runs are finished", path.display(), done.len()));
+            say(&format!(
+                "resuming {}: {} runs are finished",
+                path.display(),
+                done.len()
+            ));
             (path.clone(), lock, store, done)
         } else {
             let started = SystemTime::now();
             let text = event_log::file::read_text(&request.plan).map_err(fail)?;
-            let part = job.part.map(|part| format!("-part-{}-of-{}", part.number(), part.count())).unwrap_or_default();
+            let part = job
+                .part
+                .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
+                .unwrap_or_default();
             let name = format!("{}-{kind}-{}{part}", job.plan.plan.name, circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &text)?;
 
             let manifest = circumstances::describe(name, &job.plan.plan, kind, built(request), started);
             let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
             (manifest.awaited, manifest.node_program) = (awaited, job.node_program.clone());
-            (path.clone(), lock(&path)?, Store::create_extended(&path, &manifest)?, BTreeSet::new())
+            (
+                path.clone(),
+                lock(&path)?,
+                Store::create_extended(&path, &manifest)?,
+                BTreeSet::new(),
+            )
         };
 
         log_to(&path.join(MASTER_LOG))?;
@@ -71,7 +83,14 @@ impl Folder {
         let mut sweep = Sweep::new(job.plan.clone(), runs);
         sweep.retries = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
 
-        Ok(Self { path, store, plan: plan_folder, inputs, sweep, _lock: lock })
+        Ok(Self {
+            path,
+            store,
+            plan: plan_folder,
+            inputs,
+            sweep,
+            _lock: lock,
+        })
     }
 }
 
@@ -91,9 +110,13 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     job.part = job.part.or(stored.part);
 
     let build = built(request);
-    let part = stored.part.map_or("all runs".to_owned(), |part| format!("--part {part}"));
-    let backend =
-        stored.awaited.as_ref().map_or_else(|| format!("--backend {}", old.backend), |_| "--await-nodes".into());
+    let part = stored
+        .part
+        .map_or("all runs".to_owned(), |part| format!("--part {part}"));
+    let backend = stored
+        .awaited
+        .as_ref()
+        .map_or_else(|| format!("--backend {}", old.backend), |_| "--await-nodes".into());
     let is_same_backend = job.extras.await_nodes.is_some() == stored.awaited.is_some()
         && old.backend != Kind::Sim
         && [Choice::Auto, Choice::Fixed(old.backend)].contains(&request.backend);
@@ -106,21 +129,40 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     }
 
     let files = &stored.extensions.program_files;
-    let changed = files.iter().find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
+    let changed = files
+        .iter()
+        .find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
     let differences = [
         (!is_same_backend, backend),
-        (build.commit != old.commit, format!("commit {}, and this is {}", old.commit, build.commit)),
+        (
+            build.commit != old.commit,
+            format!("commit {}, and this is {}", old.commit, build.commit),
+        ),
         (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
         (job.part != stored.part, part),
         // Results with a schema before 1.5 did not record the nodes' executable.
-        (job.node_program != stored.node_program && old.schema.minor >= 5, "another --node-binary".to_owned()),
-        (job.plan.extensions.place != stored.extensions.place, format!("--place {}", stored.extensions.place)),
-        (changed.is_some(), format!("another version of {}", changed.map_or("", |(name, _)| name))),
-        (job.plan != stored.plan(), format!("another plan, of which {} is a copy", result.join(PLAN).display())),
+        (
+            job.node_program != stored.node_program && old.schema.minor >= 5,
+            "another --node-binary".to_owned(),
+        ),
+        (
+            job.plan.extensions.place != stored.extensions.place,
+            format!("--place {}", stored.extensions.place),
+        ),
+        (
+            changed.is_some(),
+            format!("another version of {}", changed.map_or("", |(name, _)| name)),
+        ),
+        (
+            job.plan != stored.plan(),
+            format!("another plan, of which {} is a copy", result.join(PLAN).display()),
+        ),
     ];
 
     if let Some((_, made_with)) = differences.into_iter().find(|(differs, _)| *differs) {
-        return Err(fail(format!("it was made with {made_with}: use the same, or begin a new result")));
+        return Err(fail(format!(
+            "it was made with {made_with}: use the same, or begin a new result"
+        )));
     }
 
     if (build.dirty || old.dirty) && !request.inside {
@@ -132,11 +174,17 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
 /// Locks a result against other masters, by locking its log file. The lock lasts until the returned file is dropped.
 fn lock(result: &Path) -> Result<File, StoreError> {
     let path = result.join(MASTER_LOG);
-    let locked = File::options().create(true).append(true).open(&path).and_then(|file| match file.try_lock() {
-        Err(std::fs::TryLockError::WouldBlock) => Err(std::io::Error::other("another master is writing this result")),
-        // Other errors are ignored, because some network file systems have no locks.
-        _ => Ok(file),
-    });
+    let locked = File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .and_then(|file| match file.try_lock() {
+            Err(std::fs::TryLockError::WouldBlock) => {
+                Err(std::io::Error::other("another master is writing this result"))
+            }
+            // Other errors are ignored, because some network file systems have no locks.
+            _ => Ok(file),
+        });
     locked.map_err(|source| StoreError { path, source })
 }
 
@@ -153,10 +201,14 @@ fn log_to(path: &Path) -> Result<(), StoreError> {
     let fail = |source| StoreError { path: path.to_owned(), source };
     let file = File::options().append(true).open(path).map_err(fail)?;
 
-    let asked = std::env::var("HEARSAY_LOG").ok().and_then(|filter| filter.parse::<Targets>().ok());
+    let asked = std::env::var("HEARSAY_LOG")
+        .ok()
+        .and_then(|filter| filter.parse::<Targets>().ok());
     let filter = asked.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
 
-    let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
+    let lines = tracing_subscriber::fmt()
+        .log_internal_errors(false)
+        .with_max_level(LevelFilter::TRACE);
     let lines = lines.with_writer(Mutex::new(file)).finish();
     // The error is ignored, because tests run many masters in one process. The first master's log then stays in use.
     let _ = lines.with(filter).try_init();

@@ -157,8 +157,18 @@ pub async fn run(request: &Request) -> Result<(), LaunchError> {
 /// See [`run`].
 pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(&request.plan)?;
-    let node_program = if extras.await_nodes.is_some() { None } else { node_program::identify(request).await? };
-    let mut job = Job { request, extras, plan, part: extras.part, node_program };
+    let node_program = if extras.await_nodes.is_some() {
+        None
+    } else {
+        node_program::identify(request).await?
+    };
+    let mut job = Job {
+        request,
+        extras,
+        plan,
+        part: extras.part,
+        node_program,
+    };
 
     job.plan.plan.seed = request.seed.unwrap_or(job.plan.plan.seed);
     job.plan.plan.record.inputs |= request.record_inputs;
@@ -186,7 +196,9 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
 
     let kind = choose(&job, backend).await?;
     job.plan.check_backend(&request.plan, kind)?;
-    job.node_program.iter().try_for_each(|program| node_program::check(&job.plan, program))?;
+    job.node_program
+        .iter()
+        .try_for_each(|program| node_program::check(&job.plan, program))?;
     if request.parent.is_some() && kind == Kind::Docker && job.plan.uses_reflector() {
         let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
         return Err(BackendError::new("--parent with faults in the network", why).into());
@@ -201,7 +213,9 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     match kind {
         Kind::Docker => match container::run_host(&job, &state, &mut signals).await {
             Err(LaunchError::Unprepared(reason)) if backend == Choice::Auto && !job.needs_docker() => {
-                say(&format!("backend: local processes after all, because docker failed: {reason}"));
+                say(&format!(
+                    "backend: local processes after all, because docker failed: {reason}"
+                ));
                 run_local(&job, state, &mut signals).await
             }
             result => result,
@@ -256,7 +270,10 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
 
     let start = async {
         let reflector = backend.reflect(job.plan.plan.seed).await?;
-        reflector.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        reflector
+            .warning
+            .iter()
+            .for_each(|warning| say(&format!("warning: {warning}")));
         Ok::<_, BackendError>((Server::listen(reflector, &socket)?, Client::connect(&socket).await?))
     };
     match start.await {
@@ -276,10 +293,22 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
 async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
     let plan = &job.plan.plan;
     let unsupported = [
-        (job.plan.uses_reflector(), "place = \"network\": the reflector works on one machine only"),
-        (!plan.application.is_empty(), "application: a standby runs no program that its master names"),
-        (job.plan.has_programs(), "program: a standby runs no program that its master names"),
-        (plan.record.inputs, "[record] inputs: the recordings would stay on the other machines"),
+        (
+            job.plan.uses_reflector(),
+            "place = \"network\": the reflector works on one machine only",
+        ),
+        (
+            !plan.application.is_empty(),
+            "application: a standby runs no program that its master names",
+        ),
+        (
+            job.plan.has_programs(),
+            "program: a standby runs no program that its master names",
+        ),
+        (
+            plan.record.inputs,
+            "[record] inputs: the recordings would stay on the other machines",
+        ),
     ];
     if let Some((_, why)) = unsupported.iter().find(|(is_used, _)| *is_used) {
         return Err(BackendError::new("--await-nodes cannot run this plan", why).into());
@@ -319,7 +348,10 @@ fn say(text: &str) {
 pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
     program.canonicalize().map_err(|why| {
         let hint = "build it with: cargo build --release -p hearsay-node, or name it with --node-binary";
-        BackendError::new(format!("find the agent {}", program.display()), format!("{why}; {hint}"))
+        BackendError::new(
+            format!("find the agent {}", program.display()),
+            format!("{why}; {hint}"),
+        )
     })
 }
 
@@ -330,9 +362,19 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
     }
 
     if job.runs_in_plan_folder() && job.plan.extensions.image.is_none() {
-        let kind = if job.plan.uses_reflector() { Kind::Netns } else { Kind::Local };
-        let what = if job.plan.has_programs() { "a program" } else { "an application" };
-        say(&format!("backend: {kind} processes, because the plan has {what} and no image"));
+        let kind = if job.plan.uses_reflector() {
+            Kind::Netns
+        } else {
+            Kind::Local
+        };
+        let what = if job.plan.has_programs() {
+            "a program"
+        } else {
+            "an application"
+        };
+        say(&format!(
+            "backend: {kind} processes, because the plan has {what} and no image"
+        ));
         return Ok(kind);
     }
 
@@ -343,11 +385,15 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
         }
         Err(reason) if job.plan.extensions.image.is_some() => Err(LaunchError::Unprepared(reason)),
         Err(reason) if job.plan.uses_reflector() => {
-            say(&format!("backend: network namespaces, because docker is not possible: {reason}"));
+            say(&format!(
+                "backend: network namespaces, because docker is not possible: {reason}"
+            ));
             Ok(Kind::Netns)
         }
         Err(reason) => {
-            say(&format!("backend: local processes, because docker is not possible: {reason}"));
+            say(&format!(
+                "backend: local processes, because docker is not possible: {reason}"
+            ));
             Ok(Kind::Local)
         }
     }
@@ -355,7 +401,14 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
 
 /// Conducts the experiment until it finishes, fails or is interrupted by a signal, and then stops all nodes.
 async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) -> Result<(), LaunchError> {
-    let Folder { path, store, plan: plan_folder, inputs, sweep, _lock } = folder;
+    let Folder {
+        path,
+        store,
+        plan: plan_folder,
+        inputs,
+        sweep,
+        _lock,
+    } = folder;
     let options = Options { folder: plan_folder, inputs, ..Options::default() };
     let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
 
@@ -366,7 +419,9 @@ async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) 
 
     if let Err(error) = &outcome {
         tracing::error!(%error, "broken off");
-        conductor.display.note("broken off: saving what was recorded, then stopping all nodes");
+        conductor
+            .display
+            .note("broken off: saving what was recorded, then stopping all nodes");
         tokio::select! {
             () = conductor.break_off() => {}
             // A second signal skips the last collection.

@@ -25,25 +25,39 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns the name and hash of the nodes' executable, or `None` if the executable is Hearsay's own node.
 pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, BackendError> {
     if request.inside {
-        return Ok(std::env::var(VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()));
+        return Ok(std::env::var(VARIABLE)
+            .ok()
+            .and_then(|json| serde_json::from_str(&json).ok()));
     }
 
     // A missing executable is not an error here, because it is reported when the nodes are started.
-    let Ok(path) = find_agent(&request.node_program) else { return Ok(None) };
+    let Ok(path) = find_agent(&request.node_program) else {
+        return Ok(None);
+    };
     if OWN_NAMES.iter().any(|name| path.ends_with(name)) || has_own_version(&path).await {
         return Ok(None);
     }
 
-    NodeProgram::of(&path).map(Some).map_err(|why| BackendError::new(format!("read {}", path.display()), why))
+    NodeProgram::of(&path)
+        .map(Some)
+        .map_err(|why| BackendError::new(format!("read {}", path.display()), why))
 }
 
 /// Returns true if the executable's `--version` prints the name of Hearsay's node. This recognises a renamed copy of
 /// the node, and a script that runs it.
 async fn has_own_version(path: &Path) -> bool {
     let mut command = Command::new(path);
-    let output = command.arg("--version").stdin(Stdio::null()).kill_on_drop(true).output();
-    let Ok(Ok(output)) = tokio::time::timeout(VERSION_TIMEOUT, output).await else { return false };
-    OWN_NAMES.iter().any(|name| output.stdout.starts_with(format!("{name} ").as_bytes()))
+    let output = command
+        .arg("--version")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let Ok(Ok(output)) = tokio::time::timeout(VERSION_TIMEOUT, output).await else {
+        return false;
+    };
+    OWN_NAMES
+        .iter()
+        .any(|name| output.stdout.starts_with(format!("{name} ").as_bytes()))
 }
 
 /// Returns an error if the plan needs a feature that only Hearsay's own node has.
@@ -59,7 +73,9 @@ pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), Ba
             let it = plan.fault_options(name, index);
             let is_detailed = it.bandwidth.is_some() || it.duration.is_some() || it.direction.is_some();
             if (is_detailed || it.peers.is_some()) && plan.place(name, index) == Place::Node {
-                return refuse(&format!("it has no order for \"{text}\": give this fault place = \"network\""));
+                return refuse(&format!(
+                    "it has no order for \"{text}\": give this fault place = \"network\""
+                ));
             }
         }
     }

@@ -55,7 +55,11 @@ impl Reflector {
         ip(&["link", "set", parent, "gso_max_segs", "1"]).await?;
 
         let fail = |error: io::Error| {
-            let hint = if error.kind() == io::ErrorKind::PermissionDenied { " (this needs root)" } else { "" };
+            let hint = if error.kind() == io::ErrorKind::PermissionDenied {
+                " (this needs root)"
+            } else {
+                ""
+            };
             BackendError::new(format!("start the reflector at {interface}"), format!("{error}{hint}"))
         };
         let socket = PacketSocket::open(interface).map_err(fail)?;
@@ -113,7 +117,10 @@ impl Drop for Reflector {
 fn raise_priority() -> Result<(), String> {
     let _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
-    let output = Command::new("chrt").args(["--fifo", "--pid", PRIORITY, &thread]).stdin(Stdio::null()).output();
+    let output = Command::new("chrt")
+        .args(["--fifo", "--pid", PRIORITY, &thread])
+        .stdin(Stdio::null())
+        .output();
     match output {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
@@ -145,16 +152,30 @@ impl Driver {
     fn new(socket: PacketSocket, seed: u64) -> Self {
         let switch = Switch::new(socket.mac, seed);
         let held = Shaper::new(HELD_MAX);
-        Self { socket, switch, held, lateness: Lateness::default(), frames: 0, unsent: 0, overflows_before: 0 }
+        Self {
+            socket,
+            switch,
+            held,
+            lateness: Lateness::default(),
+            frames: 0,
+            unsent: 0,
+            overflows_before: 0,
+        }
     }
 
     /// Handles frames, timers and instructions, until the channel of instructions is closed or the socket fails.
     fn run(&mut self, calls: &mpsc::Receiver<Call>, wake: &OwnedFd) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER];
         loop {
-            let due = [self.held.next_due(), self.switch.next_end()].into_iter().flatten().min();
+            let due = [self.held.next_due(), self.switch.next_end()]
+                .into_iter()
+                .flatten()
+                .min();
             let timeout = due.and_then(|due| Timespec::try_from(due.saturating_sub(now())).ok());
-            let mut sources = [PollFd::new(&self.socket, PollFlags::IN), PollFd::new(wake, PollFlags::IN)];
+            let mut sources = [
+                PollFd::new(&self.socket, PollFlags::IN),
+                PollFd::new(wake, PollFlags::IN),
+            ];
             match poll(&mut sources, timeout.as_ref()) {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -183,7 +204,9 @@ impl Driver {
     /// Reads and handles up to `BATCH` frames.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
         for _ in 0..BATCH {
-            let Some(received) = self.socket.receive(buffer)? else { break };
+            let Some(received) = self.socket.receive(buffer)? else {
+                break;
+            };
             let now = now();
             let frame = &buffer[..received.len];
             let arrival = now.saturating_sub(received.age);
@@ -216,7 +239,9 @@ impl Driver {
     fn release(&mut self) {
         while let Some((due, (frame, cause, is_forwarded))) = self.held.pop_due(now()) {
             if is_forwarded {
-                let fate = self.switch.judge_arrival(now(), frame.get(PREFIX..).unwrap_or_default());
+                let fate = self
+                    .switch
+                    .judge_arrival(now(), frame.get(PREFIX..).unwrap_or_default());
                 self.carry_out(now(), due, &frame, fate);
             } else {
                 self.send(&frame, due, cause);

@@ -52,20 +52,40 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
     let (from, to, payload, fragment) = match LaxSlicedPacket::from_ethernet(frame).ok()?.net? {
         LaxNetSlice::Ipv4(ip) => {
             let header = ip.header();
-            let fragment = Fragment { id: header.identification().into(), is_last: !header.more_fragments() };
+            let fragment = Fragment {
+                id: header.identification().into(),
+                is_last: !header.more_fragments(),
+            };
             let fragment = header.is_fragmenting_payload().then_some(fragment);
-            (header.source_addr().into(), header.destination_addr().into(), ip.payload().clone(), fragment)
+            (
+                header.source_addr().into(),
+                header.destination_addr().into(),
+                ip.payload().clone(),
+                fragment,
+            )
         }
         LaxNetSlice::Ipv6(ip) => {
-            let fragment = ip.extensions().clone().into_iter().find_map(|extension| match extension {
-                Ipv6ExtensionSlice::Fragment(it) => {
-                    // The "more fragments" flag is the lowest bit (RFC 8200, 4.5). It is read directly, because
-                    // `more_fragments` of etherparse 0.19 reads the highest bit.
-                    Some(Fragment { id: it.identification(), is_last: it.slice()[3] & 1 == 0 })
-                }
-                _ => None,
-            });
-            (ip.header().source_addr().into(), ip.header().destination_addr().into(), ip.payload().clone(), fragment)
+            let fragment = ip
+                .extensions()
+                .clone()
+                .into_iter()
+                .find_map(|extension| match extension {
+                    Ipv6ExtensionSlice::Fragment(it) => {
+                        // The "more fragments" flag is the lowest bit (RFC 8200, 4.5). It is read directly, because
+                        // `more_fragments` of etherparse 0.19 reads the highest bit.
+                        Some(Fragment {
+                            id: it.identification(),
+                            is_last: it.slice()[3] & 1 == 0,
+                        })
+                    }
+                    _ => None,
+                });
+            (
+                ip.header().source_addr().into(),
+                ip.header().destination_addr().into(),
+                ip.payload().clone(),
+                fragment,
+            )
         }
         LaxNetSlice::Arp(_) => return None,
     };
@@ -79,8 +99,12 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         _ => Kind::Other,
     };
 
-    let stated = UdpHeaderSlice::from_slice(payload.payload).ok().filter(|_| kind == Kind::Udp);
-    let len = stated.map_or(payload.payload.len(), |udp| udp.length().into()).saturating_sub(UDP_HEADER);
+    let stated = UdpHeaderSlice::from_slice(payload.payload)
+        .ok()
+        .filter(|_| kind == Kind::Udp);
+    let len = stated
+        .map_or(payload.payload.len(), |udp| udp.length().into())
+        .saturating_sub(UDP_HEADER);
     Some(Packet { from, to, kind, len, fragment })
 }
 

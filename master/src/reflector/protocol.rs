@@ -26,7 +26,11 @@ pub(crate) enum Instruction {
     ///
     /// Packets other than UDP are judged or counted only between `nodes`, so that faults never affect the master's
     /// connections. `None` stands for all hosts.
-    Reset { seed: u64, judge: Judge, nodes: Option<BTreeSet<IpAddr>> },
+    Reset {
+        seed: u64,
+        judge: Judge,
+        nodes: Option<BTreeSet<IpAddr>>,
+    },
     /// Starts a fault for the datagrams of these hosts.
     Impair { hosts: Vec<IpAddr>, fault: Fault },
     /// Starts a fault for the datagrams of all hosts, including those that appear later.
@@ -34,7 +38,11 @@ pub(crate) enum Instruction {
     /// Ends all faults.
     Heal,
     /// Sends a datagram that no fault affects.
-    Inject { from: IpAddr, to: SocketAddr, payload: Vec<u8> },
+    Inject {
+        from: IpAddr,
+        to: SocketAddr,
+        payload: Vec<u8>,
+    },
     /// Asks for the [`Tally`].
     Collect,
 }

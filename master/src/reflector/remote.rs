@@ -64,7 +64,9 @@ impl Client {
             read::<Response>(&mut self.0).await
         };
 
-        let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|late| Err(late.into()));
+        let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
         response
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|why| BackendError::new("instruct the reflector", why))

@@ -73,7 +73,12 @@ impl PacketSocket {
             .or_else(|_| setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER))?;
 
         let control = nix::cmsg_space!(TimeSpec, u32);
-        let mut socket = Self { fd, mac: link.addr().unwrap_or_default(), overflows: 0, control };
+        let mut socket = Self {
+            fd,
+            mac: link.addr().unwrap_or_default(),
+            overflows: 0,
+            control,
+        };
 
         // Queued frames are discarded, because the socket also received frames of other interfaces before it was bound.
         let mut buffer = vec![0; BUFFER];
@@ -84,7 +89,12 @@ impl PacketSocket {
     /// Reads a frame with its prefix into `buffer`. Returns `None` if no frame is waiting.
     pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
         let mut parts = [IoSliceMut::new(buffer)];
-        let message = match recvmsg::<()>(self.fd.as_raw_fd(), &mut parts, Some(&mut self.control), MsgFlags::empty()) {
+        let message = match recvmsg::<()>(
+            self.fd.as_raw_fd(),
+            &mut parts,
+            Some(&mut self.control),
+            MsgFlags::empty(),
+        ) {
             Ok(message) => message,
             Err(Errno::EAGAIN | Errno::EINTR) => return Ok(None),
             Err(error) => return Err(error.into()),
@@ -94,7 +104,9 @@ impl PacketSocket {
         for control in message.cmsgs()? {
             match control {
                 ControlMessageOwned::ScmTimestampns(stamp) => {
-                    age = SystemTime::now().duration_since(UNIX_EPOCH + Duration::from(stamp)).unwrap_or_default();
+                    age = SystemTime::now()
+                        .duration_since(UNIX_EPOCH + Duration::from(stamp))
+                        .unwrap_or_default();
                 }
                 ControlMessageOwned::RxqOvfl(count) => self.overflows = count,
                 _ => {}

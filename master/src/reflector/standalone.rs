@@ -47,7 +47,10 @@ pub struct Options {
 
 fn parse_probability(text: &str) -> Result<Probability, String> {
     let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
-    let number: f64 = number.trim().parse().map_err(|_| "expected a probability such as 0.1 or 10%".to_owned())?;
+    let number: f64 = number
+        .trim()
+        .parse()
+        .map_err(|_| "expected a probability such as 0.1 or 10%".to_owned())?;
     Probability::new(number / whole).map_err(|error| format!("{error}; write a percentage as 10%"))
 }
 
@@ -69,9 +72,17 @@ impl Options {
 
         let direction = Direction::Out;
         let jitter = self.jitter.unwrap_or_default();
-        let distribution = if jitter.get().is_zero() { Distribution::Fixed } else { Distribution::Normal };
-        let loss = self.loss.map(|probability| Effect::Loss(Loss { probability, direction }, self.burst));
-        let delay = self.delay.map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
+        let distribution = if jitter.get().is_zero() {
+            Distribution::Fixed
+        } else {
+            Distribution::Normal
+        };
+        let loss = self
+            .loss
+            .map(|probability| Effect::Loss(Loss { probability, direction }, self.burst));
+        let delay = self
+            .delay
+            .map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
 
         let fault = |(id, effect)| Fault { id, model: netem::Fault::new(effect) };
         Ok((0..).zip(loss.into_iter().chain(delay)).map(fault).collect())
@@ -97,14 +108,26 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
         ip::make_pair(&parent, &outside).await?;
         let reflector = Reflector::start_behind(&parent, &outside, options.seed).await?;
 
-        let call =
-            async |instruction| reflector.call(instruction).await.map_err(|why| BackendError::new("reflect", why));
-        call(Instruction::Reset { seed: options.seed, judge: options.judge, nodes: None }).await?;
+        let call = async |instruction| {
+            reflector
+                .call(instruction)
+                .await
+                .map_err(|why| BackendError::new("reflect", why))
+        };
+        call(Instruction::Reset {
+            seed: options.seed,
+            judge: options.judge,
+            nodes: None,
+        })
+        .await?;
         for fault in faults {
             call(Instruction::ImpairAll(fault)).await?;
         }
 
-        let warning = reflector.warning.as_ref().map(|warning| format!("warning: {warning}\n"));
+        let warning = reflector
+            .warning
+            .as_ref()
+            .map(|warning| format!("warning: {warning}\n"));
         let _ = write!(std::io::stderr(), "{}{}", warning.unwrap_or_default(), advice(&parent));
         let _ = writeln!(std::io::stdout(), "parent: {parent}");
 
@@ -134,10 +157,15 @@ fn summary(options: &Options, tally: &Tally) -> String {
     let datagrams = sum(|it| it.judged_out as f64);
     let lost = sum(|it| it.loss_dropped as f64);
 
-    let mut text = format!("frames: {}, of which the reflector itself lost {}\n", tally.frames, tally.frames_dropped);
+    let mut text = format!(
+        "frames: {}, of which the reflector itself lost {}\n",
+        tally.frames, tally.frames_dropped
+    );
     if tally.unjudged > 0 {
-        text +=
-            &format!("warning: {} packets were not UDP, and no fault judged them: add --judge ip\n", tally.unjudged);
+        text += &format!(
+            "warning: {} packets were not UDP, and no fault judged them: add --judge ip\n",
+            tally.unjudged
+        );
     }
 
     if datagrams == 0.0 {
@@ -146,13 +174,20 @@ fn summary(options: &Options, tally: &Tally) -> String {
 
     text += &format!("datagrams: {datagrams}\n");
     if let Some(loss) = options.loss {
-        text += &format!("loss: asked {:.2} %, done {:.2} %\n", loss.value() * 100.0, lost / datagrams * 100.0);
+        text += &format!(
+            "loss: asked {:.2} %, done {:.2} %\n",
+            loss.value() * 100.0,
+            lost / datagrams * 100.0
+        );
     }
 
     let delayed = sum(|it| it.delayed as f64);
     if let Some(delay) = options.delay.filter(|_| delayed > 0.0) {
         let done = (sum(|it| it.delay_sum_ns) + sum(|it| it.delay_late_sum_ns)) / delayed / 1e6;
-        text += &format!("delay: asked {:.3} ms, done {done:.3} ms\n", delay.get().as_secs_f64() * 1e3);
+        text += &format!(
+            "delay: asked {:.3} ms, done {done:.3} ms\n",
+            delay.get().as_secs_f64() * 1e3
+        );
     }
 
     let [median, p99] = [tally.lateness_median_ns, tally.lateness_p99_ns].map(|nanos| nanos as f64 / 1e3);

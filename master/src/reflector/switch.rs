@@ -102,12 +102,19 @@ impl Switch {
 
     /// Forgets all faults and counts, but not the hardware addresses.
     pub(super) fn reset(&mut self, seed: u64, judged: Judge, nodes: Option<BTreeSet<IpAddr>>) {
-        *self = Self { judged, nodes, macs: std::mem::take(&mut self.macs), ..Self::new(self.own, seed) };
+        *self = Self {
+            judged,
+            nodes,
+            macs: std::mem::take(&mut self.macs),
+            ..Self::new(self.own, seed)
+        };
     }
 
     /// Returns the verdict on a frame that was just read, and the host whose fault delays the frame, if there is one.
     pub(super) fn judge(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
-        let Some((to, from)) = frame::addresses(frame) else { return (Verdict::Drop, None) };
+        let Some((to, from)) = frame::addresses(frame) else {
+            return (Verdict::Drop, None);
+        };
         let packet = frame::packet(frame);
         if let Some(packet) = packet.filter(|it| self.macs.len() < HOSTS_MAX || self.macs.contains_key(&it.from)) {
             self.macs.insert(packet.from, from);
@@ -117,7 +124,9 @@ impl Switch {
             return (Verdict::Drop, None);
         }
 
-        let Some(packet) = packet else { return (Verdict::Pass, None) };
+        let Some(packet) = packet else {
+            return (Verdict::Pass, None);
+        };
         let is_node = |host| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(host));
         let is_other = packet.kind == Kind::Other && is_node(&packet.from) && is_node(&packet.to);
         if packet.kind == Kind::Udp || (is_other && self.judged == Judge::Ip) {
@@ -130,13 +139,17 @@ impl Switch {
     /// Returns the verdict of the receiver's faults on a frame that was [forwarded](Verdict::Forward), and the host
     /// whose fault delays the frame further, if there is one.
     pub(super) fn judge_arrival(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
-        frame::packet(frame).map_or((Verdict::Pass, None), |packet| self.judge_packet(now, packet, Direction::In))
+        frame::packet(frame).map_or((Verdict::Pass, None), |packet| {
+            self.judge_packet(now, packet, Direction::In)
+        })
     }
 
     /// Judges a packet, which may be a fragment. With `first` set to `Out` the packet passes the faults of both its
     /// hosts, and with `In` only those of its receiver.
     fn judge_packet(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
-        let Some(fragment) = packet.fragment else { return self.judge_datagram(now, packet, first) };
+        let Some(fragment) = packet.fragment else {
+            return self.judge_datagram(now, packet, first);
+        };
 
         let key = (packet.from, packet.to, fragment.id, first);
         let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
@@ -155,7 +168,10 @@ impl Switch {
     fn judge_datagram(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
         let mut total = Duration::ZERO;
         let mut cause = None;
-        let sides = [(packet.from, Direction::Out, packet.to), (packet.to, Direction::In, packet.from)];
+        let sides = [
+            (packet.from, Direction::Out, packet.to),
+            (packet.to, Direction::In, packet.from),
+        ];
         for (host, direction, peer) in sides.into_iter().skip_while(|(_, direction, _)| *direction != first) {
             let host = self.admit(now, host);
             if !total.is_zero() && self.host(host).has_queue {
@@ -177,13 +193,23 @@ impl Switch {
     /// Creates the fault models of a host, unless it has them already. Returns the address under which they are kept,
     /// which is `OTHERS` if there are too many hosts.
     fn admit(&mut self, now: Duration, host: IpAddr) -> IpAddr {
-        let host = if self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&host) { host } else { OTHERS };
+        let host = if self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&host) {
+            host
+        } else {
+            OTHERS
+        };
         if !self.hosts.contains_key(&host) {
             let mut netem = Netem::new(self.seed, endpoint(host));
             self.common.iter().for_each(|fault| start(&mut netem, now, fault));
             self.hosts.insert(
                 host,
-                Host { netem, active: BTreeSet::new(), queue_dropped: 0, late_sum: Duration::ZERO, has_queue: false },
+                Host {
+                    netem,
+                    active: BTreeSet::new(),
+                    queue_dropped: 0,
+                    late_sum: Duration::ZERO,
+                    has_queue: false,
+                },
             );
         }
         host
@@ -201,13 +227,20 @@ impl Switch {
         self.host(host).has_queue |=
             matches!(fault.model.effect, Effect::Bandwidth(it) if it.direction == Direction::In);
 
-        self.changes.push(Change { host, fault: fault.id, active: true, at_ns: nanos(now) });
+        self.changes.push(Change {
+            host,
+            fault: fault.id,
+            active: true,
+            at_ns: nanos(now),
+        });
         self.note_ends(now, host);
     }
 
     /// Starts a fault of all present and future hosts.
     pub(super) fn impair_all(&mut self, now: Duration, fault: Fault) {
-        self.hosts.values_mut().for_each(|host| start(&mut host.netem, now, &fault));
+        self.hosts
+            .values_mut()
+            .for_each(|host| start(&mut host.netem, now, &fault));
         self.common.push(fault);
     }
 
@@ -218,7 +251,8 @@ impl Switch {
         for (&host, state) in &mut self.hosts {
             state.netem.heal();
             let ended = std::mem::take(&mut state.active).into_iter();
-            self.changes.extend(ended.map(|fault| Change { host, fault, active: false, at_ns: nanos(now) }));
+            self.changes
+                .extend(ended.map(|fault| Change { host, fault, active: false, at_ns: nanos(now) }));
         }
     }
 
@@ -239,7 +273,8 @@ impl Switch {
     fn note_ends(&mut self, now: Duration, host: IpAddr) {
         while let Some(fault) = self.host(host).netem.poll_ended(now) {
             self.host(host).active.remove(&fault);
-            self.changes.push(Change { host, fault, active: false, at_ns: nanos(now) });
+            self.changes
+                .push(Change { host, fault, active: false, at_ns: nanos(now) });
         }
         if let Some(end) = self.host(host).netem.next_end() {
             self.ends.insert((end, host));
@@ -259,7 +294,10 @@ impl Switch {
     /// Builds a frame with a UDP datagram for `to`. Returns an error if the hardware address of `to` is not known yet,
     /// or if the datagram cannot be built.
     pub(super) fn address(&self, from: IpAddr, to: SocketAddr, payload: &[u8]) -> Result<Vec<u8>, String> {
-        let mac = self.macs.get(&to.ip()).ok_or_else(|| format!("no frame of {} has passed the reflector", to.ip()))?;
+        let mac = self
+            .macs
+            .get(&to.ip())
+            .ok_or_else(|| format!("no frame of {} has passed the reflector", to.ip()))?;
         frame::build((self.own, SocketAddr::new(from, to.port())), (*mac, to), payload)
             .ok_or_else(|| format!("no datagram of {} bytes can go from {from} to {to}", payload.len()))
     }
@@ -269,8 +307,12 @@ impl Switch {
     }
 
     pub(super) fn bandwidth_counts(&self) -> Vec<(IpAddr, BandwidthCounts)> {
-        let all = self.hosts.iter().map(|(addr, host)| (*addr, host.netem.bandwidth_counts()));
-        all.filter(|(_, counts)| *counts != BandwidthCounts::default()).collect()
+        let all = self
+            .hosts
+            .iter()
+            .map(|(addr, host)| (*addr, host.netem.bandwidth_counts()));
+        all.filter(|(_, counts)| *counts != BandwidthCounts::default())
+            .collect()
     }
 
     pub(super) fn counts(&self) -> Vec<(IpAddr, FaultCounts)> {

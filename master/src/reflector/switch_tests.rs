@@ -18,7 +18,12 @@ fn addr(host: u8) -> SocketAddr {
 /// Returns an Ethernet frame with a UDP datagram between two hosts. Each host's number is the last byte of both its IP
 /// address and its hardware address.
 fn datagram(from: u8, to: u8) -> Vec<u8> {
-    frame::build(([2, 0, 0, 0, 0, from], addr(from)), ([2, 0, 0, 0, 0, to], addr(to)), b"hello").unwrap()
+    frame::build(
+        ([2, 0, 0, 0, 0, from], addr(from)),
+        ([2, 0, 0, 0, 0, to], addr(to)),
+        b"hello",
+    )
+    .unwrap()
 }
 
 /// Returns a fault with this effect and an arbitrary id.
@@ -28,14 +33,25 @@ fn fault(effect: Effect) -> Fault {
 
 /// Returns a fault that drops outgoing datagrams with this probability.
 fn loss(probability: f64) -> Fault {
-    fault(Effect::Loss(Loss { probability: Probability::new(probability).unwrap(), direction: Direction::Out }, None))
+    fault(Effect::Loss(
+        Loss {
+            probability: Probability::new(probability).unwrap(),
+            direction: Direction::Out,
+        },
+        None,
+    ))
 }
 
 /// Returns a fault that delays datagrams by a fixed time.
 fn delay(millis: u32, direction: Direction) -> Fault {
     let jitter = Span::default();
     let distribution = Distribution::Fixed;
-    fault(Effect::Delay(Delay { mean: Span::from_millis(millis), jitter, distribution, direction }))
+    fault(Effect::Delay(Delay {
+        mean: Span::from_millis(millis),
+        jitter,
+        distribution,
+        direction,
+    }))
 }
 
 #[test]
@@ -55,7 +71,16 @@ fn only_udp_suffers_and_frames_for_the_interface_stay() {
     own[..6].copy_from_slice(&OWN);
 
     let verdicts = [datagram(1, 2), ipv6, tcp, arp, own].map(|frame| switch.judge(ms(1), &frame).0);
-    assert_eq!(verdicts, [Verdict::Drop, Verdict::Drop, Verdict::Pass, Verdict::Pass, Verdict::Drop]);
+    assert_eq!(
+        verdicts,
+        [
+            Verdict::Drop,
+            Verdict::Drop,
+            Verdict::Pass,
+            Verdict::Pass,
+            Verdict::Drop
+        ]
+    );
 }
 
 #[test]
@@ -76,7 +101,10 @@ fn other_packets_between_nodes_are_counted_or_judged() {
         switch.impair_all(ms(0), loss(1.0));
 
         let verdicts = frames.each_ref().map(|frame| switch.judge(ms(1), frame).0);
-        assert_eq!((verdicts, switch.unjudged), ([fate, Verdict::Pass, fate, Verdict::Pass], unjudged));
+        assert_eq!(
+            (verdicts, switch.unjudged),
+            ([fate, Verdict::Pass, fate, Verdict::Pass], unjudged)
+        );
     }
 }
 
@@ -116,8 +144,15 @@ fn a_partition_cuts_both_directions_until_its_end() {
     assert_eq!(switch.next_end(), Some(ms(60)));
 
     switch.advance(ms(60));
-    let changes: Vec<_> = switch.changes().iter().map(|change| (change.active, change.at_ns)).collect();
-    assert_eq!((changes, switch.next_end()), (vec![(true, 10_000_000), (false, 60_000_000)], None));
+    let changes: Vec<_> = switch
+        .changes()
+        .iter()
+        .map(|change| (change.active, change.at_ns))
+        .collect();
+    assert_eq!(
+        (changes, switch.next_end()),
+        (vec![(true, 10_000_000), (false, 60_000_000)], None)
+    );
     assert_eq!(switch.judge(ms(60), &datagram(1, 2)).0, Verdict::Deliver(ms(0)));
 }
 
@@ -139,7 +174,16 @@ fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
     // The payload grows by a fragment header (type 44) of 8 bytes, which follows the IPv6 header and announces UDP
     // (17).
     (frame[19], frame[20]) = (frame[19] + 8, 44);
-    frame.splice(54..54, [[17, 0], (offset << 3 | u16::from(more)).to_be_bytes(), [0, 0], id.to_be_bytes()].concat());
+    frame.splice(
+        54..54,
+        [
+            [17, 0],
+            (offset << 3 | u16::from(more)).to_be_bytes(),
+            [0, 0],
+            id.to_be_bytes(),
+        ]
+        .concat(),
+    );
     frame
 }
 
@@ -161,14 +205,22 @@ fn fragments_have_one_fate(fragment: fn(u16, u16, bool) -> Vec<u8>) {
     }
 
     let counts = switch.counts()[0].1;
-    assert!(counts.loss_trials == 200 && (70..130).contains(&counts.loss_dropped), "{counts:?}");
+    assert!(
+        counts.loss_trials == 200 && (70..130).contains(&counts.loss_dropped),
+        "{counts:?}"
+    );
     assert!(switch.fragmented.is_empty());
 }
 
 #[test]
 fn an_order_goes_to_the_hardware_address_that_the_host_used_last() {
     let mut switch = Switch::new(OWN, 1);
-    assert!(switch.address(addr(9).ip(), addr(1), b"x").unwrap_err().contains("10.0.0.1"));
+    assert!(
+        switch
+            .address(addr(9).ip(), addr(1), b"x")
+            .unwrap_err()
+            .contains("10.0.0.1")
+    );
 
     switch.judge(ms(0), &datagram(1, 2));
     // A reset keeps the hardware addresses.

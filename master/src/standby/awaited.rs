@@ -83,7 +83,10 @@ impl Awaited {
         display: &mut Display,
     ) -> Result<Self, BackendError> {
         let fail = |why: String| BackendError::new(format!("await {count} standbys at {listen}"), why);
-        let control_port = listen.port().checked_add(1).ok_or_else(|| fail("the nodes need the next port".into()))?;
+        let control_port = listen
+            .port()
+            .checked_add(1)
+            .ok_or_else(|| fail("the nodes need the next port".into()))?;
         let listener = TcpListener::bind(listen).await.map_err(|why| fail(why.to_string()))?;
 
         let (arrived, mut arrivals) = mpsc::channel(GREETINGS_MAX);
@@ -96,7 +99,10 @@ impl Awaited {
         while standbys.len() < count as usize {
             let Ok(Some(arrival)) = timeout_at(deadline, arrivals.recv()).await else {
                 let advice = "start `gossip-master standby --master HOST` once for each node, or raise --await-timeout";
-                return Err(fail(format!("only {} have connected within {limit:?}: {advice}", standbys.len())));
+                return Err(fail(format!(
+                    "only {} have connected within {limit:?}: {advice}",
+                    standbys.len()
+                )));
             };
 
             // Each distinct reason for a refusal is shown only once, however often it occurs.
@@ -126,7 +132,12 @@ impl Awaited {
         }));
 
         let control = SocketAddr::new(listen.ip(), control_port);
-        Ok(Self { control, standbys, asked_ended: Instant::now(), _tasks: [accepting, dismissing] })
+        Ok(Self {
+            control,
+            standbys,
+            asked_ended: Instant::now(),
+            _tasks: [accepting, dismissing],
+        })
     }
 
     /// Returns the kind of backend that the standbys resemble most, and a description of them for the result's
@@ -134,16 +145,31 @@ impl Awaited {
     pub(crate) fn describe(&self) -> (Kind, String) {
         // The part of a boot id after a slash is the offset of a time namespace, which does not make it another
         // machine.
-        let kernels = self.standbys.iter().map(|standby| standby.offer.boot_id.split('/').next());
+        let kernels = self
+            .standbys
+            .iter()
+            .map(|standby| standby.offer.boot_id.split('/').next());
         let machines = kernels.collect::<BTreeSet<_>>().len();
         let are_containers = self.standbys.iter().all(|standby| standby.offer.is_container);
-        let (kind, noun) = if are_containers { (Kind::Docker, "containers") } else { (Kind::Local, "processes") };
-        (kind, format!("awaited {noun} on {machines} machine{}", if machines == 1 { "" } else { "s" }))
+        let (kind, noun) = if are_containers {
+            (Kind::Docker, "containers")
+        } else {
+            (Kind::Local, "processes")
+        };
+        (
+            kind,
+            format!(
+                "awaited {noun} on {machines} machine{}",
+                if machines == 1 { "" } else { "s" }
+            ),
+        )
     }
 
     /// Sends a command to the standby of the node `name`, and returns the node's status.
     async fn call(&mut self, name: &str, command: &Command) -> Result<Status, BackendError> {
-        let index = (0..).zip(&mut self.standbys).find(|(index, _)| node_name(*index) == name);
+        let index = (0..)
+            .zip(&mut self.standbys)
+            .find(|(index, _)| node_name(*index) == name);
         let (_, standby) = index.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
 
         standby.is_started = matches!(command, Command::Start { .. });
@@ -199,9 +225,12 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
         let token = token.clone();
         let arrived = arrived.clone();
         greetings.spawn(async move {
-            let greeted =
-                timeout(RESPONSE_TIMEOUT, greet(stream, &token)).await.unwrap_or_else(|late| Err(late.into()));
-            let _ = arrived.send(greeted.map_err(|why| format!("refused a standby at {}: {why}", peer.ip()))).await;
+            let greeted = timeout(RESPONSE_TIMEOUT, greet(stream, &token))
+                .await
+                .unwrap_or_else(|late| Err(late.into()));
+            let _ = arrived
+                .send(greeted.map_err(|why| format!("refused a standby at {}: {why}", peer.ip())))
+                .await;
         });
     }
 }
@@ -219,7 +248,9 @@ async fn greet(stream: TcpStream, token: &Token) -> io::Result<Standby> {
         return Err(io::Error::other(reason));
     }
 
-    connection.send(&Command::Proof(token.prove(Side::Master, &offer.challenge, &ours))).await?;
+    connection
+        .send(&Command::Proof(token.prove(Side::Master, &offer.challenge, &ours)))
+        .await?;
     Ok(Standby { offer, connection, is_started: false })
 }
 
@@ -239,9 +270,15 @@ impl Backend for Awaited {
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for node in nodes {
-            let start = Command::Start { arguments: node.arguments.clone(), control_port: self.control.port() };
+            let start = Command::Start {
+                arguments: node.arguments.clone(),
+                control_port: self.control.port(),
+            };
             if let Some(reason) = self.call(&node.name, &start).await? {
-                return Err(BackendError::new(format!("start {} at {}", node.name, node.addr), reason));
+                return Err(BackendError::new(
+                    format!("start {} at {}", node.name, node.addr),
+                    reason,
+                ));
             }
         }
         Ok(())

@@ -29,7 +29,15 @@ const END_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags that a master may pass to the node. Other flags would let the master run programs or write files on this
 /// machine.
-const FLAGS: [&str; 7] = ["--name", "--bind", "--master", "--seed", "--protocol", "--orphan-timeout", "--log"];
+const FLAGS: [&str; 7] = [
+    "--name",
+    "--bind",
+    "--master",
+    "--seed",
+    "--protocol",
+    "--orphan-timeout",
+    "--log",
+];
 
 /// Parameters of a standby.
 #[derive(Debug, Clone, clap::Args)]
@@ -88,14 +96,22 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
         let error = match attempt.unwrap_or_else(|late| Err(late.into())) {
             Ok(accepted) => return Ok(accepted),
             // A retry cannot mend a refusal or a malformed address.
-            Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput
+                ) =>
+            {
                 return Err(error);
             }
             Err(error) => error.to_string(),
         };
 
         if Instant::now() >= deadline {
-            return Err(io::Error::other(format!("no master responded within {}: {error}", options.timeout)));
+            return Err(io::Error::other(format!(
+                "no master responded within {}: {error}",
+                options.timeout
+            )));
         }
 
         if error != reported {
@@ -121,7 +137,15 @@ async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Co
     let challenge = token::challenge();
     let proof = token.prove(Side::Node, &challenge, &theirs);
     let is_container = Path::new("/.dockerenv").exists();
-    connection.send(&Offer { challenge, proof, addr, boot_id: event_log::clock::boot_id(), is_container }).await?;
+    connection
+        .send(&Offer {
+            challenge,
+            proof,
+            addr,
+            boot_id: event_log::clock::boot_id(),
+            is_container,
+        })
+        .await?;
 
     let refusal = match connection.receive().await? {
         Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &theirs) => {
@@ -151,7 +175,9 @@ impl Host {
             let status: Status = match connection.receive().await? {
                 Command::Start { arguments, control_port } => {
                     self.end_node().await;
-                    self.start(&arguments, control_port).err().map(|error| error.to_string())
+                    self.start(&arguments, control_port)
+                        .err()
+                        .map(|error| error.to_string())
                 }
                 Command::Kill => {
                     if let Some(node) = &mut self.node {
@@ -189,7 +215,13 @@ impl Host {
         }
 
         crate::backend::process::give_token(&mut command, &self.token);
-        self.node = Some(command.stdin(Stdio::null()).process_group(0).kill_on_drop(true).spawn()?);
+        self.node = Some(
+            command
+                .stdin(Stdio::null())
+                .process_group(0)
+                .kill_on_drop(true)
+                .spawn()?,
+        );
         Ok(())
     }
 

@@ -28,8 +28,14 @@ const TOKEN_MIN: usize = 16;
 pub(crate) fn shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
     let advice = "make one with `openssl rand -hex 16 > FILE`, and give master and standbys --token-file FILE";
     let (source, secret) = match file {
-        Some(file) => (file.display().to_string(), event_log::file::read_text(file).map_err(|why| why.to_string())),
-        None => (token::VARIABLE.to_owned(), std::env::var(token::VARIABLE).map_err(|why| why.to_string())),
+        Some(file) => (
+            file.display().to_string(),
+            event_log::file::read_text(file).map_err(|why| why.to_string()),
+        ),
+        None => (
+            token::VARIABLE.to_owned(),
+            std::env::var(token::VARIABLE).map_err(|why| why.to_string()),
+        ),
     };
 
     let fail = |why| BackendError::new(format!("read the token from {source}"), format!("{why}: {advice}"));
@@ -51,10 +57,16 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
             std::fs::write(file.path(), text).unwrap();
-            shared_token(Some(file.path())).map(|token| token.secret().to_owned()).map_err(|error| error.to_string())
+            shared_token(Some(file.path()))
+                .map(|token| token.secret().to_owned())
+                .map_err(|error| error.to_string())
         };
 
-        for text in ["0123456789abcdef", "0123456789abcdef\n", "\u{feff}0123456789abcdef \r\n\r\n"] {
+        for text in [
+            "0123456789abcdef",
+            "0123456789abcdef\n",
+            "\u{feff}0123456789abcdef \r\n\r\n",
+        ] {
             assert_eq!(read(text).unwrap(), "0123456789abcdef");
         }
         for text in ["", "secret", "0123456789\nabcdef"] {

@@ -18,8 +18,13 @@ esac
 /// Returns a test folder with `SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that names a
 /// Docker image, or empty.
 fn place(tag: &str, image: &str) -> Place {
-    let place =
-        Place::new(tag, &format!("{image}\napplication = [\"sh\", \"outage.sh\"]\n{}", PLAN.replace("3, 5", "5")));
+    let place = Place::new(
+        tag,
+        &format!(
+            "{image}\napplication = [\"sh\", \"outage.sh\"]\n{}",
+            PLAN.replace("3, 5", "5")
+        ),
+    );
     fs::write(place.folder.path().join("outage.sh"), SCRIPT).unwrap();
     place
 }
@@ -30,11 +35,21 @@ fn assert_outages(log: &Log) {
         RecordBody::FaultOrdered { fault, text, .. } if *fault >= APPLICATION_FAULTS => text.split(',').next(),
         _ => None,
     });
-    assert_eq!(ordered.collect::<BTreeSet<_>>(), ["crash of n003", "leave of n002", "sleep 300ms of n001"].into());
+    assert_eq!(
+        ordered.collect::<BTreeSet<_>>(),
+        ["crash of n003", "leave of n002", "sleep 300ms of n001"].into()
+    );
 
     assert!(support::told(log).contains(&&RecordBody::NodeKilled { name: "n003".to_owned() }));
-    assert!(log.lines.iter().any(|line| line.node == "n002" && line.record.what == RecordBody::NodeStopped));
-    assert_eq!(support::told(log).last(), Some(&&RecordBody::RunEnded { complete: true }));
+    assert!(
+        log.lines
+            .iter()
+            .any(|line| line.node == "n002" && line.record.what == RecordBody::NodeStopped)
+    );
+    assert_eq!(
+        support::told(log).last(),
+        Some(&&RecordBody::RunEnded { complete: true })
+    );
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
 }
 
@@ -61,6 +76,10 @@ fn an_application_runs_in_its_image() {
     import_image(&image, "curl");
 
     let output = place.master("auto").output().unwrap();
-    assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
+    assert!(
+        output.status.success() && text(&output).contains("backend: docker"),
+        "{}",
+        text(&output)
+    );
     assert_outages(&place.log());
 }

@@ -26,21 +26,34 @@ fn addr() -> SocketAddr {
 async fn collector() -> Collector {
     let roster = Roster::default();
     roster.expect("n001", addr());
-    Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster).await.expect("a port is free")
+    Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster)
+        .await
+        .expect("a port is free")
 }
 
 /// Waits for the collector's next notice.
 async fn next(collector: &mut Collector) -> Notice {
-    tokio::time::timeout(LIMIT, collector.next()).await.expect("a notice comes")
+    tokio::time::timeout(LIMIT, collector.next())
+        .await
+        .expect("a notice comes")
 }
 
 async fn connect(collector: &Collector) -> TcpStream {
-    TcpStream::connect(collector.addr()).await.expect("the collector listens")
+    TcpStream::connect(collector.addr())
+        .await
+        .expect("the collector listens")
 }
 
 /// Returns the encoded `Hello` with which a node opens its connection.
 fn hello(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
-    line(&Report::Hello { schema, name: name.to_owned(), addr, pid: 1, boot_id: "b".to_owned(), life: 9 })
+    line(&Report::Hello {
+        schema,
+        name: name.to_owned(),
+        addr,
+        pid: 1,
+        boot_id: "b".to_owned(),
+        life: 9,
+    })
 }
 
 /// Encodes a report as one line of JSON.
@@ -60,13 +73,25 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
     let Some(Report::Proof { challenge: ours, proof }) = support::answer(collector.token(), &question) else {
         panic!("{question:?} is no challenge")
     };
-    let Order::Challenge { challenge: theirs } = question else { unreachable!("it was answered") };
-    stream.write_all(&line(&Report::Proof { challenge: ours, proof })).await.expect("written");
+    let Order::Challenge { challenge: theirs } = question else {
+        unreachable!("it was answered")
+    };
+    stream
+        .write_all(&line(&Report::Proof { challenge: ours, proof }))
+        .await
+        .expect("written");
 
-    let expected = Order::Proof { proof: collector.token().prove(Side::Master, &ours, &theirs) };
-    assert_eq!((order(&mut stream).await, order(&mut stream).await), (expected, Order::Welcome));
+    let expected = Order::Proof {
+        proof: collector.token().prove(Side::Master, &ours, &theirs),
+    };
+    assert_eq!(
+        (order(&mut stream).await, order(&mut stream).await),
+        (expected, Order::Welcome)
+    );
 
-    let Notice::Hello { name, life, boot_id, link } = next(collector).await else { panic!("it said Hello") };
+    let Notice::Hello { name, life, boot_id, link } = next(collector).await else {
+        panic!("it said Hello")
+    };
     assert_eq!((name.as_str(), life, boot_id.as_str()), ("n001", 9, "b"));
     (stream, link)
 }
@@ -75,7 +100,12 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
 async fn order(stream: &mut TcpStream) -> Order {
     let mut line = Vec::new();
     while line.last() != Some(&b'\n') {
-        line.push(tokio::time::timeout(LIMIT, stream.read_u8()).await.expect("in time").expect("an order"));
+        line.push(
+            tokio::time::timeout(LIMIT, stream.read_u8())
+                .await
+                .expect("in time")
+                .expect("an order"),
+        );
     }
     serde_json::from_slice(&line).expect("an order")
 }
@@ -88,11 +118,15 @@ async fn offend(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
 
     // The collector may close the connection before it has read everything.
     let _ = stream.write_all(bytes).await;
-    let Notice::Refused { peer, name, reason } = next(collector).await else { panic!("{bytes:?} is an offence") };
+    let Notice::Refused { peer, name, reason } = next(collector).await else {
+        panic!("{bytes:?} is an offence")
+    };
     assert_eq!((peer, name), (local, None), "the warning names the peer");
 
     let mut answer = Vec::new();
-    let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer)).await.expect("the connection is closed");
+    let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer))
+        .await
+        .expect("the connection is closed");
     (reason, String::from_utf8_lossy(&answer).into_owned())
 }
 
@@ -102,13 +136,25 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     let (mut node, link) = welcome(&mut collector).await;
 
     let cases: [(Vec<u8>, &str); 7] = [
-        (b"GET / HTTP/1.1\r\n\r\n".to_vec(), "\"GET / HTTP/1.1\\r\", which is no report"),
+        (
+            b"GET / HTTP/1.1\r\n\r\n".to_vec(),
+            "\"GET / HTTP/1.1\\r\", which is no report",
+        ),
         (vec![0xff; 100], "which is no report"),
         (b"\xff\xfe\n".to_vec(), "which is no report"),
         (line(&Report::Collected { next: 0 }), "not a Hello"),
-        (hello("n002", addr(), SCHEMA), "no node of the name \"n002\" is expected"),
-        (hello("n001", SocketAddr::from(([127, 99, 1, 2], 7400)), SCHEMA), "is expected at 127.99.1.1:7400"),
-        (hello("n001", addr(), Version { major: 2, minor: 0 }), "speaks schema 2.0"),
+        (
+            hello("n002", addr(), SCHEMA),
+            "no node of the name \"n002\" is expected",
+        ),
+        (
+            hello("n001", SocketAddr::from(([127, 99, 1, 2], 7400)), SCHEMA),
+            "is expected at 127.99.1.1:7400",
+        ),
+        (
+            hello("n001", addr(), Version { major: 2, minor: 0 }),
+            "speaks schema 2.0",
+        ),
     ];
 
     for (mut bytes, expected) in cases {
@@ -126,7 +172,9 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     BufReader::new(&mut node).read_line(&mut order).await.expect("an order");
     assert_eq!(serde_json::from_str::<Order>(&order).expect("an order"), Order::Heal);
 
-    node.write_all(&line(&Report::Collected { next: 3 })).await.expect("written");
+    node.write_all(&line(&Report::Collected { next: 3 }))
+        .await
+        .expect("written");
     let notice = next(&mut collector).await;
     assert!(
         matches!(&notice, Notice::Report { name, report: Report::Collected { next: 3 }, .. } if name == "n001"),
@@ -138,14 +186,23 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
 async fn somebody_who_knows_only_a_name_is_refused() {
     let mut collector = collector().await;
     let known = Report::Collected { next: 0 };
-    let replayed = Report::Proof { challenge: [0; 16], proof: Token::random().prove(Side::Node, &[0; 16], &[0; 16]) };
+    let replayed = Report::Proof {
+        challenge: [0; 16],
+        proof: Token::random().prove(Side::Node, &[0; 16], &[0; 16]),
+    };
 
     for (second, expected) in [(known, "it sent no proof"), (replayed, "does not know the token")] {
         let mut bytes = hello("n001", addr(), SCHEMA);
         bytes.extend(line(&second));
         let (reason, answer) = offend(&mut collector, &bytes).await;
-        assert!(reason.contains("n001 is not proven") && reason.contains(expected), "{reason}");
-        assert!(answer.contains("\"reject\"") && !answer.contains("\"proof\""), "{answer}");
+        assert!(
+            reason.contains("n001 is not proven") && reason.contains(expected),
+            "{reason}"
+        );
+        assert!(
+            answer.contains("\"reject\"") && !answer.contains("\"proof\""),
+            "{answer}"
+        );
         assert!(!answer.contains(collector.token().secret()), "the token is never sent");
     }
 }
@@ -160,7 +217,14 @@ async fn a_node_speaks_for_itself_only() {
     for (what, possible) in [
         (started(addr()), true),
         (started(other), false),
-        (RecordBody::NodeStarted { addr: other, version: String::new(), receive_buffer_bytes: 0 }, false),
+        (
+            RecordBody::NodeStarted {
+                addr: other,
+                version: String::new(),
+                receive_buffer_bytes: 0,
+            },
+            false,
+        ),
         (RecordBody::RunEnded { complete: true }, false),
         (RecordBody::NodeStopped, true),
     ] {
@@ -168,7 +232,9 @@ async fn a_node_speaks_for_itself_only() {
         let (mut node, _link) = welcome(&mut collector).await;
 
         let record = Record { number: 0, at_ns: 0, what };
-        node.write_all(&line(&Report::Record { record: record.clone() })).await.expect("written");
+        node.write_all(&line(&Report::Record { record: record.clone() }))
+            .await
+            .expect("written");
         match next(&mut collector).await {
             Notice::Report { .. } => assert!(possible, "{record:?}"),
             Notice::Refused { reason, .. } => assert!(!possible && reason.contains("cannot have made"), "{reason}"),
@@ -190,11 +256,15 @@ async fn a_node_that_sends_an_oversized_line_is_disconnected_and_may_come_back()
     let (mut node, first) = welcome(&mut collector).await;
 
     let _ = node.write_all(&vec![b' '; LINE_MAX + 1]).await;
-    let Notice::Refused { name, reason, .. } = next(&mut collector).await else { panic!("it is an offence") };
+    let Notice::Refused { name, reason, .. } = next(&mut collector).await else {
+        panic!("it is an offence")
+    };
     assert_eq!(name.as_deref(), Some("n001"));
     assert!(reason.contains(&format!("longer than {LINE_MAX} bytes")), "{reason}");
 
-    let Notice::Closed { name, link, .. } = next(&mut collector).await else { panic!("the connection is closed") };
+    let Notice::Closed { name, link, .. } = next(&mut collector).await else {
+        panic!("the connection is closed")
+    };
     assert_eq!((name.as_str(), link), ("n001", first.id()));
     assert!(first.send(Order::Heal).is_err(), "there is nobody to take orders");
 
@@ -208,7 +278,9 @@ async fn garbage_after_a_hello_names_the_node() {
     let (mut node, _link) = welcome(&mut collector).await;
     node.write_all(b"{\"report\":\"gossip\"}\n").await.expect("written");
 
-    let Notice::Refused { name, reason, .. } = next(&mut collector).await else { panic!("it is an offence") };
+    let Notice::Refused { name, reason, .. } = next(&mut collector).await else {
+        panic!("it is an offence")
+    };
     assert_eq!(name.as_deref(), Some("n001"));
     assert!(reason.contains("unknown variant `gossip`"), "{reason}");
 }
@@ -218,7 +290,9 @@ async fn a_peer_that_says_nothing_is_not_kept() {
     let mut collector = collector().await;
     let silent = connect(&collector).await;
 
-    let Notice::Refused { peer, reason, .. } = next(&mut collector).await else { panic!("silence is an offence") };
+    let Notice::Refused { peer, reason, .. } = next(&mut collector).await else {
+        panic!("silence is an offence")
+    };
     assert_eq!(peer, silent.local_addr().expect("it is connected"));
     assert!(reason.contains("no Hello with a proof within 5s"), "{reason}");
 }
@@ -253,7 +327,10 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let attack = tokio::spawn(async move {
         for round in 0..150u32 {
             let mut stream = TcpStream::connect(target).await.expect("the master listens");
-            stream.write_all(format!("garbage {round}\n").as_bytes()).await.expect("written");
+            stream
+                .write_all(format!("garbage {round}\n").as_bytes())
+                .await
+                .expect("written");
             let _ = stream.read_to_end(&mut Vec::new()).await;
         }
     });
@@ -265,7 +342,11 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let log = support::read(&folder);
     let warnings = support::warnings(&log);
     assert!(warnings[0].contains("control connection of 127.0.0.1:") && warnings[0].contains("garbage 0"));
-    assert!(warnings.len() <= 100, "a stranger cannot fill the log: {}", warnings.len());
+    assert!(
+        warnings.len() <= 100,
+        "a stranger cannot fill the log: {}",
+        warnings.len()
+    );
 
     let settled = |line: &&event_log::record::Line| matches!(&line.record.what, event_log::record::RecordBody::EventCompleted { missing, .. } if missing.is_empty());
     assert_eq!(log.lines.iter().filter(settled).count(), 3);

@@ -13,8 +13,11 @@ fn rootless_engine(folder: &Path) -> String {
 
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let head: Vec<String> =
-                BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+            let head: Vec<String> = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
             let body = match head.first().and_then(|line| line.split(' ').nth(1)) {
                 Some("/version") => r#"{"ApiVersion": "1.52", "MinAPIVersion": "1.44"}"#,
                 Some("/v1.44/info") => r#"{"SecurityOptions": ["name=seccomp,profile=builtin", "name=rootless"]}"#,
@@ -31,10 +34,18 @@ fn rootless_engine(folder: &Path) -> String {
 fn docker_host_is_honoured_or_refused_by_name() {
     let place = Place::new("host", PLAN);
     for host in ["tcp://127.0.0.1:1", "ssh://nobody@127.0.0.1:1"] {
-        refuse(place.master("docker").env("DOCKER_HOST", host), &format!("DOCKER_HOST names {host}"));
+        refuse(
+            place.master("docker").env("DOCKER_HOST", host),
+            &format!("DOCKER_HOST names {host}"),
+        );
     }
     // Only the mock can have said that it is rootless, so this refusal shows that the master has used its address.
-    refuse(place.master("docker").env("DOCKER_HOST", rootless_engine(place.folder.path())), "it is rootless");
+    refuse(
+        place
+            .master("docker")
+            .env("DOCKER_HOST", rootless_engine(place.folder.path())),
+        "it is rootless",
+    );
 }
 
 #[test]
@@ -45,7 +56,10 @@ fn a_context_is_honoured_or_refused_by_name() {
 
     let place = Place::new("ctx", PLAN);
     let configure = |command: &mut Command| {
-        command.env("DOCKER_CONFIG", place.folder.path()).env_remove("DOCKER_HOST").env_remove("DOCKER_CONTEXT");
+        command
+            .env("DOCKER_CONFIG", place.folder.path())
+            .env_remove("DOCKER_HOST")
+            .env_remove("DOCKER_CONTEXT");
     };
     let docker = |arguments: &[&str]| {
         let mut command = Command::new("docker");
@@ -59,10 +73,18 @@ fn a_context_is_honoured_or_refused_by_name() {
     };
 
     docker(&["create", "far", "--docker", "host=tcp://127.0.0.1:1"]);
-    docker(&["create", "own", "--docker", &format!("host={}", rootless_engine(place.folder.path()))]);
+    docker(&[
+        "create",
+        "own",
+        "--docker",
+        &format!("host={}", rootless_engine(place.folder.path())),
+    ]);
     docker(&["use", "own"]);
 
     refuse(&mut master(), "it is rootless");
-    refuse(master().env("DOCKER_CONTEXT", "far"), "the Docker context \"far\" names tcp://127.0.0.1:1");
+    refuse(
+        master().env("DOCKER_CONTEXT", "far"),
+        "the Docker context \"far\" names tcp://127.0.0.1:1",
+    );
     refuse(master().env("DOCKER_CONTEXT", "gone"), "gone");
 }

@@ -28,7 +28,10 @@ async fn without_faults_every_event_settles_at_every_size() {
     let (result, log) = run(&plan("[5, 3]", 4, ""), &World::new(Quirks::default())).await;
     result.expect("nothing goes wrong");
 
-    let expected: Vec<_> = (0..4).map(|_| (0, 3, 3, vec![])).chain((0..4).map(|_| (1, 5, 5, vec![]))).collect();
+    let expected: Vec<_> = (0..4)
+        .map(|_| (0, 3, 3, vec![]))
+        .chain((0..4).map(|_| (1, 5, 5, vec![])))
+        .collect();
     assert_eq!(settled(&log), expected);
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
 
@@ -41,7 +44,10 @@ async fn without_faults_every_event_settles_at_every_size() {
         })
         .collect();
     assert_eq!(joined, [(3, 3), (5, 2)]);
-    let added = told(&log).into_iter().filter(|what| matches!(what, RecordBody::NodeAdded { .. })).count();
+    let added = told(&log)
+        .into_iter()
+        .filter(|what| matches!(what, RecordBody::NodeAdded { .. }))
+        .count();
     assert_eq!(added, 5);
     assert_eq!(told(&log).last(), Some(&&RecordBody::RunEnded { complete: true }));
 
@@ -67,11 +73,18 @@ async fn new_nodes_join_through_earlier_ones_and_the_first_through_nobody() {
 
     for index in 0..6 {
         let orders = world.orders(&node_name(index));
-        let Some(Order::Join { seeds }) = orders.first() else { panic!("the first order is to join: {orders:?}") };
+        let Some(Order::Join { seeds }) = orders.first() else {
+            panic!("the first order is to join: {orders:?}")
+        };
         // A node gets at most three seeds.
         assert_eq!(seeds.len(), 3.min(index as usize));
         // Node `index` has the address 127.99.0.(index + 1), so earlier nodes have addresses that sort before it.
-        assert!(seeds.iter().all(|seed| seed.to_string() < format!("127.99.0.{}", index + 1)), "{seeds:?}");
+        assert!(
+            seeds
+                .iter()
+                .all(|seed| seed.to_string() < format!("127.99.0.{}", index + 1)),
+            "{seeds:?}"
+        );
         assert!(matches!(orders.last(), Some(Order::Stop)));
     }
 }
@@ -87,7 +100,10 @@ async fn the_same_seed_starts_the_same_events_at_the_same_nodes() {
     let (_, two) = run(&plan("[4]", 6, ""), &World::new(Quirks::default())).await;
 
     assert_eq!(origins(&one), origins(&two));
-    assert!(origins(&one).iter().collect::<BTreeSet<_>>().len() > 1, "all events start at one node");
+    assert!(
+        origins(&one).iter().collect::<BTreeSet<_>>().len() > 1,
+        "all events start at one node"
+    );
 }
 
 /// Two settings for a plan: one with four kinds of faults, and then one without any.
@@ -120,9 +136,16 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
 
     let settled = settled(&log);
-    let first: Vec<u32> = settled.iter().filter(|event| event.0 == 0).map(|event| event.1).collect();
+    let first: Vec<u32> = settled
+        .iter()
+        .filter(|event| event.0 == 0)
+        .map(|event| event.1)
+        .collect();
     assert_eq!(first.last(), Some(&6), "two of eight are gone at the end: {first:?}");
-    assert!(settled.iter().all(|(_, expected, informed, _)| expected == informed), "{settled:?}");
+    assert!(
+        settled.iter().all(|(_, expected, informed, _)| expected == informed),
+        "{settled:?}"
+    );
     assert!(settled.iter().filter(|event| event.0 == 1).all(|event| event.1 == 8));
 
     let ordered: Vec<(u32, &str)> = told(&log)
@@ -132,7 +155,13 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
             _ => None,
         })
         .collect();
-    let by_fault = |fault| ordered.iter().filter(|(f, _)| *f == fault).map(|(_, target)| *target).collect::<Vec<_>>();
+    let by_fault = |fault| {
+        ordered
+            .iter()
+            .filter(|(f, _)| *f == fault)
+            .map(|(_, target)| *target)
+            .collect::<Vec<_>>()
+    };
     // The loss applies to all eight nodes. Two nodes sleep, one leaves and one crashes.
     assert_eq!([0, 1, 2, 3].map(|fault| by_fault(fault).len()), [8, 2, 1, 1]);
 
@@ -162,8 +191,11 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     assert_eq!(back.collect::<Vec<_>>(), [(8, 8), (8, 2)]);
 
     // All survivors had declared the crashed node dead before the run ended.
-    let end =
-        log.lines.iter().position(|line| matches!(line.record.what, RecordBody::RunEnded { .. })).expect("it ended");
+    let end = log
+        .lines
+        .iter()
+        .position(|line| matches!(line.record.what, RecordBody::RunEnded { .. }))
+        .expect("it ended");
     let dead: BTreeSet<&str> = log.lines[..end]
         .iter()
         .filter(|line| matches!(line.record.what, RecordBody::MemberChanged { .. }))
@@ -179,7 +211,10 @@ async fn a_fault_at_the_start_holds_before_the_first_event_starts() {
     result.expect("nothing goes wrong");
 
     let stamps = |wanted: fn(&RecordBody) -> bool| -> Vec<u64> {
-        let lines = log.lines.iter().filter(|line| line.node != MASTER && wanted(&line.record.what));
+        let lines = log
+            .lines
+            .iter()
+            .filter(|line| line.node != MASTER && wanted(&line.record.what));
         lines.map(|line| line.record.at_ns).collect()
     };
 
@@ -212,12 +247,19 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
 
     let healed = world.orders("n001").contains(&Order::Heal);
     assert!(healed, "faults end with the run");
-    assert!(settled(&log).iter().all(|(_, expected, informed, _)| (*expected, *informed) == (5, 5)));
+    assert!(
+        settled(&log)
+            .iter()
+            .all(|(_, expected, informed, _)| (*expected, *informed) == (5, 5))
+    );
 }
 
 #[tokio::test]
 async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
-    let quirks = Quirks { deaf: BTreeSet::from(["n002".to_owned()]), ..Quirks::default() };
+    let quirks = Quirks {
+        deaf: BTreeSet::from(["n002".to_owned()]),
+        ..Quirks::default()
+    };
     let mut short = plan("[3]", 1, "");
     short.events.limit = netem::spec::Span::from_millis(300);
 
@@ -254,42 +296,69 @@ async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
     let (result, log) = run(&impatient, &World::new(Quirks { blind, ..Quirks::default() })).await;
 
     let error = result.expect_err("n003 never sees n001").to_string();
-    assert_eq!(error, "the cluster of 4 did not converge within 400ms: n003 misses n001");
-    assert!(!told(&log).iter().any(|what| matches!(what, RecordBody::RunStarted { .. })));
+    assert_eq!(
+        error,
+        "the cluster of 4 did not converge within 400ms: n003 misses n001"
+    );
+    assert!(
+        !told(&log)
+            .iter()
+            .any(|what| matches!(what, RecordBody::RunStarted { .. }))
+    );
 }
 
 #[tokio::test]
 async fn a_node_that_vanishes_ends_the_experiment_and_what_was_recorded_stays() {
-    let quirks = Quirks { die_at_collect: [("n002".to_owned(), 3)].into(), ..Quirks::default() };
+    let quirks = Quirks {
+        die_at_collect: [("n002".to_owned(), 3)].into(),
+        ..Quirks::default()
+    };
     let (result, log) = run(&plan("[4]", 5, ""), &World::new(quirks)).await;
 
     let error = result.expect_err("a node is missing");
-    assert!(matches!(&error, ExperimentError::Vanished { name, .. } if name == "n002"), "{error}");
+    assert!(
+        matches!(&error, ExperimentError::Vanished { name, .. } if name == "n002"),
+        "{error}"
+    );
     assert!(!settled(&log).is_empty(), "what settled before is in the log");
     assert_eq!(told(&log).last(), Some(&&RecordBody::RunEnded { complete: false }));
 }
 
 #[tokio::test]
 async fn a_lost_connection_loses_and_repeats_no_record() {
-    let quirks =
-        Quirks { drop_at_collect: [("n001".to_owned(), 2), ("n003".to_owned(), 3)].into(), ..Quirks::default() };
+    let quirks = Quirks {
+        drop_at_collect: [("n001".to_owned(), 2), ("n003".to_owned(), 3)].into(),
+        ..Quirks::default()
+    };
     let (result, log) = run(&plan("[4]", 4, ""), &World::new(quirks)).await;
     result.expect("the nodes come back");
 
     // `support::read` has already checked for duplicate records, so this loop looks for gaps.
     for name in ["n001", "n002", "n003", "n004"] {
-        let numbers: Vec<u64> =
-            log.lines.iter().filter(|line| line.node == name).map(|line| line.record.number).collect();
+        let numbers: Vec<u64> = log
+            .lines
+            .iter()
+            .filter(|line| line.node == name)
+            .map(|line| line.record.number)
+            .collect();
         assert_eq!(numbers, (0..numbers.len() as u64).collect::<Vec<_>>(), "{name}");
     }
-    assert!(settled(&log).iter().all(|(_, expected, informed, _)| expected == informed));
+    assert!(
+        settled(&log)
+            .iter()
+            .all(|(_, expected, informed, _)| expected == informed)
+    );
 }
 
 #[tokio::test]
 async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
     let skews = [("n001", 3_600_000_000_000_i64), ("n002", -1_234_567)];
     let skew_ns = skews.iter().map(|(name, skew)| ((*name).to_owned(), *skew)).collect();
-    let (result, log) = run(&plan("[3]", 1, ""), &World::new(Quirks { skew_ns, ..Quirks::default() })).await;
+    let (result, log) = run(
+        &plan("[3]", 1, ""),
+        &World::new(Quirks { skew_ns, ..Quirks::default() }),
+    )
+    .await;
     result.expect("nothing goes wrong");
 
     let offset = |wanted: &str| {
@@ -305,7 +374,10 @@ async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
         assert_eq!(offsets.len(), 1, "{name}");
         let (offset_ns, error_ns) = offsets[0];
         assert!(error_ns > 0 && error_ns < 100_000_000, "{name}: ± {error_ns} ns");
-        assert!((offset_ns + skew).unsigned_abs() <= error_ns, "{name}: {offset_ns} ± {error_ns} for {skew}");
+        assert!(
+            (offset_ns + skew).unsigned_abs() <= error_ns,
+            "{name}: {offset_ns} ± {error_ns} for {skew}"
+        );
     }
     assert_eq!(offset("n003"), [(0, 0)], "one kernel, one clock");
 }
@@ -318,7 +390,10 @@ async fn a_refusal_is_noted_and_the_next_event_starts() {
 
     let (result, log) = run(&short, &World::new(Quirks { refusing, ..Quirks::default() })).await;
     result.expect("a refusal is a result, not an error");
-    let refusals = warnings(&log).iter().filter(|text| text.contains("I would rather not")).count();
+    let refusals = warnings(&log)
+        .iter()
+        .filter(|text| text.contains("I would rather not"))
+        .count();
     assert_eq!(refusals, 2, "{:?}", warnings(&log));
 }
 

@@ -25,7 +25,9 @@ impl ImageGuard {
         let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
 
         users.count += 1;
-        users.images.extend(["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance)));
+        users
+            .images
+            .extend(["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance)));
         users.images.extend(others.iter().map(|&image| image.to_owned()));
 
         Self(())

@@ -24,10 +24,14 @@ const ON_A_LINE: &str = "program = [\"python3\", \"flood.py\"]\ntopology = \"lin
 
 /// Returns the number of informed nodes for each completed event of this run.
 fn informed(log: &Log, run: u32) -> Vec<u32> {
-    let completed = log.lines.iter().filter(|line| line.run == run).filter_map(|line| match line.record.what {
-        RecordBody::EventCompleted { informed, .. } => Some(informed),
-        _ => None,
-    });
+    let completed = log
+        .lines
+        .iter()
+        .filter(|line| line.run == run)
+        .filter_map(|line| match line.record.what {
+            RecordBody::EventCompleted { informed, .. } => Some(informed),
+            _ => None,
+        });
     completed.collect()
 }
 
@@ -78,7 +82,11 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
     let place = place("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
     let lines =
         "import select\nfor line in iter(lambda: select.select([sys.stdin], [], []) and sys.stdin.readline(), ''):";
-    fs::write(place.folder.path().join("flood.py"), FLOOD.replace("for line in sys.stdin:", lines)).unwrap();
+    fs::write(
+        place.folder.path().join("flood.py"),
+        FLOOD.replace("for line in sys.stdin:", lines),
+    )
+    .unwrap();
 
     succeed(&mut place.master("local"));
     assert_complete(&place.log(), &[3], 8);
@@ -93,7 +101,12 @@ fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
         command
     };
 
-    let with_edges = place("edg", "program = [\"python3\", \"flood.py\"]\ntopology = \"edges.csv\"", 3, "");
+    let with_edges = place(
+        "edg",
+        "program = [\"python3\", \"flood.py\"]\ntopology = \"edges.csv\"",
+        3,
+        "",
+    );
     fs::write(with_edges.folder.path().join("edges.csv"), "0,1\n0,2\n1,2\n").unwrap();
     assert!(succeed(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
 
@@ -119,7 +132,9 @@ fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it
 
     // Only Hearsay, in the third run, records changes of membership.
     let has_members = |run| {
-        log.lines.iter().any(|line| line.run == run && matches!(line.record.what, RecordBody::MemberChanged { .. }))
+        log.lines
+            .iter()
+            .any(|line| line.run == run && matches!(line.record.what, RecordBody::MemberChanged { .. }))
     };
     assert_eq!([0, 1, 2].map(has_members), [false, false, true]);
 }
@@ -132,24 +147,39 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
 
     // Each case is a Python expression that the second node evaluates for each new value, and the expected error.
     for (misdeed, cause) in [
-        ("1 / 0", "ended with exit status: 1; its last line on standard error: `ZeroDivisionError"),
+        (
+            "1 / 0",
+            "ended with exit status: 1; its last line on standard error: `ZeroDivisionError",
+        ),
         ("time.sleep(60)", "did not respond to read within 5 s"),
         ("len(values) == 8 and values.remove(0)", "has lost the value 0"),
         ("print('got it', flush=True)", "printed `got it`, which is not JSON"),
-        ("send('n0', text='x' * 70000)", "sent 70044 bytes to n0, and a datagram holds 65507"),
+        (
+            "send('n0', text='x' * 70000)",
+            "sent 70044 bytes to n0, and a datagram holds 65507",
+        ),
     ] {
         // With this short limit, the master stops waiting for an event before a hang can be detected.
         let place = place("bad", ON_A_LINE, 3, "limit = \"1s\"");
-        let script = FLOOD.replace("values.add(value)", &format!("values.add(value); me == 'n1' and ({misdeed})"));
+        let script = FLOOD.replace(
+            "values.add(value)",
+            &format!("values.add(value); me == 'n1' and ({misdeed})"),
+        );
         fs::write(place.folder.path().join("flood.py"), script).unwrap();
         let words = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
 
         refuse(&mut place.master("local"), &words);
-        assert_eq!(support::told(&place.log()).last(), Some(&&RecordBody::RunEnded { complete: false }));
+        assert_eq!(
+            support::told(&place.log()).last(),
+            Some(&&RecordBody::RunEnded { complete: false })
+        );
         assert_eq!(place.agents(), Vec::<String>::new());
     }
 
-    refuse(&mut place("none", "program = [\"./missing\"]", 2, "").master("local"), "`./missing` cannot be started");
+    refuse(
+        &mut place("none", "program = [\"./missing\"]", 2, "").master("local"),
+        "`./missing` cannot be started",
+    );
 }
 
 #[test]
@@ -161,7 +191,10 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
     let place = place("inv", ON_A_LINE, 2, "");
     let script = place.folder.path().join("flood.py");
     fs::write(&script, FLOOD.replace("list(values)", "list(range(99))")).unwrap();
-    refuse(&mut place.master("local"), "n001, n002: the program returned values that nobody broadcast");
+    refuse(
+        &mut place.master("local"),
+        "n001, n002: the program returned values that nobody broadcast",
+    );
     assert!(informed(&place.log(), 0).is_empty());
 
     // This version shares its values through the file system instead of sending messages.
@@ -170,7 +203,10 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
     fs::write(&script, format!("import os\n{shared}")).unwrap();
 
     let latest = place.folder.path().join("out/latest");
-    refuse(place.master("local").arg("--resume").arg(latest), "another version of flood.py");
+    refuse(
+        place.master("local").arg("--resume").arg(latest),
+        "another version of flood.py",
+    );
     assert!(succeed(&mut place.master("local")).contains("n002 got values without a message through the adapter"));
 }
 
@@ -209,10 +245,18 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     import_image(&image, "tr");
 
     let output = place.master("auto").output().unwrap();
-    assert!(output.status.success() && text(&output).contains("backend: docker"), "{}", text(&output));
+    assert!(
+        output.status.success() && text(&output).contains("backend: docker"),
+        "{}",
+        text(&output)
+    );
     assert_complete(&place.log(), &[2], 8);
     assert_eq!(counted(&place.log(), "bandwidth_passed").iter().sum::<u64>(), 8);
-    assert_eq!(counted(&place.log(), "unjudged_packets").iter().sum::<u64>(), 0, "the master's TCP does not count");
+    assert_eq!(
+        counted(&place.log(), "unjudged_packets").iter().sum::<u64>(),
+        0,
+        "the master's TCP does not count"
+    );
 }
 
 #[test]
@@ -225,13 +269,24 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
         let place = Place::new("for", plan);
         let script = place.folder.path().join("mine.sh");
         let node = node_program().display().to_string();
-        fs::write(&script, format!("#!/bin/sh\n[ $1 != --version ] || exec echo {version} 1\nexec {node} \"$@\"\n"))
-            .unwrap();
+        fs::write(
+            &script,
+            format!("#!/bin/sh\n[ $1 != --version ] || exec echo {version} 1\nexec {node} \"$@\"\n"),
+        )
+        .unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
 
-        let output = text(&place.master_with(&script).args(["--backend", "local"]).output().unwrap());
+        let output = text(
+            &place
+                .master_with(&script)
+                .args(["--backend", "local"])
+                .output()
+                .unwrap(),
+        );
         let manifest = event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl"));
-        manifest.map(|it| it.node_program.map(|it| (it.name, it.sha256.len()))).map_err(|_| output)
+        manifest
+            .map(|it| it.node_program.map(|it| (it.name, it.sha256.len())))
+            .map_err(|_| output)
     };
 
     let plan = PLAN.replace("3, 5", "2");

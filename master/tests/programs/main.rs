@@ -63,7 +63,11 @@ const LOSSY_PLAN: &str = "name = \"lossy\"\n[cluster]\nsizes = [8]\n[protocol]\n
 /// The program belongs to another package, so Cargo builds it only for `cargo test --workspace`.
 fn node_program() -> PathBuf {
     let path = Path::new(MASTER_PROGRAM).with_file_name("hearsay-node");
-    assert!(path.is_file(), "there is no {}: build it with `cargo test --workspace --no-run`", path.display());
+    assert!(
+        path.is_file(),
+        "there is no {}: build it with `cargo test --workspace --no-run`",
+        path.display()
+    );
     path
 }
 
@@ -101,18 +105,27 @@ impl Place {
     fn master_with(&self, node: &Path) -> Command {
         let mut command = Command::new(MASTER_PROGRAM);
         command.arg("run").arg(self.folder.path().join("plan.toml"));
-        command.args(["--instance", &self.instance, "--out"]).arg(self.folder.path().join("out"));
+        command
+            .args(["--instance", &self.instance, "--out"])
+            .arg(self.folder.path().join("out"));
 
         // The master keeps its state under `XDG_RUNTIME_DIR`, so this puts the state in the test's folder.
         command.env("XDG_RUNTIME_DIR", self.folder.path());
-        command.arg("--node-binary").arg(node).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .arg("--node-binary")
+            .arg(node)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         command
     }
 
     /// Runs `gossip-master clean`, which removes what the instance has left behind, and returns its output.
     fn clean(&self) -> String {
         let mut command = Command::new(MASTER_PROGRAM);
-        command.args(["clean", "--instance", &self.instance]).env("XDG_RUNTIME_DIR", self.folder.path());
+        command
+            .args(["clean", "--instance", &self.instance])
+            .env("XDG_RUNTIME_DIR", self.folder.path());
         let output = command.output().expect("the master starts");
         assert!(output.status.success(), "{}", text(&output));
         text(&output)
@@ -127,10 +140,19 @@ impl Place {
     fn await_events(&self, master: &mut Child, count: usize) {
         let records = self.folder.path().join("out/latest/records.jsonl");
         let completed = || {
-            assert_eq!(master.try_wait().expect("it is our child"), None, "the master ended early");
-            fs::read_to_string(&records).unwrap_or_default().matches("event_completed").count()
+            assert_eq!(
+                master.try_wait().expect("it is our child"),
+                None,
+                "the master ended early"
+            );
+            fs::read_to_string(&records)
+                .unwrap_or_default()
+                .matches("event_completed")
+                .count()
         };
-        within(START_TIMEOUT, "completed events", completed, |&completed| completed >= count);
+        within(START_TIMEOUT, "completed events", completed, |&completed| {
+            completed >= count
+        });
     }
 
     /// Returns the command lines of this instance's running agents, which are recognised by their addresses.
@@ -155,11 +177,15 @@ fn unused_instance(tag: &str) -> String {
     static TAKEN: Mutex<BTreeSet<u8>> = Mutex::new(BTreeSet::new());
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
     let mut names = (0..1000).map(|number| format!("t{}-{tag}{number}", std::process::id()));
-    names.find(|name| taken.insert(octet(name))).expect("there are more octets than tests")
+    names
+        .find(|name| taken.insert(octet(name)))
+        .expect("there are more octets than tests")
 }
 
 fn octet(instance: &str) -> u8 {
-    master::backend::Instance::parse(instance).expect("the name is valid").octet()
+    master::backend::Instance::parse(instance)
+        .expect("the name is valid")
+        .octet()
 }
 
 /// Runs a command that must succeed, and returns its standard output and standard error.
@@ -172,12 +198,20 @@ fn succeed(command: &mut Command) -> String {
 /// Runs a command that must fail, with `words` in its output.
 fn refuse(command: &mut Command, words: &str) {
     let output = command.output().expect("it starts");
-    assert!(!output.status.success() && text(&output).contains(words), "{words}: {}", text(&output));
+    assert!(
+        !output.status.success() && text(&output).contains(words),
+        "{words}: {}",
+        text(&output)
+    );
 }
 
 /// Returns the standard output, followed by the standard error.
 fn text(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }
 
 fn signal(child: &Child, signal: rustix::process::Signal) {
@@ -210,7 +244,11 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
             })
             .collect();
         let distinct: BTreeSet<_> = learnt.iter().collect();
-        assert_eq!((learnt.len(), distinct.len()), (((size - 1) * events) as usize, learnt.len()), "run {run}");
+        assert_eq!(
+            (learnt.len(), distinct.len()),
+            (((size - 1) * events) as usize, learnt.len()),
+            "run {run}"
+        );
 
         for line in lines().filter(|line| line.node == MASTER) {
             if let RecordBody::EventCompleted { expected, informed, missing, .. } = &line.record.what {
@@ -228,15 +266,23 @@ fn replayed(place: &Place) -> BTreeMap<String, End> {
         let bytes = fs::read(path).expect("it can be read");
         let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let played = play(&birth, recording, &[], &mut ()).expect("it is whole");
-        assert!(played.datagrams > 5 && played.sent > 5 && played.events > 5, "{played:?}");
-        (path.file_name().expect("a file").to_string_lossy().into_owned(), played.end)
+        assert!(
+            played.datagrams > 5 && played.sent > 5 && played.events > 5,
+            "{played:?}"
+        );
+        (
+            path.file_name().expect("a file").to_string_lossy().into_owned(),
+            played.end,
+        )
     };
     files.iter().map(play).collect()
 }
 
 /// Returns what `replayed` yields for `count` nodes that each ran once and exited regularly.
 fn lives(count: usize) -> BTreeMap<String, End> {
-    (1..=count).map(|number| (format!("n{number:03}.1.rec"), End::Regular)).collect()
+    (1..=count)
+        .map(|number| (format!("n{number:03}.1.rec"), End::Regular))
+        .collect()
 }
 
 #[test]
@@ -275,7 +321,10 @@ fn the_applications_of_a_cluster_do_their_work_together() {
         return;
     }
 
-    let place = Place::new("app", &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"));
+    let place = Place::new(
+        "app",
+        &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"),
+    );
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
     fs::copy(program, place.folder.path().join("worker.py")).expect("it is there");
     let output = place.master("local").output().expect("it starts");
@@ -288,19 +337,34 @@ fn the_applications_of_a_cluster_do_their_work_together() {
     });
     let notes: Vec<(&str, &str)> = notes.collect();
 
-    let workers: BTreeSet<&str> =
-        notes.iter().filter(|(_, text)| text.starts_with("work from")).map(|note| note.0).collect();
+    let workers: BTreeSet<&str> = notes
+        .iter()
+        .filter(|(_, text)| text.starts_with("work from"))
+        .map(|note| note.0)
+        .collect();
     assert_eq!(workers.len(), 3, "{notes:?}");
     // There are 78,498 primes below one million.
-    assert!(notes.iter().any(|(_, text)| *text == "78498 primes, counted by 3 workers"), "{notes:?}");
+    assert!(
+        notes
+            .iter()
+            .any(|(_, text)| *text == "78498 primes, counted by 3 workers"),
+        "{notes:?}"
+    );
 
     // An application that fails at its start makes the experiment fail.
     fs::write(place.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
     let output = place.master("local").output().expect("it starts");
-    assert!(!output.status.success() && text(&output).contains("\"python3\": it ended early"), "{}", text(&output));
+    assert!(
+        !output.status.success() && text(&output).contains("\"python3\": it ended early"),
+        "{}",
+        text(&output)
+    );
     let log = place.log();
     let warnings = support::warnings(&log);
-    assert!(warnings.iter().any(|text| text.contains("ended early")), "the report has the reason: {warnings:?}");
+    assert!(
+        warnings.iter().any(|text| text.contains("ended early")),
+        "the report has the reason: {warnings:?}"
+    );
 }
 
 #[test]
@@ -311,7 +375,11 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
     place.await_events(&mut master, 1);
 
     let second = place.master("local").output().expect("it starts");
-    assert!(!second.status.success() && text(&second).contains("another master is running"), "{}", text(&second));
+    assert!(
+        !second.status.success() && text(&second).contains("another master is running"),
+        "{}",
+        text(&second)
+    );
 
     master.kill().expect("it runs");
     master.wait().expect("it is our child");
@@ -319,7 +387,11 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
     assert_eq!(place.clean(), "removed: 4 node processes\n");
     assert!(place.agents().is_empty(), "{:?}", place.agents());
     let log = place.log();
-    assert!(log.lines.iter().any(|line| matches!(line.record.what, RecordBody::EventCompleted { .. })));
+    assert!(
+        log.lines
+            .iter()
+            .any(|line| matches!(line.record.what, RecordBody::EventCompleted { .. }))
+    );
 }
 
 #[test]
@@ -334,7 +406,10 @@ fn a_signal_ends_the_experiment_in_good_order() {
     assert_eq!(output.status.code(), Some(130), "{}", text(&output));
     assert!(place.agents().is_empty(), "{:?}", place.agents());
     assert_eq!(place.clean(), "removed: nothing\n");
-    assert_eq!(support::told(&place.log()).last(), Some(&&RecordBody::RunEnded { complete: false }));
+    assert_eq!(
+        support::told(&place.log()).last(),
+        Some(&&RecordBody::RunEnded { complete: false })
+    );
 }
 
 #[test]
@@ -361,35 +436,59 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
 
     let place = Place::new("dk", PLAN);
     let _images = ImageGuard::new(&place, &[]);
-    let output = place.master("docker").arg("--record-inputs").output().expect("it starts");
+    let output = place
+        .master("docker")
+        .arg("--record-inputs")
+        .output()
+        .expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
 
     assert_complete(&place.log(), &[3, 5], 3);
     assert_eq!(replayed(&place), lives(5));
     let nodes = place.folder.path().join("out/latest/nodes");
-    assert!(fs::metadata(nodes.join("n005.log")).is_ok_and(|log| log.len() > 0), "what the nodes said is saved");
+    assert!(
+        fs::metadata(nodes.join("n005.log")).is_ok_and(|log| log.len() > 0),
+        "what the nodes said is saved"
+    );
     assert_eq!(place.clean(), "removed: nothing\n");
 
     let result = place.folder.path().join("out/latest");
     let mut resume = Command::new(MASTER_PROGRAM);
-    resume.arg("run").arg(result.join("plan.toml")).arg("--resume").arg(&result).args(["--instance", &place.instance]);
-    resume.arg("--node-binary").arg(node_program()).env("XDG_RUNTIME_DIR", place.folder.path());
+    resume
+        .arg("run")
+        .arg(result.join("plan.toml"))
+        .arg("--resume")
+        .arg(&result)
+        .args(["--instance", &place.instance]);
+    resume
+        .arg("--node-binary")
+        .arg(node_program())
+        .env("XDG_RUNTIME_DIR", place.folder.path());
     assert!(succeed(&mut resume).contains("2 runs are finished"));
 
     // In a second experiment the master's process on the host is killed. `clean` finds the containers by their labels.
-    let long = Place { instance: place.instance.clone(), ..Place::new("dk", LONG_PLAN) };
+    let long = Place {
+        instance: place.instance.clone(),
+        ..Place::new("dk", LONG_PLAN)
+    };
     let mut host = long.master("docker").spawn().expect("it starts");
     long.await_events(&mut host, 1);
 
     let rights = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}";
     let node = format!("{}-n001", place.instance);
-    let found = Command::new("docker").args(["inspect", "--format", rights, &node]).output().expect("it starts");
+    let found = Command::new("docker")
+        .args(["inspect", "--format", rights, &node])
+        .output()
+        .expect("it starts");
     assert_eq!(text(&found), "65534:65534 true [ALL] [no-new-privileges]\n");
 
     host.kill().expect("it runs");
     host.wait().expect("it is our child");
     let removed = long.clean();
-    assert!(removed.contains("1 master container, 4 node containers, 1 network"), "{removed}");
+    assert!(
+        removed.contains("1 master container, 4 node containers, 1 network"),
+        "{removed}"
+    );
     assert_eq!(long.clean(), "removed: nothing\n");
     assert!(!long.log().lines.is_empty());
 }

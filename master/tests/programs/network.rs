@@ -29,8 +29,11 @@ fault = [
 /// Returns the last counts of the fault models for each name in the log that begins with `prefix`. The reflector's
 /// counts are under `network/NODE`, and a node's own counts under its name.
 fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
-    let each =
-        log.lines.iter().filter(|line| line.node.starts_with(prefix)).filter_map(|line| match line.record.what {
+    let each = log
+        .lines
+        .iter()
+        .filter(|line| line.node.starts_with(prefix))
+        .filter_map(|line| match line.record.what {
             RecordBody::Faults(counts) => Some((&line.node, counts)),
             _ => None,
         });
@@ -44,9 +47,17 @@ fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
     let log = place.log();
     let network = counts(&log, "network/");
     assert_eq!(network.len(), 6);
-    assert!(network.iter().all(|it| it.delayed > 0 && it.delay_sum_ns == it.delayed as f64 * 20e6), "{network:?}");
+    assert!(
+        network
+            .iter()
+            .all(|it| it.delayed > 0 && it.delay_sum_ns == it.delayed as f64 * 20e6),
+        "{network:?}"
+    );
     assert!(network.iter().any(|it| it.loss_dropped > 0), "{network:?}");
-    assert!(counts(&log, "n0").iter().all(|it| it.loss_trials + it.delayed == 0), "the nodes add nothing");
+    assert!(
+        counts(&log, "n0").iter().all(|it| it.loss_trials + it.delayed == 0),
+        "the nodes add nothing"
+    );
 
     let mut started = BTreeMap::new();
     for line in &log.lines {
@@ -61,12 +72,22 @@ fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
     }
 
     let has = |node: &str, wanted: &dyn Fn(&RecordBody) -> bool| {
-        log.lines.iter().any(|line| line.node == node && wanted(&line.record.what))
+        log.lines
+            .iter()
+            .any(|line| line.node == node && wanted(&line.record.what))
     };
-    assert!(has("n001", &|what| *what == RecordBody::FaultApplied { fault: 2, active: false }), "it slept and woke");
+    assert!(
+        has("n001", &|what| *what
+            == RecordBody::FaultApplied { fault: 2, active: false }),
+        "it slept and woke"
+    );
     assert!(has("n002", &|what| *what == RecordBody::NodeStopped), "it left");
-    assert!(has(MASTER, &|what| *what == RecordBody::NodeKilled { name: "n003".to_owned() }));
-    assert!(has("n004", &|what| matches!(what, RecordBody::MemberChanged { state: MemberState::Dead, .. })));
+    assert!(has(MASTER, &|what| *what
+        == RecordBody::NodeKilled { name: "n003".to_owned() }));
+    assert!(has("n004", &|what| matches!(
+        what,
+        RecordBody::MemberChanged { state: MemberState::Dead, .. }
+    )));
 
     assert_eq!(place.clean(), "removed: nothing\n");
 }
@@ -97,11 +118,24 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
     }
 
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
-    let output = succeed(Command::new("python3").arg(script).args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]));
-    assert!(output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"), "{output}");
-    assert!(output.contains("were not UDP, and no fault judged them: add --judge ip"), "{output}");
+    let output = succeed(
+        Command::new("python3")
+            .arg(script)
+            .args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]),
+    );
+    assert!(
+        output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"),
+        "{output}"
+    );
+    assert!(
+        output.contains("were not UDP, and no fault judged them: add --judge ip"),
+        "{output}"
+    );
     // The script measures the delay with a fifth of `--count` round trips.
-    assert!(output.contains("datagrams: 4800\n"), "2,400 round trips, with each datagram counted once: {output}");
+    assert!(
+        output.contains("datagrams: 4800\n"),
+        "2,400 round trips, with each datagram counted once: {output}"
+    );
 }
 
 #[test]
@@ -109,12 +143,30 @@ fn places_without_a_reflector_are_refused_by_name() {
     let place = Place::new("no", PLAN);
 
     refuse(place.master("local").args(["--place", "network"]), "backend local");
-    refuse(place.master("docker").args(["--place", "network", "--parent", "none0"]), "omit --parent");
-    refuse(place.master_without_backend().args(["--place", "network", "--await-nodes"]), "one machine only");
-    refuse(Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "10"]), "write a percentage as 10%");
-    refuse(Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]), "raise burst to 9");
+    refuse(
+        place.master("docker").args(["--place", "network", "--parent", "none0"]),
+        "omit --parent",
+    );
+    refuse(
+        place
+            .master_without_backend()
+            .args(["--place", "network", "--await-nodes"]),
+        "one machine only",
+    );
+    refuse(
+        Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "10"]),
+        "write a percentage as 10%",
+    );
+    refuse(
+        Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]),
+        "raise burst to 9",
+    );
     let mut node = Command::new(node_program());
-    refuse(node.args(["--bind", "127.0.0.1:1", "--obey", "network"]).env_remove("HEARSAY_TOKEN"), "needs a token");
+    refuse(
+        node.args(["--bind", "127.0.0.1:1", "--obey", "network"])
+            .env_remove("HEARSAY_TOKEN"),
+        "needs a token",
+    );
 
     assert!(!place.folder.path().join("out").exists());
 }
@@ -124,5 +176,8 @@ fn nodes_lose_in_bursts_themselves() {
     let place = Place::new("burst", PLAN);
     succeed(&mut place.master("local"));
     let counts = counts(&place.log(), "n0");
-    assert!(counts.iter().all(|it| it.loss_trials > 0) && counts.iter().any(|it| it.loss_dropped > 0), "{counts:?}");
+    assert!(
+        counts.iter().all(|it| it.loss_trials > 0) && counts.iter().any(|it| it.loss_dropped > 0),
+        "{counts:?}"
+    );
 }

@@ -12,8 +12,11 @@ const TOKEN: &str = "0123456789abcdef";
 /// nodes to the second.
 fn free_address(place: &Place) -> String {
     let host = format!("127.{}.0.1", place.octet());
-    let port =
-        (17_402..).step_by(2).find(|port| [0, 1].iter().all(|next| TcpListener::bind((&*host, port + next)).is_ok()));
+    let port = (17_402..).step_by(2).find(|port| {
+        [0, 1]
+            .iter()
+            .all(|next| TcpListener::bind((&*host, port + next)).is_ok())
+    });
     format!("{host}:{}", port.unwrap())
 }
 
@@ -22,15 +25,29 @@ fn free_address(place: &Place) -> String {
 fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
     let mut command = Command::new("env");
     let bind = format!("127.{}.0.{}:7400", place.octet(), 10 + number);
-    command.args(wrapper).args([MASTER_PROGRAM, "standby", "--master", master, "--bind", &bind, "--timeout", "60s"]);
-    command.arg("--node-binary").arg(node_program()).env("HEARSAY_TOKEN", token);
+    command.args(wrapper).args([
+        MASTER_PROGRAM,
+        "standby",
+        "--master",
+        master,
+        "--bind",
+        &bind,
+        "--timeout",
+        "60s",
+    ]);
+    command
+        .arg("--node-binary")
+        .arg(node_program())
+        .env("HEARSAY_TOKEN", token);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
 /// Returns the command of a master that waits for standbys at `address`.
 fn master(place: &Place, address: &str) -> Command {
     let mut command = place.master_without_backend();
-    command.arg(format!("--await-nodes={address}")).env("HEARSAY_TOKEN", TOKEN);
+    command
+        .arg(format!("--await-nodes={address}"))
+        .env("HEARSAY_TOKEN", TOKEN);
     command
 }
 
@@ -44,16 +61,29 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
     // If the machine allows it, the fourth standby runs with a boot clock that is 1,000 s ahead.
     let shifted = ["unshare", "--time", "--boottime", "1000", "--fork"];
     let has_time_namespaces = require(&[need::TIME_NAMESPACES]);
-    let wrapper = |number| if number == 4 && has_time_namespaces { &shifted[..] } else { &[] };
+    let wrapper = |number| {
+        if number == 4 && has_time_namespaces {
+            &shifted[..]
+        } else {
+            &[]
+        }
+    };
 
     // Three standbys start before the master, because any order must work.
-    let mut standbys: Vec<Child> =
-        (1..=3).map(|number| standby(&place, &address, number, TOKEN, wrapper(number))).collect();
+    let mut standbys: Vec<Child> = (1..=3)
+        .map(|number| standby(&place, &address, number, TOKEN, wrapper(number)))
+        .collect();
     let master = master(&place, &address).spawn().unwrap();
 
     // A standby with another token is refused, while the master still waits for its fourth standby.
-    let stranger = standby(&place, &address, 9, "fedcba9876543210", &[]).wait_with_output().unwrap();
-    assert!(!stranger.status.success() && text(&stranger).contains("token differs"), "{}", text(&stranger));
+    let stranger = standby(&place, &address, 9, "fedcba9876543210", &[])
+        .wait_with_output()
+        .unwrap();
+    assert!(
+        !stranger.status.success() && text(&stranger).contains("token differs"),
+        "{}",
+        text(&stranger)
+    );
     standbys.push(standby(&place, &address, 4, TOKEN, wrapper(4)));
 
     for process in [master].into_iter().chain(standbys) {
@@ -74,7 +104,11 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
     for what in told {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = what {
-            let truth = if name == "n004" && has_time_namespaces { -1_000_000_000_000 } else { 0 };
+            let truth = if name == "n004" && has_time_namespaces {
+                -1_000_000_000_000
+            } else {
+                0
+            };
             assert!(offset_ns.abs_diff(truth) <= *error_ns, "{what:?}");
         }
     }
@@ -92,9 +126,15 @@ fn too_few_standbys_are_an_error_for_both_sides() {
 
     // Both standbys ask for the same address, so the master accepts only one of them.
     let twins = [1, 1].map(|number| standby(&place, &address, number, TOKEN, &[]));
-    refuse(master(&place, &address).args(["--await-timeout", "5s"]), "only 1 have connected");
+    refuse(
+        master(&place, &address).args(["--await-timeout", "5s"]),
+        "only 1 have connected",
+    );
 
     let outputs = twins.map(|twin| twin.wait_with_output().unwrap());
     assert!(outputs.iter().all(|output| !output.status.success()));
-    assert!(outputs.iter().any(|output| text(output).contains("its own --port")), "{outputs:?}");
+    assert!(
+        outputs.iter().any(|output| text(output).contains("its own --port")),
+        "{outputs:?}"
+    );
 }

@@ -104,9 +104,17 @@ impl World {
     /// requests for records and views.
     pub(crate) fn orders(&self, name: &str) -> Vec<Order> {
         let dull = |order: &Order| {
-            matches!(order, Order::Collect { .. } | Order::View { .. } | Order::Proof { .. } | Order::Welcome)
+            matches!(
+                order,
+                Order::Collect { .. } | Order::View { .. } | Order::Proof { .. } | Order::Welcome
+            )
         };
-        self.lock().nodes[name].orders.iter().filter(|order| !dull(order)).cloned().collect()
+        self.lock().nodes[name]
+            .orders
+            .iter()
+            .filter(|order| !dull(order))
+            .cloned()
+            .collect()
     }
 
     /// Returns the number of running nodes.
@@ -133,13 +141,20 @@ impl Inner {
     fn view(&self, name: &str) -> Vec<SocketAddr> {
         let missed = self.quirks.blind.get(name);
         let seen = |other: &str| missed.is_none_or(|missed| !missed.contains(other));
-        let members = self.nodes.iter().filter(|(other, node)| node.running && node.joined && seen(other));
+        let members = self
+            .nodes
+            .iter()
+            .filter(|(other, node)| node.running && node.joined && seen(other));
         members.filter_map(|(_, node)| node.addr).collect()
     }
 
     /// Returns the names of all running nodes other than `except`.
     fn survivors(&self, except: &str) -> Vec<String> {
-        self.nodes.iter().filter(|(name, node)| node.running && *name != except).map(|(name, _)| name.clone()).collect()
+        self.nodes
+            .iter()
+            .filter(|(name, node)| node.running && *name != except)
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 }
 
@@ -158,7 +173,10 @@ impl Pretended {
 
 impl Backend for Pretended {
     fn gossip_addr(&self, index: u32) -> Result<SocketAddr, BackendError> {
-        Ok(SocketAddr::from(([127, 99, 0, u8::try_from(index + 1).expect("few nodes")], 7400)))
+        Ok(SocketAddr::from((
+            [127, 99, 0, u8::try_from(index + 1).expect("few nodes")],
+            7400,
+        )))
     }
 
     fn control_addr(&self) -> SocketAddr {
@@ -190,11 +208,21 @@ impl Backend for Pretended {
                 let life = inner.lives;
                 let node = inner.nodes.entry(spec.name.clone()).or_default();
                 assert!(!node.running, "{} is started while it runs", spec.name);
-                *node = Node { addr: Some(addr), life, running: true, events: node.events, ..Node::default() };
+                *node = Node {
+                    addr: Some(addr),
+                    life,
+                    running: true,
+                    events: node.events,
+                    ..Node::default()
+                };
 
                 inner.record(
                     &spec.name,
-                    RecordBody::NodeStarted { addr, version: "fake".into(), receive_buffer_bytes: 1 },
+                    RecordBody::NodeStarted {
+                        addr,
+                        version: "fake".into(),
+                        receive_buffer_bytes: 1,
+                    },
                 );
                 inner.quirks.mute.contains(&spec.name)
             };
@@ -208,7 +236,10 @@ impl Backend for Pretended {
     }
 
     async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
-        let task = self.tasks.remove(name).ok_or_else(|| BackendError::new("kill", "not started"))?;
+        let task = self
+            .tasks
+            .remove(name)
+            .ok_or_else(|| BackendError::new("kill", "not started"))?;
         task.abort();
         let _ = task.await;
 
@@ -217,7 +248,10 @@ impl Backend for Pretended {
             let immortal = inner.quirks.immortal;
             let node = inner.nodes.get_mut(name).expect("it was started");
             node.running = false;
-            (node.addr.expect("it has one"), if immortal { Vec::new() } else { inner.survivors(name) })
+            (
+                node.addr.expect("it has one"),
+                if immortal { Vec::new() } else { inner.survivors(name) },
+            )
         };
 
         // The survivors declare the node dead after a while, as the failure detection would.
@@ -227,7 +261,10 @@ impl Backend for Pretended {
             let mut inner = world.lock();
             for survivor in survivors {
                 let state = MemberState::Dead;
-                inner.record(&survivor, RecordBody::MemberChanged { member, state, incarnation: 0, from: None });
+                inner.record(
+                    &survivor,
+                    RecordBody::MemberChanged { member, state, incarnation: 0, from: None },
+                );
             }
         });
         Ok(())
@@ -272,9 +309,20 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
         let inner = world.lock();
         let node = &inner.nodes[name];
         let skewed = inner.quirks.skew_ns.contains_key(name);
-        let boot_id = if skewed { "another-kernel".to_owned() } else { clock::boot_id() };
+        let boot_id = if skewed {
+            "another-kernel".to_owned()
+        } else {
+            clock::boot_id()
+        };
         let addr = node.addr.expect("it has one");
-        Report::Hello { schema: SCHEMA, name: name.to_owned(), addr, pid: 1, boot_id, life: node.life }
+        Report::Hello {
+            schema: SCHEMA,
+            name: name.to_owned(),
+            addr,
+            pid: 1,
+            boot_id,
+            life: node.life,
+        }
     };
     if send(&mut write, &[hello]).await.is_err() {
         return false;
@@ -308,9 +356,14 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
 
 /// Returns the node's proof that it knows `token` if `order` is a challenge, and otherwise `None`.
 pub(crate) fn answer(token: &Token, order: &Order) -> Option<Report> {
-    let Order::Challenge { challenge: theirs } = order else { return None };
+    let Order::Challenge { challenge: theirs } = order else {
+        return None;
+    };
     let challenge = challenge();
-    Some(Report::Proof { challenge, proof: token.prove(Side::Node, &challenge, theirs) })
+    Some(Report::Proof {
+        challenge,
+        proof: token.prove(Side::Node, &challenge, theirs),
+    })
 }
 
 /// Writes the reports as lines of JSON.
@@ -361,7 +414,10 @@ fn obey(world: &World, name: &str, order: &Order) -> Then {
         Order::View { list } => {
             let view = inner.view(name);
             let alive = u32::try_from(view.len()).expect("few nodes");
-            return Then::Answer(vec![Report::View { alive, members: if *list { view } else { Vec::new() } }]);
+            return Then::Answer(vec![Report::View {
+                alive,
+                members: if *list { view } else { Vec::new() },
+            }]);
         }
         Order::ReadClock { sent_ns } => {
             return Then::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: inner.now_ns(name) }]);
@@ -374,12 +430,18 @@ fn obey(world: &World, name: &str, order: &Order) -> Then {
 /// counts from when it wakes.
 fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload_bytes: u32) {
     let node = inner.nodes.get_mut(name).expect("it runs");
-    assert!(node.asleep_until.is_none_or(|until| until <= Instant::now()), "{name} starts an event in its sleep");
+    assert!(
+        node.asleep_until.is_none_or(|until| until <= Instant::now()),
+        "{name} starts an event in its sleep"
+    );
 
     let from = node.addr.expect("it has one");
     let event = EventKey::new(from, node.events);
     node.events += 1;
-    inner.record(name, RecordBody::EventStarted { event: event.clone(), index, payload_bytes });
+    inner.record(
+        name,
+        RecordBody::EventStarted { event: event.clone(), index, payload_bytes },
+    );
 
     for other in inner.survivors(name) {
         if inner.quirks.deaf.contains(&other) {
@@ -395,7 +457,10 @@ fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload
             let mut inner = world.lock();
             let node = &inner.nodes[&other];
             if node.running && node.life == life {
-                inner.record(&other, RecordBody::EventReceived { event, hops: 1, from, via: Via::Push });
+                inner.record(
+                    &other,
+                    RecordBody::EventReceived { event, hops: 1, from, via: Via::Push },
+                );
             }
         });
     }
@@ -415,13 +480,18 @@ fn impair(world: &World, inner: &mut Inner, name: &str, fault: u32, impairment: 
     let name = name.to_owned();
     tokio::spawn(async move {
         tokio::time::sleep_until(until).await;
-        world.lock().record(&name, RecordBody::FaultApplied { fault, active: false });
+        world
+            .lock()
+            .record(&name, RecordBody::FaultApplied { fault, active: false });
     });
 }
 
 /// Returns all records that are not acknowledged, as a collection sends them.
 fn reports(node: &Node) -> Vec<Report> {
-    let records = node.records.iter().map(|record| Report::Record { record: record.clone() });
+    let records = node
+        .records
+        .iter()
+        .map(|record| Report::Record { record: record.clone() });
     records.chain([Report::Collected { next: node.next }]).collect()
 }
 
@@ -521,7 +591,10 @@ pub(crate) fn read(folder: &Path) -> Log {
             *lives.entry(&line.node).or_default() += 1;
         }
         let life = lives.get(line.node.as_str()).copied().unwrap_or(0);
-        assert!(seen.insert((line.node.clone(), life, line.record.number)), "a record appears twice: {line:?}");
+        assert!(
+            seen.insert((line.node.clone(), life, line.record.number)),
+            "a record appears twice: {line:?}"
+        );
     }
 
     log
@@ -529,7 +602,11 @@ pub(crate) fn read(folder: &Path) -> Log {
 
 /// Returns the records of the master, in order.
 pub(crate) fn told(log: &Log) -> Vec<&RecordBody> {
-    log.lines.iter().filter(|line| line.node == MASTER).map(|line| &line.record.what).collect()
+    log.lines
+        .iter()
+        .filter(|line| line.node == MASTER)
+        .map(|line| &line.record.what)
+        .collect()
 }
 
 /// Returns the texts of the log's warnings.

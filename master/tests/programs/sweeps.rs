@@ -7,7 +7,10 @@ use super::*;
 
 /// Returns the numbers of the runs that ended complete.
 fn complete_runs(log: &Log) -> Vec<u32> {
-    let ends = log.lines.iter().filter(|line| line.record.what == RecordBody::RunEnded { complete: true });
+    let ends = log
+        .lines
+        .iter()
+        .filter(|line| line.record.what == RecordBody::RunEnded { complete: true });
     ends.map(|line| line.run).collect()
 }
 
@@ -41,7 +44,12 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
     assert_complete(&place.log(), &[3, 5, 3, 5], 3);
     assert_eq!(complete_runs(&place.log()), [0, 1, 2, 3]);
     let discarded = fs::read_to_string(result.join("discarded.jsonl")).unwrap();
-    assert!(before.lines().all(|line| read().contains(line) || discarded.contains(line)), "nothing is lost");
+    assert!(
+        before
+            .lines()
+            .all(|line| read().contains(line) || discarded.contains(line)),
+        "nothing is lost"
+    );
 
     // Resuming a finished result changes nothing.
     let finished = read();
@@ -74,14 +82,26 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
     let log = place.log();
     assert_eq!(complete_runs(&log), [0, 1]);
     let warnings = support::warnings(&log);
-    assert!(warnings.len() == 1 && warnings[0].contains("run 1 is tried a second time"), "{warnings:?}");
+    assert!(
+        warnings.len() == 1 && warnings[0].contains("run 1 is tried a second time"),
+        "{warnings:?}"
+    );
 
     let result = place.folder.path().join("out/latest");
     let mut copy = Command::new(MASTER_PROGRAM);
-    refuse(copy.arg("run").arg(result.join("plan.toml")).arg("--resume").arg(&result), "name the original plan");
+    refuse(
+        copy.arg("run")
+            .arg(result.join("plan.toml"))
+            .arg("--resume")
+            .arg(&result),
+        "name the original plan",
+    );
 
     // An application that always fails ends the experiment.
-    let place = Place::new("retry", &format!("{}{PLAN}", application.replace("! mkdir once", "false")));
+    let place = Place::new(
+        "retry",
+        &format!("{}{PLAN}", application.replace("! mkdir once", "false")),
+    );
     refuse(&mut place.master("local"), "ended early");
 }
 
@@ -89,7 +109,10 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
 fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
                  { leave = {}, nodes = { random = 1 } }]\n";
-    let place = Place::new("same", &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")));
+    let place = Place::new(
+        "same",
+        &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")),
+    );
 
     succeed(&mut place.master("local"));
     let plan = ExtendedPlan::load(&place.folder.path().join("plan.toml")).unwrap();
@@ -154,5 +177,10 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
         (0..12).map(event_log::plan::node_name).map(of_node).sum()
     };
 
-    assert!(0 < idle_bytes(0) && idle_bytes(0) < 2 * idle_bytes(1), "{} and {}", idle_bytes(0), idle_bytes(1));
+    assert!(
+        0 < idle_bytes(0) && idle_bytes(0) < 2 * idle_bytes(1),
+        "{} and {}",
+        idle_bytes(0),
+        idle_bytes(1)
+    );
 }

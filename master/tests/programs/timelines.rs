@@ -24,10 +24,14 @@ fault = [
 
 /// Returns the starts (true) and ends (false) of the fault `index` at a node, in order.
 fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
-    let own = log.lines.iter().filter(|line| line.node == node).filter_map(|line| match line.record.what {
-        RecordBody::FaultApplied { fault, active } if fault == index => Some(active),
-        _ => None,
-    });
+    let own = log
+        .lines
+        .iter()
+        .filter(|line| line.node == node)
+        .filter_map(|line| match line.record.what {
+            RecordBody::FaultApplied { fault, active } if fault == index => Some(active),
+            _ => None,
+        });
     own.collect()
 }
 
@@ -41,15 +45,27 @@ fn assert_timeline(log: &Log, prefix: &str) {
     assert_eq!(changes(log, &format!("{prefix}n005"), 4), [true, false]);
 
     let of_n004 = || log.lines.iter().filter(|line| line.node == "n004");
-    assert_eq!(of_n004().filter(|line| matches!(line.record.what, RecordBody::NodeStarted { .. })).count(), 2);
+    assert_eq!(
+        of_n004()
+            .filter(|line| matches!(line.record.what, RecordBody::NodeStarted { .. }))
+            .count(),
+        2
+    );
 
     let completed = support::told(log).into_iter().filter_map(|what| match what {
         RecordBody::EventCompleted { expected, informed, .. } => Some((*expected, *informed)),
         _ => None,
     });
     let completed: Vec<(u32, u32)> = completed.collect();
-    assert!(completed.iter().all(|(expected, informed)| expected == informed), "{completed:?}");
-    assert_eq!((completed.len(), completed[0].0, completed[9].0), (10, 4, 5), "its second life misses the first event");
+    assert!(
+        completed.iter().all(|(expected, informed)| expected == informed),
+        "{completed:?}"
+    );
+    assert_eq!(
+        (completed.len(), completed[0].0, completed[9].0),
+        (10, 4, 5),
+        "its second life misses the first event"
+    );
 }
 
 #[test]
@@ -84,7 +100,10 @@ fn news_travels_on_requests_and_responses_alone() {
     assert_complete(&log, &[5], 10);
 
     for line in log.lines.iter().filter(|line| line.run == 0) {
-        assert!(!matches!(line.record.what, RecordBody::EventReceived { via, .. } if via != Via::Message), "{line:?}");
+        assert!(
+            !matches!(line.record.what, RecordBody::EventReceived { via, .. } if via != Via::Message),
+            "{line:?}"
+        );
     }
 
     assert!(

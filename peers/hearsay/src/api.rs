@@ -42,8 +42,15 @@ pub(crate) async fn serve(
     master: Master,
     socket: &Path,
 ) -> Result<Server, Error> {
-    let routes = Router::new().route("/api/notes", post(note)).route("/api/faults", post(impair).delete(heal));
-    http::serve(agent, Listen::new(socket), routes.with_state((agent.clone(), laboratory.clone(), master))).await
+    let routes = Router::new()
+        .route("/api/notes", post(note))
+        .route("/api/faults", post(impair).delete(heal));
+    http::serve(
+        agent,
+        Listen::new(socket),
+        routes.with_state((agent.clone(), laboratory.clone(), master)),
+    )
+    .await
 }
 
 #[derive(Deserialize)]
@@ -55,12 +62,19 @@ struct Note {
 /// Handles `POST /api/notes`: adds the application's note to the node's records.
 async fn note(State((_, laboratory, _)): Node, Body(Note { text }): Body<Note>) -> Result<StatusCode, Problem> {
     if text.len() > NOTE_MAX {
-        let detail = format!("{} bytes are more than {NOTE_MAX}: write the rest to the standard output", text.len());
+        let detail = format!(
+            "{} bytes are more than {NOTE_MAX}: write the rest to the standard output",
+            text.len()
+        );
         return Err(Problem::new(413, "note too long", detail).at("text"));
     }
 
     if !laboratory.lock().note(now(), text) {
-        return Err(Problem::new(429, "no room", "too many records wait for the master: note less"));
+        return Err(Problem::new(
+            429,
+            "no room",
+            "too many records wait for the master: note less",
+        ));
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -85,8 +99,11 @@ impl Faults {
     /// Returns the requested outage, or `None` if there is none. Fails if an outage is combined with anything else, or
     /// if a sleep has no length.
     fn outage(&self) -> Result<Option<Outage>, Problem> {
-        let all =
-            [self.sleep.map(Outage::Sleep), self.leave.then_some(Outage::Leave), self.crash.then_some(Outage::Crash)];
+        let all = [
+            self.sleep.map(Outage::Sleep),
+            self.leave.then_some(Outage::Leave),
+            self.crash.then_some(Outage::Crash),
+        ];
         let mut outages = all.into_iter().flatten();
         let Some(outage) = outages.next() else { return Ok(None) };
 
@@ -109,7 +126,11 @@ async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: 
         Some(master) => master
             .try_send(ExtendedReport::Request { outage })
             .map_err(|_| Problem::new(429, "no room", "too many requests wait for the master: try again later"))?,
-        None => agent.with(move |_| laboratory.lock().suffer(now(), SLEEP, outage)).await?,
+        None => {
+            agent
+                .with(move |_| laboratory.lock().suffer(now(), SLEEP, outage))
+                .await?
+        }
     }
     Ok(StatusCode::ACCEPTED)
 }
@@ -121,10 +142,17 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
     }
 
     let direction = Direction::Out;
-    let loss = faults.loss.map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
+    let loss = faults
+        .loss
+        .map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
     let jitter = Span::default();
     let distribution = Distribution::Fixed;
-    let delay = |mean| (DELAY, Impairment::Delay(Delay { mean, jitter, distribution, direction }));
+    let delay = |mean| {
+        (
+            DELAY,
+            Impairment::Delay(Delay { mean, jitter, distribution, direction }),
+        )
+    };
     let impairments: Vec<_> = loss.into_iter().chain(faults.delay.map(delay)).collect();
     if impairments.is_empty() {
         let detail =
@@ -148,6 +176,8 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
 
 /// Handles `DELETE /api/faults`: ends the loss and the delay that the application has started.
 async fn heal(State((agent, laboratory, _)): Node) -> Result<StatusCode, Problem> {
-    agent.with(move |_| [LOSS, DELAY].map(|fault| laboratory.lock().end_fault(now(), fault))).await?;
+    agent
+        .with(move |_| [LOSS, DELAY].map(|fault| laboratory.lock().end_fault(now(), fault)))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }

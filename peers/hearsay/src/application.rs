@@ -54,7 +54,9 @@ impl Application {
         node: &str,
         command: &[OsString],
     ) -> Result<Option<Self>, NodeError> {
-        let Some((program, arguments)) = command.split_first() else { return Ok(None) };
+        let Some((program, arguments)) = command.split_first() else {
+            return Ok(None);
+        };
         let name = program.to_string_lossy().into_owned();
 
         // `life` is a random number that identifies this start of the node, so no other process uses a folder of this
@@ -65,7 +67,9 @@ impl Application {
         made.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
 
         let socket = folder.join("agent.sock");
-        let api = api::serve(agent, laboratory, master, &socket).await.map_err(|error| failed(&name, error))?;
+        let api = api::serve(agent, laboratory, master, &socket)
+            .await
+            .map_err(|error| failed(&name, error))?;
 
         let mut command = Command::new(program);
         command
@@ -75,18 +79,34 @@ impl Application {
             .env_remove(token::VARIABLE)
             .stdin(Stdio::null());
         let program = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
-            failed(&name, format_args!("it cannot be started: {}", crate::start_failure::explain(program, &error)))
+            failed(
+                &name,
+                format_args!(
+                    "it cannot be started: {}",
+                    crate::start_failure::explain(program, &error)
+                ),
+            )
         })?;
 
         info!(application = name, "started");
-        Ok(Some(Self { name, program: Some(program), _guard: guard, _api: api }))
+        Ok(Some(Self {
+            name,
+            program: Some(program),
+            _guard: guard,
+            _api: api,
+        }))
     }
 }
 
 /// Starts the process that runs [`GUARD`], in a new process group. Returns `None` if no guard is needed.
 pub(crate) fn guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
     let mut guard = Command::new("sh");
-    guard.args(["-c", GUARD, "guard"]).args(folder).env_remove(token::VARIABLE).stdin(Stdio::piped()).process_group(0);
+    guard
+        .args(["-c", GUARD, "guard"])
+        .args(folder)
+        .env_remove(token::VARIABLE)
+        .stdin(Stdio::piped())
+        .process_group(0);
     // Process 1 of a container needs no guard, because the whole container ends with it. Its image may not even have a
     // shell.
     (std::process::id() != 1).then(|| guard.spawn()).transpose()

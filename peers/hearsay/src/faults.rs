@@ -78,7 +78,8 @@ impl Faults {
 
     /// Starts a fault that [`Impairment`] cannot describe.
     pub(crate) fn start(&mut self, at: Instant, id: u32, fault: &Fault<SocketAddr>) {
-        self.netem.start(since_origin(at), id, &fault.map(|peer| endpoint(*peer)));
+        self.netem
+            .start(since_origin(at), id, &fault.map(|peer| endpoint(*peer)));
     }
 
     pub(crate) fn bandwidth_counts(&self) -> BandwidthCounts {
@@ -127,9 +128,10 @@ fn model(impairment: Impairment) -> netem::Impairment {
         Impairment::Delay(delay) => netem::Impairment::Delay(delay),
         Impairment::DropNext(next) => netem::Impairment::DropNext(next),
         Impairment::Sleep(sleep) => netem::Impairment::Sleep(sleep),
-        Impairment::Block { peers, duration } => {
-            netem::Impairment::Block { peers: peers.into_iter().map(endpoint).collect(), duration: duration.get() }
-        }
+        Impairment::Block { peers, duration } => netem::Impairment::Block {
+            peers: peers.into_iter().map(endpoint).collect(),
+            duration: duration.get(),
+        },
     }
 }
 
@@ -152,7 +154,11 @@ mod tests {
     fn the_models_decide_and_the_effects_are_counted() {
         let mut faults = Faults::new(2, "127.0.0.1:7400".parse().unwrap());
         let at = Instant::from_millis;
-        faults.impair(at(1), 0, Impairment::DropNext(DropNext { count: 1, direction: Direction::In }));
+        faults.impair(
+            at(1),
+            0,
+            Impairment::DropNext(DropNext { count: 1, direction: Direction::In }),
+        );
 
         let taken = [1, 2, 3].map(|ms| faults.intercept(at(ms), Way::In, peer(), b"x"));
 
@@ -166,7 +172,12 @@ mod tests {
         let mut faults = Faults::new(2, "127.0.0.1:7400".parse().unwrap());
         let mean = Span::from_millis(20);
         let jitter = Span::default();
-        let delay = Delay { mean, jitter, distribution: Distribution::Fixed, direction: Direction::Out };
+        let delay = Delay {
+            mean,
+            jitter,
+            distribution: Distribution::Fixed,
+            direction: Direction::Out,
+        };
         let at = Instant::from_millis;
         faults.impair(at(1), 0, Impairment::Delay(delay));
 

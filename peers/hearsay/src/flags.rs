@@ -73,17 +73,24 @@ impl Flags {
 
         let mut config = Config::default();
         for key in Config::KEYS {
-            let Some(text) = matches.get_one::<String>(key.name) else { continue };
+            let Some(text) = matches.get_one::<String>(key.name) else {
+                continue;
+            };
             if key.name == "protocol" && text.starts_with('{') {
                 config.protocol = serde_json::from_str(text).map_err(|error| wrong(format!("--protocol: {error}")))?;
             } else {
-                config.set(key.name, text).map_err(|error| wrong(format!("--{error}")))?;
+                config
+                    .set(key.name, text)
+                    .map_err(|error| wrong(format!("--{error}")))?;
             }
         }
 
         // An agent would override the preset with its own defaults for these three values. They are pinned here, so
         // that the node behaves like a simulated node of the same plan, which uses the preset's values.
-        let exact = config.protocol.config().map_err(|error| wrong(format!("--protocol: {error}")))?;
+        let exact = config
+            .protocol
+            .config()
+            .map_err(|error| wrong(format!("--protocol: {error}")))?;
         config.protocol.name_index = Some(exact.name_index);
         config.protocol.coordinates_max = Some(exact.coordinates_max as u32);
         config.protocol.tombstone_lifetime = Some(exact.tombstone_lifetime);
@@ -105,7 +112,9 @@ impl Flags {
 
 /// Builds the parser, with a flag for each setting of the agent and with the laboratory's flags.
 fn command(program: &'static str) -> Command {
-    let mut command = Command::new(program).version(env!("CARGO_PKG_VERSION")).about("Runs a node of an experiment");
+    let mut command = Command::new(program)
+        .version(env!("CARGO_PKG_VERSION"))
+        .about("Runs a node of an experiment");
     for key in Config::KEYS {
         command = command.arg(Arg::new(key.name).long(key.name).help(key.about));
     }
@@ -127,9 +136,16 @@ pub(crate) fn read_with_mode(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<(Flags, Mode), clap::Error> {
     let help = "Sleep, leave or crash when a datagram orders it and proves the token in HEARSAY_TOKEN";
-    let obey = Arg::new("obey").long("obey").value_name("SOURCE").value_parser(["network"]).help(help);
+    let obey = Arg::new("obey")
+        .long("obey")
+        .value_name("SOURCE")
+        .value_parser(["network"])
+        .help(help);
     let help = "Run no agent, but the program after --, which is a node for Maelstrom's broadcast workload";
-    let maelstrom = Arg::new("maelstrom").long("maelstrom").action(ArgAction::SetTrue).help(help);
+    let maelstrom = Arg::new("maelstrom")
+        .long("maelstrom")
+        .action(ArgAction::SetTrue)
+        .help(help);
     let mut command = command(program).arg(obey).arg(maelstrom);
 
     let matches = command.try_get_matches_from_mut(arguments)?;
@@ -139,11 +155,15 @@ pub(crate) fn read_with_mode(
     if !matches.contains_id("obey") {
         return Ok((flags, Mode { obey: None, is_maelstrom }));
     }
-    let token = Token::from_environment().filter(|token| !token.secret().is_empty()).ok_or_else(|| {
-        let text =
-            format!("--obey network needs a token in {}: without one anybody could stop this node", token::VARIABLE);
-        command.error(ErrorKind::MissingRequiredArgument, text)
-    })?;
+    let token = Token::from_environment()
+        .filter(|token| !token.secret().is_empty())
+        .ok_or_else(|| {
+            let text = format!(
+                "--obey network needs a token in {}: without one anybody could stop this node",
+                token::VARIABLE
+            );
+            command.error(ErrorKind::MissingRequiredArgument, text)
+        })?;
     Ok((flags, Mode { obey: Some(token), is_maelstrom }))
 }
 
@@ -152,7 +172,9 @@ mod tests {
     use super::*;
 
     fn parse(line: &str) -> Result<Flags, String> {
-        let arguments = std::iter::once("hearsay-node").chain(line.split_whitespace()).map(OsString::from);
+        let arguments = std::iter::once("hearsay-node")
+            .chain(line.split_whitespace())
+            .map(OsString::from);
         Flags::read("hearsay-node", arguments).map_err(|error| error.to_string())
     }
 
@@ -164,9 +186,15 @@ mod tests {
             ("--bind 127.0.0.1:0", &["--bind", "required"]),
             ("--bind 127.0.0.1:1 --name \u{7}", &["--name"]),
             ("--bind 127.0.0.1:1 --seed x", &["--seed", "whole number"]),
-            ("--bind 127.0.0.1:1 --protocol {\"fanout\":0}", &["--protocol", "fanout", "1 to 64"]),
+            (
+                "--bind 127.0.0.1:1 --protocol {\"fanout\":0}",
+                &["--protocol", "fanout", "1 to 64"],
+            ),
             ("--bind 127.0.0.1:1 --protocol {\"fan\":1}", &["--protocol", "fan"]),
-            ("--bind 127.0.0.1:1 --orphan-timeout soon", &["--orphan-timeout", "soon"]),
+            (
+                "--bind 127.0.0.1:1 --orphan-timeout soon",
+                &["--orphan-timeout", "soon"],
+            ),
             ("--bind 127.0.0.1:1 --record r --record-max 0", &["--record-max", "0"]),
             ("--bind 127.0.0.1:1 --unknown", &["--unknown"]),
         ] {
@@ -178,7 +206,10 @@ mod tests {
     #[test]
     fn a_node_has_the_configuration_of_its_plan_and_nothing_else() {
         let flags = parse(r#"--bind 127.0.0.1:1 --name n1 --seed 3 --protocol {"preset":"local","fanout":2}"#).unwrap();
-        assert_eq!((flags.name.as_str(), &flags.config.name, flags.config.seed), ("n1", &None, Some(3)));
+        assert_eq!(
+            (flags.name.as_str(), &flags.config.name, flags.config.seed),
+            ("n1", &None, Some(3))
+        );
         let plan: event_log::protocol::Protocol = serde_json::from_str(r#"{"preset":"local","fanout":2}"#).unwrap();
         assert_eq!(flags.config.protocol.config(), plan.config());
         assert_eq!(flags.laboratory.orphan_timeout, Span::from_millis(30_000));

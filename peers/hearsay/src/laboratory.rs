@@ -161,8 +161,11 @@ impl Inside {
             Step::Start { setup, receive_buffer, .. } => {
                 self.life = setup.life;
                 let version = env!("CARGO_PKG_VERSION").to_owned();
-                let started =
-                    RecordBody::NodeStarted { addr: setup.local, version, receive_buffer_bytes: receive_buffer };
+                let started = RecordBody::NodeStarted {
+                    addr: setup.local,
+                    version,
+                    receive_buffer_bytes: receive_buffer,
+                };
                 self.record(started);
             }
 
@@ -240,8 +243,13 @@ impl Inside {
     /// Carries out the order in a datagram, if it contains a valid one. Returns true in that case, so that the agent
     /// does not get the datagram.
     fn obey(&mut self, datagram: &[u8]) -> bool {
-        let order = self.obedience.as_mut().and_then(|obedience| obedience.accept(self.life, datagram));
-        order.map(|order| self.suffer(self.now, order.fault, order.outage)).is_some()
+        let order = self
+            .obedience
+            .as_mut()
+            .and_then(|obedience| obedience.accept(self.life, datagram));
+        order
+            .map(|order| self.suffer(self.now, order.fault, order.outage))
+            .is_some()
     }
 
     /// Begins an outage now: the node sleeps, leaves or crashes. For a crash, the process exits here.
@@ -309,7 +317,10 @@ impl Inside {
     /// Writes three records: the traffic, the counts of the fault models, and all other counters that are not zero.
     /// `with_process` adds the processor time and memory of this process.
     fn record_counts(&mut self, counters: &Counters, with_process: bool) {
-        let all = counters.iter().map(|(&name, &count)| (name, count)).chain(self.faults.bandwidth_counts().named());
+        let all = counters
+            .iter()
+            .map(|(&name, &count)| (name, count))
+            .chain(self.faults.bandwidth_counts().named());
         let mut named: BTreeMap<String, u64> = all.map(|(name, count)| (name.to_owned(), count)).collect();
 
         let mut take = |name| named.remove(name).unwrap_or(0);
@@ -342,7 +353,10 @@ impl Inside {
 fn log(now: Instant, event: &Event<SocketAddr>) {
     // These events are rate-limited, because other nodes can cause any number of them and they are logged at the level
     // `info`.
-    let is_limited = matches!(event, Event::MemberChanged { .. } | Event::Refuted { .. } | Event::Joined { .. });
+    let is_limited = matches!(
+        event,
+        Event::MemberChanged { .. } | Event::Refuted { .. } | Event::Joined { .. }
+    );
     if is_limited && !log_limit::allows(now.as_nanos()) {
         return;
     }
@@ -352,7 +366,14 @@ fn log(now: Instant, event: &Event<SocketAddr>) {
             let event = EventKey::new(id.origin, id.sequence);
             debug!(event = event.0, hops, %from, ?via, len = payload.len(), "received an event");
         }
-        Event::MemberChanged { addr, state, incarnation, reported_by, accuser, confirmations } => {
+        Event::MemberChanged {
+            addr,
+            state,
+            incarnation,
+            reported_by,
+            accuser,
+            confirmations,
+        } => {
             info!(member = %addr, ?state, incarnation, ?reported_by, ?accuser, confirmations, "member changed");
         }
         Event::Refuted { claim, reported_by, incarnation } => {
@@ -367,5 +388,7 @@ fn log(now: Instant, event: &Event<SocketAddr>) {
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
+    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
+        .unwrap_or(0)
+        * 1024
 }

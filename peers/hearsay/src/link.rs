@@ -168,7 +168,12 @@ async fn serve(
 fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
     let probe = STALL_MAX / 6;
-    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(STALL_MAX / 2).with_interval(probe).with_retries(3))?;
+    socket.set_tcp_keepalive(
+        &TcpKeepalive::new()
+            .with_time(STALL_MAX / 2)
+            .with_interval(probe)
+            .with_retries(3),
+    )?;
     socket.set_tcp_user_timeout(Some(STALL_MAX))
 }
 
@@ -251,8 +256,13 @@ async fn read_orders(
         let message = match order {
             Order::Challenge { challenge: theirs } => {
                 let Some(token) = token else {
-                    let reason = format!("it demands the token of its run, which {} does not have", token::VARIABLE);
-                    let _ = messages.send(Any::Basic(Message::Order(Order::Reject { reason }))).await;
+                    let reason = format!(
+                        "it demands the token of its run, which {} does not have",
+                        token::VARIABLE
+                    );
+                    let _ = messages
+                        .send(Any::Basic(Message::Order(Order::Reject { reason })))
+                        .await;
                     return "this node has no token".to_owned();
                 };
 

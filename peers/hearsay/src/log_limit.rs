@@ -68,6 +68,10 @@ mod tests {
         assert_eq!(limit.take(now + INTERVAL), Some(4_000));
         assert_eq!(limit.take(now + INTERVAL), None);
         assert_eq!(limit.take(now + 2 * INTERVAL), Some(1));
-        assert_eq!(allowed(&mut limit, now + 2_000 * INTERVAL), 1_000, "a quiet time restores the burst");
+        assert_eq!(
+            allowed(&mut limit, now + 2_000 * INTERVAL),
+            1_000,
+            "a quiet time restores the burst"
+        );
     }
 }

@@ -104,7 +104,9 @@ pub async fn run(flags: Flags) -> Result<(), NodeError> {
 /// node also carries out orders that arrive as datagrams and are authenticated with this token.
 pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
-    let seeds = config.seed.map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
+    let seeds = config
+        .seed
+        .map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
     config.seed = seeds.map(|[core, _]| core);
 
     let recording = options.record.map(|path| {
@@ -121,9 +123,19 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     let pid = std::process::id();
     let boot_id = boot_id();
     let life = laboratory.lock().life;
-    let hello = Report::Hello { schema: event_log::SCHEMA, name: name.clone(), addr: bind, pid, boot_id, life };
+    let hello = Report::Hello {
+        schema: event_log::SCHEMA,
+        name: name.clone(),
+        addr: bind,
+        pid,
+        boot_id,
+        life,
+    };
     let patience = options.orphan_timeout.get();
-    let (mut messages, extended) = options.master.map(|master| link::connect_extended(master, hello)).unzip();
+    let (mut messages, extended) = options
+        .master
+        .map(|master| link::connect_extended(master, hello))
+        .unzip();
 
     let mut application =
         Application::start(&agent, &laboratory, extended.clone(), &name, &options.application).await?;
@@ -131,7 +143,13 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     // The time at which the node gives up if it is not connected to a master.
     let mut orphaned = tokio::time::Instant::now() + patience;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
-    let mut node = Node { agent, laboratory, reports: Reports::default(), extended, traffic: None };
+    let mut node = Node {
+        agent,
+        laboratory,
+        reports: Reports::default(),
+        extended,
+        traffic: None,
+    };
 
     loop {
         let flow = tokio::select! {
@@ -191,7 +209,9 @@ impl Node {
         match order {
             DetailedOrder::StartFault { fault, model } => {
                 let laboratory = self.laboratory.clone();
-                self.agent.with(move |_| laboratory.lock().start_fault(now(), fault, &model)).await?;
+                self.agent
+                    .with(move |_| laboratory.lock().start_fault(now(), fault, &model))
+                    .await?;
             }
             DetailedOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
                 self.traffic =
@@ -199,7 +219,9 @@ impl Node {
             }
             DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst }) => {
                 let laboratory = self.laboratory.clone();
-                self.agent.with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst)).await?;
+                self.agent
+                    .with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst))
+                    .await?;
             }
             DetailedOrder::Extended(ExtendedOrder::Backlog) => {
                 let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
@@ -207,7 +229,9 @@ impl Node {
                     let _ = extended.try_send(ExtendedReport::Backlog { updates: updates as u64 });
                 }
             }
-            _ => self.reports.send(Report::Refused { reason: format!("{order:?} is not supported") }),
+            _ => self
+                .reports
+                .send(Report::Refused { reason: format!("{order:?} is not supported") }),
         }
         Ok(())
     }
@@ -218,7 +242,11 @@ impl Node {
         match order {
             Order::Join { mut seeds } => {
                 seeds.truncate(gossip_core::SEEDS_MAX);
-                if let Err(error) = self.agent.with(|driver| driver.command(Command::Join { seeds })).await? {
+                if let Err(error) = self
+                    .agent
+                    .with(|driver| driver.command(Command::Join { seeds }))
+                    .await?
+                {
                     warn!(%error, "refused");
                 }
             }
@@ -226,14 +254,17 @@ impl Node {
             Order::StartEvent { index, payload_bytes } => {
                 let start = move |driver: &mut Driver| start_event(driver, &laboratory, index, payload_bytes);
                 if let Err(error) = self.agent.with(start).await? {
-                    self.reports.send(Report::Refused { reason: format!("event {index}: {error}") });
+                    self.reports
+                        .send(Report::Refused { reason: format!("event {index}: {error}") });
                 }
             }
 
             // The fault is started in the agent's own task, so that the agent's driver then sees the fault's new
             // deadline.
             Order::Impair { fault, impairment } => {
-                self.agent.with(move |_| laboratory.lock().impair(now(), fault, impairment)).await?;
+                self.agent
+                    .with(move |_| laboratory.lock().impair(now(), fault, impairment))
+                    .await?;
             }
             Order::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
             Order::Leave => return Ok(Flow::Leave),
@@ -249,14 +280,20 @@ impl Node {
             Order::View { list } => {
                 let view = move |driver: &mut Driver| {
                     let live = driver.node().members().filter(|member| member.state.is_live());
-                    let members = if list { live.map(|member| member.addr).collect() } else { Vec::new() };
+                    let members = if list {
+                        live.map(|member| member.addr).collect()
+                    } else {
+                        Vec::new()
+                    };
                     Report::View { alive: driver.node().live_members(), members }
                 };
                 self.reports.send(self.agent.with(view).await?);
             }
 
             Order::HoldClock { duration } => {
-                self.agent.with(move |_| laboratory.lock().hold_clock(now(), duration.get())).await?;
+                self.agent
+                    .with(move |_| laboratory.lock().hold_clock(now(), duration.get()))
+                    .await?;
             }
             Order::Stop => return Ok(Flow::Stop),
 
@@ -334,7 +371,11 @@ struct Signals([Signal; 3]);
 
 impl Signals {
     fn new() -> io::Result<Self> {
-        Ok(Self([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?]))
+        Ok(Self([
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::interrupt())?,
+            signal(SignalKind::hangup())?,
+        ]))
     }
 
     async fn next(&mut self) -> SignalKind {

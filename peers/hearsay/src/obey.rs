@@ -42,7 +42,9 @@ mod tests {
         let token = Token::random();
         let mut obedience = Obedience::new(token.clone());
         let mut accepts = |life, sequence| {
-            obedience.accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token)).is_some()
+            obedience
+                .accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token))
+                .is_some()
         };
 
         let accepted = [(4, 9), (5, 0), (5, 0), (5, 2), (5, 1)].map(|(life, sequence)| accepts(life, sequence));

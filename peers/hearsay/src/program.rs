@@ -37,7 +37,9 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
     };
 
     // Errors in writing the log are ignored, because they must not end the node.
-    let lines = tracing_subscriber::fmt().log_internal_errors(false).with_max_level(LevelFilter::TRACE);
+    let lines = tracing_subscriber::fmt()
+        .log_internal_errors(false)
+        .with_max_level(LevelFilter::TRACE);
     let lines = lines.with_writer(std::io::stderr).finish();
     lines.with(filter).init();
 

@@ -55,9 +55,20 @@ impl RecordingFile {
             return Err(io::Error::other("this is a pipe or a device, not a file"));
         }
 
-        let (file, path) = if path.is_dir() { create_numbered(path, name)? } else { create(path)? };
+        let (file, path) = if path.is_dir() {
+            create_numbered(path, name)?
+        } else {
+            create(path)?
+        };
         info!(file = %path.display(), "recording all inputs");
-        Ok(Self { recording: None, file, path, name: name.to_owned(), max, due: Instant::ZERO })
+        Ok(Self {
+            recording: None,
+            file,
+            path,
+            name: name.to_owned(),
+            max,
+            due: Instant::ZERO,
+        })
     }
 
     /// Records a step of the agent's driver. The datagrams that the node sends are recorded separately, by
@@ -73,7 +84,9 @@ impl RecordingFile {
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
-                self.recording = Recording::new(self.max, &birth).map_err(|error| self.give_up(error)).ok();
+                self.recording = Recording::new(self.max, &birth)
+                    .map_err(|error| self.give_up(error))
+                    .ok();
                 self.write_out(at);
             }
 
@@ -111,7 +124,10 @@ impl RecordingFile {
     /// Returns the time at which [`flush`](Self::flush) should next be called, or `None` if nothing is buffered.
     #[must_use]
     pub fn flush_due(&self) -> Option<Instant> {
-        self.recording.as_ref().filter(|recording| recording.waiting() > 0).map(|_| self.due)
+        self.recording
+            .as_ref()
+            .filter(|recording| recording.waiting() > 0)
+            .map(|_| self.due)
     }
 
     /// Writes the buffered data if the flush interval has passed, or if `WAITING_MAX` bytes are buffered.
@@ -163,8 +179,14 @@ impl RecordingFile {
         let labels = [
             ("name", self.name.clone()),
             ("addr", addr.to_string()),
-            ("program", concat!("hearsay-node ", env!("CARGO_PKG_VERSION")).to_owned()),
-            ("started", humantime::format_rfc3339_millis(SystemTime::now()).to_string()),
+            (
+                "program",
+                concat!("hearsay-node ", env!("CARGO_PKG_VERSION")).to_owned(),
+            ),
+            (
+                "started",
+                humantime::format_rfc3339_millis(SystemTime::now()).to_string(),
+            ),
             ("boot_id", boot_id()),
         ];
         labels.map(|(name, value)| (name.to_owned(), value)).to_vec()
@@ -196,12 +218,18 @@ fn check_readable(path: &Path) -> Option<()> {
 /// recording is set aside under another name.
 fn create(path: &Path) -> io::Result<(File, PathBuf)> {
     if File::open(path).is_ok_and(|file| matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock))) {
-        return Err(io::Error::other("another node records into this file: name another one"));
+        return Err(io::Error::other(
+            "another node records into this file: name another one",
+        ));
     }
 
     if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && check_readable(path).is_none() {
         let kept = gossip_node::set_aside(&path.canonicalize()?)?;
-        warn!("{} is not a valid recording of this version: set aside as {}", path.display(), kept.display());
+        warn!(
+            "{} is not a valid recording of this version: set aside as {}",
+            path.display(),
+            kept.display()
+        );
     }
 
     let file = options().create(true).truncate(false).open(path)?;
@@ -222,7 +250,10 @@ fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {
             result => return Ok((result?, path)),
         }
     }
-    Err(io::Error::new(io::ErrorKind::AlreadyExists, "too many recordings of this node"))
+    Err(io::Error::new(
+        io::ErrorKind::AlreadyExists,
+        "too many recordings of this node",
+    ))
 }
 
 #[cfg(test)]
@@ -246,7 +277,12 @@ mod tests {
         let file = RecordingFile::create(path, "a/b", max)?;
         let mut laboratory = Laboratory::new(Faults::new(1, addr()), Some(file));
         let setup = Setup::new(addr());
-        let start = Step::Start { config: &Config::lan(), setup: &setup, snapshot: None, receive_buffer: 0 };
+        let start = Step::Start {
+            config: &Config::lan(),
+            setup: &setup,
+            snapshot: None,
+            receive_buffer: 0,
+        };
         laboratory.observe(Instant::from_millis(1), start);
         Ok(laboratory)
     }
@@ -255,7 +291,9 @@ mod tests {
     fn entries(path: &Path) -> Vec<String> {
         let bytes = std::fs::read(path).unwrap();
         let (_, mut reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
-        std::iter::from_fn(|| reader.next_entry::<SocketAddr>().unwrap()).map(|entry| format!("{entry:?}")).collect()
+        std::iter::from_fn(|| reader.next_entry::<SocketAddr>().unwrap())
+            .map(|entry| format!("{entry:?}"))
+            .collect()
     }
 
     #[test]
@@ -280,7 +318,11 @@ mod tests {
         let path = folder.path().join("file");
         let mut laboratory = recorded(&path, 1 << 20).unwrap();
         let at = Instant::from_millis;
-        assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (None, 0), "the birth does not wait");
+        assert_eq!(
+            (laboratory.poll_timeout(), entries(&path).len()),
+            (None, 0),
+            "the birth does not wait"
+        );
 
         laboratory.observe(at(2), Step::Input(&LEAVE));
         assert_eq!(laboratory.release(at(250)), None);
@@ -295,7 +337,11 @@ mod tests {
         laboratory.observe(at(254), Step::End { counters: &gossip_node::Counters::new() });
 
         let kinds: Vec<String> = entries(&path).iter().map(|entry| entry[..5].to_owned()).collect();
-        assert_eq!(kinds, ["Input", "Outpu", "End {"], "a second time without outputs leaves no entry");
+        assert_eq!(
+            kinds,
+            ["Input", "Outpu", "End {"],
+            "a second time without outputs leaves no entry"
+        );
     }
 
     #[test]

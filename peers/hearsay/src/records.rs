@@ -44,7 +44,10 @@ impl Recorder {
     /// Returns the waiting records from `number` on, oldest first.
     pub fn waiting_from(&self, number: u64) -> impl Iterator<Item = &Record> {
         // The numbers have no gaps.
-        let first = self.waiting.front().map_or(0, |record| number.saturating_sub(record.number));
+        let first = self
+            .waiting
+            .front()
+            .map_or(0, |record| number.saturating_sub(record.number));
         self.waiting.iter().skip(usize::try_from(first).unwrap_or(usize::MAX))
     }
 
@@ -130,7 +133,12 @@ mod tests {
         }
 
         recorder.acknowledge(3);
-        let from = |number| recorder.waiting_from(number).map(|record| record.number).collect::<Vec<_>>();
+        let from = |number| {
+            recorder
+                .waiting_from(number)
+                .map(|record| record.number)
+                .collect::<Vec<_>>()
+        };
         assert_eq!((from(0), from(3), from(4)), (vec![3, 4], vec![3, 4], vec![4]));
         assert_eq!((from(5), from(u64::MAX)), (vec![], vec![]));
 

@@ -39,13 +39,19 @@ fn locate(program: &OsStr) -> Option<PathBuf> {
         return Some(PathBuf::from(program)).filter(|path| path.is_file());
     }
     let folders = std::env::var_os("PATH")?;
-    std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file())
+    std::env::split_paths(&folders)
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
 }
 
 /// Returns the interpreter that the file's `#!` line names.
 fn interpreter(file: &Path) -> Option<String> {
     let mut start = Vec::new();
-    File::open(file).ok()?.take(INTERPRETER_LINE_MAX).read_to_end(&mut start).ok()?;
+    File::open(file)
+        .ok()?
+        .take(INTERPRETER_LINE_MAX)
+        .read_to_end(&mut start)
+        .ok()?;
 
     let start = String::from_utf8_lossy(&start);
     let line = start.strip_prefix("#!")?.split('\n').next()?;
@@ -71,7 +77,11 @@ mod tests {
 
         for (text, mode, advice) in [
             ("#!/bin/sh\n", 0o644, "chmod +x"),
-            ("#! /nowhere/node --flag\n", 0o755, "the interpreter /nowhere/node, which"),
+            (
+                "#! /nowhere/node --flag\n",
+                0o755,
+                "the interpreter /nowhere/node, which",
+            ),
             ("#!/bin/sh\r\n", 0o755, "Unix line ends"),
         ] {
             let explanation = failure(text, mode);

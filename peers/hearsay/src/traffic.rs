@@ -47,7 +47,10 @@ impl Running {
         let (sender, mut responses) = mpsc::channel(WAITING_MAX);
         laboratory.lock().responder = Some((traffic, sender));
 
-        let own = nodes.iter().position(|node| *node == agent.address()).unwrap_or(nodes.len());
+        let own = nodes
+            .iter()
+            .position(|node| *node == agent.address())
+            .unwrap_or(nodes.len());
         let mut requests = traffic.requests(seed, own as u32, nodes.len() as u32);
         let mut after = move |last: Instant| requests.next().map(|(gap, to)| (last + gap, nodes[to as usize]));
 
@@ -86,7 +89,9 @@ impl Running {
 /// Gives the agent this configuration. Does nothing for `None`.
 async fn reconfigure(agent: &Agent, config: Option<gossip_core::Config>) -> Result<(), Error> {
     if let Some(config) = config.map(Box::new) {
-        agent.with(|driver| driver.command(Command::Reconfigure { config })).await??;
+        agent
+            .with(|driver| driver.command(Command::Reconfigure { config }))
+            .await??;
     }
     Ok(())
 }

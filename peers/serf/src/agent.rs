@@ -170,7 +170,9 @@ impl Agent {
 
         // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see [`Wire`].
         let wire = Some(flags.bind.ip()).filter(|ip| !ip.is_loopback()).and_then(|_| {
-            Wire::install(flags.bind.port()).inspect_err(|error| warn!(%error, "traffic is not counted")).ok()
+            Wire::install(flags.bind.port())
+                .inspect_err(|error| warn!(%error, "traffic is not counted"))
+                .ok()
         });
 
         let mut agent = Self {
@@ -185,7 +187,11 @@ impl Agent {
             list: false,
         };
 
-        let started = RecordBody::NodeStarted { addr: flags.bind, version: "serf".to_owned(), receive_buffer_bytes: 0 };
+        let started = RecordBody::NodeStarted {
+            addr: flags.bind,
+            version: "serf".to_owned(),
+            receive_buffer_bytes: 0,
+        };
         agent.recorder.record(now_ns(), started);
         Ok((agent, said))
     }
@@ -194,7 +200,10 @@ impl Agent {
         match order {
             Order::Join { seeds } => {
                 let seeds: Vec<Value> = seeds.into_iter().map(|seed| seed.to_string().into()).collect();
-                self.rpc.ask(Kind::Join, vec![("Existing", Value::Array(seeds)), ("Replay", false.into())])?;
+                self.rpc.ask(
+                    Kind::Join,
+                    vec![("Existing", Value::Array(seeds)), ("Replay", false.into())],
+                )?;
             }
 
             Order::StartEvent { index, payload_bytes } => {
@@ -202,8 +211,15 @@ impl Agent {
                 self.next_event += 1;
                 // The event's key travels as its name, from which the receivers learn its origin.
                 let payload = Value::String("h".repeat(payload_bytes as usize).into());
-                self.recorder.record(now_ns(), RecordBody::EventStarted { event: event.clone(), index, payload_bytes });
-                let body = vec![("Name", event.0.into()), ("Payload", payload), ("Coalesce", false.into())];
+                self.recorder.record(
+                    now_ns(),
+                    RecordBody::EventStarted { event: event.clone(), index, payload_bytes },
+                );
+                let body = vec![
+                    ("Name", event.0.into()),
+                    ("Payload", payload),
+                    ("Coalesce", false.into()),
+                ];
                 self.rpc.ask(Kind::Event, body)?;
             }
 
@@ -214,7 +230,8 @@ impl Agent {
                 };
                 wire.lose(self.addr.port(), loss.probability.value())?;
                 self.faults.push(fault);
-                self.recorder.record(now_ns(), RecordBody::FaultApplied { fault, active: true });
+                self.recorder
+                    .record(now_ns(), RecordBody::FaultApplied { fault, active: true });
             }
 
             Order::HoldClock { .. } => self.refuse("the clock of a Serf agent cannot be held"),
@@ -224,7 +241,8 @@ impl Agent {
                     wire.heal()?;
                 }
                 for fault in std::mem::take(&mut self.faults) {
-                    self.recorder.record(now_ns(), RecordBody::FaultApplied { fault, active: false });
+                    self.recorder
+                        .record(now_ns(), RecordBody::FaultApplied { fault, active: false });
                 }
             }
             Order::Leave => self.rpc.ask(Kind::Leave, Vec::new())?,
@@ -257,11 +275,16 @@ impl Agent {
                 self.refuse(&format!("{kind:?}: {error}"));
             }
             Said::Answer { kind: Kind::Members, body, .. } => {
-                let members = entry(&body, "Members").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+                let members = entry(&body, "Members")
+                    .and_then(Value::as_array)
+                    .map_or(&[][..], Vec::as_slice);
                 let alive = members.iter().filter(|member| text(member, "Status") == "alive");
                 let members: Vec<SocketAddr> = alive.filter_map(address).collect();
                 let alive = members.len() as u32;
-                self.reports.send(Report::View { alive, members: if self.list { members } else { Vec::new() } });
+                self.reports.send(Report::View {
+                    alive,
+                    members: if self.list { members } else { Vec::new() },
+                });
             }
             Said::Answer { .. } => {}
             Said::Event { at_ns, body } => self.on_event(at_ns, &body),
@@ -278,7 +301,10 @@ impl Agent {
             let event = EventKey(text(body, "Name"));
             let origin = event.0.split('#').next().and_then(|origin| origin.parse().ok());
             if let Some(from) = origin.filter(|&origin| origin != self.addr) {
-                self.recorder.record(at_ns, RecordBody::EventReceived { event, hops: 0, from, via: Via::Push });
+                self.recorder.record(
+                    at_ns,
+                    RecordBody::EventReceived { event, hops: 0, from, via: Via::Push },
+                );
             }
             return;
         }
@@ -291,15 +317,22 @@ impl Agent {
             _ => return,
         };
 
-        let members = entry(body, "Members").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+        let members = entry(body, "Members")
+            .and_then(Value::as_array)
+            .map_or(&[][..], Vec::as_slice);
         for member in members.iter().filter_map(address).filter(|&member| member != self.addr) {
-            self.recorder.record(at_ns, RecordBody::MemberChanged { member, state, incarnation: 0, from: None });
+            self.recorder.record(
+                at_ns,
+                RecordBody::MemberChanged { member, state, incarnation: 0, from: None },
+            );
         }
     }
 
     /// Records the agent's traffic, processor time and memory. Records nothing if the traffic is not being counted.
     fn record_counts(&mut self) {
-        let Some(counts) = self.wire.as_ref().and_then(|wire| wire.counts().ok()) else { return };
+        let Some(counts) = self.wire.as_ref().and_then(|wire| wire.counts().ok()) else {
+            return;
+        };
         let pid = self.serf.id().unwrap_or(0);
         let traffic = RecordBody::Traffic {
             datagrams_sent: counts.sent.0,
@@ -333,5 +366,9 @@ fn cpu_ns(pid: u32) -> Option<u64> {
 fn resident_bytes(pid: u32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    line.split_whitespace().next()?.parse::<u64>().ok().map(|kib| kib * 1024)
+    line.split_whitespace()
+        .next()?
+        .parse::<u64>()
+        .ok()
+        .map(|kib| kib * 1024)
 }

@@ -14,7 +14,10 @@ use std::process::ExitCode;
 use hearsay_node::flags::Flags;
 
 fn main() -> ExitCode {
-    tracing_subscriber::fmt().log_internal_errors(false).with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt()
+        .log_internal_errors(false)
+        .with_writer(std::io::stderr)
+        .init();
 
     let fail = |error: String| {
         eprintln!("serf-node: {error}");

@@ -113,9 +113,15 @@ impl Rpc {
     pub(crate) fn ask(&mut self, kind: Kind, body: Vec<(&str, Value)>) -> io::Result<()> {
         let number = self.next;
         self.next += 1;
-        self.asked.lock().expect("nobody panics with it").insert(number, Asked::Pending(kind));
+        self.asked
+            .lock()
+            .expect("nobody panics with it")
+            .insert(number, Asked::Pending(kind));
 
-        write(&mut self.output, vec![("Command", kind.name().into()), ("Seq", number.into())])?;
+        write(
+            &mut self.output,
+            vec![("Command", kind.name().into()), ("Seq", number.into())],
+        )?;
         if !body.is_empty() {
             write(&mut self.output, body)?;
         }
@@ -166,10 +172,16 @@ fn read_next(input: &mut BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>
             }
 
             drop(asked);
-            let body = if kind.has_body() && error.is_empty() { read_value(input)? } else { Value::Nil };
+            let body = if kind.has_body() && error.is_empty() {
+                read_value(input)?
+            } else {
+                Value::Nil
+            };
             Ok(Said::Answer { kind, error, body })
         }
-        None => Err(io::Error::other(format!("the agent answers {number}, which is no open request"))),
+        None => Err(io::Error::other(format!(
+            "the agent answers {number}, which is no open request"
+        ))),
     }
 }
 
@@ -180,7 +192,10 @@ fn read_value(input: &mut BufReader<TcpStream>) -> io::Result<Value> {
 /// Returns an entry of a map.
 #[must_use]
 pub(crate) fn entry<'v>(map: &'v Value, key: &str) -> Option<&'v Value> {
-    map.as_map()?.iter().find(|(name, _)| bytes(name) == Some(key.as_bytes())).map(|(_, value)| value)
+    map.as_map()?
+        .iter()
+        .find(|(name, _)| bytes(name) == Some(key.as_bytes()))
+        .map(|(_, value)| value)
 }
 
 /// Returns a number in a map.
@@ -192,7 +207,9 @@ pub(crate) fn number(map: &Value, key: &str) -> Option<u64> {
 /// Returns a string in a map, or an empty string if the key is missing.
 #[must_use]
 pub(crate) fn text(map: &Value, key: &str) -> String {
-    entry(map, key).and_then(bytes).map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
+    entry(map, key)
+        .and_then(bytes)
+        .map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// Returns the address of a member.
@@ -230,14 +247,21 @@ mod tests {
 
         let member = rmpv::decode::read_value(&mut raw.as_slice()).expect("MessagePack");
         assert_eq!(address(&member), Some("127.77.0.1:7400".parse().expect("an address")));
-        assert_eq!((text(&member, "Status"), text(&member, "Tags")), ("alive".to_owned(), String::new()));
+        assert_eq!(
+            (text(&member, "Status"), text(&member, "Tags")),
+            ("alive".to_owned(), String::new())
+        );
         assert_eq!(number(&member, "Name"), None);
     }
 
     #[test]
     fn a_request_is_a_header_and_a_body() {
         let mut out = Vec::new();
-        write(&mut out, vec![("Command", Kind::Event.name().into()), ("Seq", 2.into())]).expect("memory takes it");
+        write(
+            &mut out,
+            vec![("Command", Kind::Event.name().into()), ("Seq", 2.into())],
+        )
+        .expect("memory takes it");
         assert_eq!(out, b"\x82\xa7Command\xa5event\xa3Seq\x02");
     }
 }

@@ -74,7 +74,9 @@ impl Wire {
     /// # Errors
     /// Returns an error if `nft` fails.
     pub(crate) fn counts(&self) -> io::Result<Counts> {
-        let out = Command::new("nft").args(["-j", "list", "counters", "table", "inet", TABLE]).output()?;
+        let out = Command::new("nft")
+            .args(["-j", "list", "counters", "table", "inet", TABLE])
+            .output()?;
         read_counts(&out.stdout).ok_or_else(|| io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned()))
     }
 }
@@ -89,7 +91,10 @@ impl Drop for Wire {
 fn read_counts(json: &[u8]) -> Option<Counts> {
     let list: serde_json::Value = serde_json::from_slice(json).ok()?;
     let count = |name: &str| {
-        let counters = list["nftables"].as_array()?.iter().filter_map(|item| item.get("counter"));
+        let counters = list["nftables"]
+            .as_array()?
+            .iter()
+            .filter_map(|item| item.get("counter"));
         let counter = counters.into_iter().find(|counter| counter["name"] == name)?;
         let packets = counter["packets"].as_u64()?;
         let bytes = counter["bytes"].as_u64()?;
@@ -109,7 +114,11 @@ fn nft(script: &str) -> io::Result<()> {
 
     io::Write::write_all(&mut child.stdin.take().expect("it was piped"), script.as_bytes())?;
     let out = child.wait_with_output()?;
-    if out.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned())) }
+    if out.status.success() {
+        Ok(())
+    } else {
+        Err(io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned()))
+    }
 }
 
 #[cfg(test)]

@@ -109,7 +109,11 @@ impl Account {
     /// it would not lock out somebody who has stolen it.
     pub(super) fn need_login(&self) -> Result<(), Problem> {
         let detail = "the token of a program cannot do this: log in with a password";
-        if self.is_login { Ok(()) } else { Err(Problem::new(403, "not allowed", detail)) }
+        if self.is_login {
+            Ok(())
+        } else {
+            Err(Problem::new(403, "not allowed", detail))
+        }
     }
 
     /// Returns whether the account may view the host.
@@ -128,7 +132,12 @@ impl App {
                 Some(Token { purpose: Purpose::Api { account }, .. }) => (account, false),
                 _ => return Ok(None),
             };
-            Ok(Some(Account { roles: store.roles(&name)?, name, token: hash, is_login }))
+            Ok(Some(Account {
+                roles: store.roles(&name)?,
+                name,
+                token: hash,
+                is_login,
+            }))
         };
 
         self.read(find).await?.ok_or_else(no_token)
@@ -137,8 +146,15 @@ impl App {
     /// Returns the account with this name, for an integration, which has no token. An account that does not exist has
     /// no roles.
     pub(crate) async fn account_named(self: &Arc<Self>, name: String) -> Result<Account, Problem> {
-        self.read(move |store| Ok(Account { roles: store.roles(&name)?, name, token: String::new(), is_login: false }))
-            .await
+        self.read(move |store| {
+            Ok(Account {
+                roles: store.roles(&name)?,
+                name,
+                token: String::new(),
+                is_login: false,
+            })
+        })
+        .await
     }
 
     /// Reads an account again during a long request, with its present roles. Fails if its token has expired or was
@@ -152,8 +168,13 @@ impl App {
     pub(super) async fn host(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Host, Problem> {
         let hosts = self.read(Store::hosts).await?;
         let host = hosts.into_iter().find(|host| host.name == name && account.sees(host));
-        let missing =
-            || Problem::new(404, "not found", format!("there is no host {name}: `hearsay host ls` lists the hosts"));
+        let missing = || {
+            Problem::new(
+                404,
+                "not found",
+                format!("there is no host {name}: `hearsay host ls` lists the hosts"),
+            )
+        };
         let host = host.ok_or_else(missing)?;
 
         account.need(role, &host.cluster)?;
@@ -174,7 +195,9 @@ impl App {
         }
 
         clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
-        let operates = clusters.iter().all(|cluster| account.roles.have(Role::Operator, cluster));
+        let operates = clusters
+            .iter()
+            .all(|cluster| account.roles.have(Role::Operator, cluster));
         Ok(if operates { Sight::Operator } else { Sight::Viewer })
     }
 
@@ -182,7 +205,9 @@ impl App {
     /// status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
     pub(crate) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
         // `None` means that the account may operate all clusters.
-        let Some(clusters) = account.roles.clusters(Role::Operator) else { return Ok(()) };
+        let Some(clusters) = account.roles.clusters(Role::Operator) else {
+            return Ok(());
+        };
 
         let hosts = self.read(Store::hosts).await?;
         let seen = hosts.iter().filter(|host| account.sees(host));
@@ -195,10 +220,16 @@ impl App {
                 // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
                 // in the error.
                 let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
-                chosen.clone().try_for_each(|host| account.need(Role::Operator, &host.cluster))?;
+                chosen
+                    .clone()
+                    .try_for_each(|host| account.need(Role::Operator, &host.cluster))?;
             }
         }
 
-        if clusters.is_empty() { account.need(Role::Operator, ALL) } else { Ok(()) }
+        if clusters.is_empty() {
+            account.need(Role::Operator, ALL)
+        } else {
+            Ok(())
+        }
     }
 }

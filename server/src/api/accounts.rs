@@ -35,7 +35,9 @@ impl App {
     /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
     /// tokens.
     async fn change(&self, account: Account, change: Change) -> Result<(), Problem> {
-        self.ask(|reply| Message::Access(account.name, change, reply)).await.map(drop)
+        self.ask(|reply| Message::Access(account.name, change, reply))
+            .await
+            .map(drop)
     }
 
     /// Reads an account that was just added or changed, for the response.
@@ -52,17 +54,31 @@ async fn hash(password: Option<String>) -> Result<Option<String>, Problem> {
 
     let wrong = |detail: String| Problem::new(400, "not valid", detail).at("password");
     if password.len() < PASSWORD_MIN {
-        return Err(wrong(format!("the password is too short: take {PASSWORD_MIN} characters or more")));
+        return Err(wrong(format!(
+            "the password is too short: take {PASSWORD_MIN} characters or more"
+        )));
     }
     text::check("the password", &password, PASSWORD_MAX).map_err(wrong)?;
 
-    spawn_blocking(move || secret::hash_password(&password)).await.map_err(broken)?.map(Some).map_err(broken)
+    spawn_blocking(move || secret::hash_password(&password))
+        .await
+        .map_err(broken)?
+        .map(Some)
+        .map_err(broken)
 }
 
 /// Checks that each cluster in a request's `roles` is a valid name, or stands for all clusters.
 fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>) -> Result<(), Problem> {
-    let check = |cluster: &String| if cluster == ALL { Ok(()) } else { text::check_name("the cluster", cluster) };
-    clusters.try_for_each(check).map_err(|detail| Problem::new(400, "not valid", detail).at("roles"))
+    let check = |cluster: &String| {
+        if cluster == ALL {
+            Ok(())
+        } else {
+            text::check_name("the cluster", cluster)
+        }
+    };
+    clusters
+        .try_for_each(check)
+        .map_err(|detail| Problem::new(400, "not valid", detail).at("roles"))
 }
 
 /// The query parameters that select a page of accounts.
@@ -111,7 +127,12 @@ pub(super) async fn add(
     text::check_name("the account", &name).map_err(wrong)?;
     check_clusters(roles.0.keys())?;
 
-    let change = Change::AddAccount { name: name.clone(), password: hash(password).await?, roles, at: wall() };
+    let change = Change::AddAccount {
+        name: name.clone(),
+        password: hash(password).await?,
+        roles,
+        at: wall(),
+    };
     app.change(account, change).await?;
     Ok((StatusCode::CREATED, app.shown(name).await?))
 }
@@ -142,7 +163,8 @@ pub(super) async fn change(
     check_clusters(roles.keys())?;
     let password = hash(password).await?;
     let has_password = password.is_some();
-    app.change(account, Change::EditAccount { name: name.clone(), password, roles }).await?;
+    app.change(account, Change::EditAccount { name: name.clone(), password, roles })
+        .await?;
 
     if has_password && name == "admin" {
         // The file with the first password is out of date now. It may have been deleted before, so a failure is
@@ -180,7 +202,9 @@ pub(super) async fn tokens(
     Parameters(filter): Parameters<Numbers>,
 ) -> Result<Json<Vec<TokenRow>>, Problem> {
     let limit = limit(filter.limit);
-    app.read(move |store| store.tokens(&account.name, filter.after, limit, wall())).await.map(Json)
+    app.read(move |store| store.tokens(&account.name, filter.after, limit, wall()))
+        .await
+        .map(Json)
 }
 
 /// The body of a request for a program's token.
@@ -219,14 +243,21 @@ pub(super) async fn remove_token(
 ) -> Result<StatusCode, Problem> {
     account.need_login()?;
 
-    let missing =
-        || Problem::new(404, "not found", format!("there is no token {text}: `hearsay token ls` lists the tokens"));
+    let missing = || {
+        Problem::new(
+            404,
+            "not found",
+            format!("there is no token {text}: `hearsay token ls` lists the tokens"),
+        )
+    };
     let id: u64 = text.parse().map_err(|_| missing())?;
 
     let name = account.name.clone();
     // The list has the tokens that the account may remove, the newest first. So if the account may remove this token,
     // it is the first one below `id + 1`.
-    let found = app.read(move |store| store.tokens(&name, id.checked_add(1), 1, wall())).await?;
+    let found = app
+        .read(move |store| store.tokens(&name, id.checked_add(1), 1, wall()))
+        .await?;
     if !found.iter().any(|token| token.id == id) {
         return Err(missing());
     }

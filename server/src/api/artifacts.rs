@@ -41,7 +41,8 @@ pub(super) struct Page {
 /// Parses the SHA-256 that names an artifact in a path. Fails if the account is not an operator of any cluster.
 pub(super) fn name(account: &Account, text: &str) -> Result<Digest, Problem> {
     account.need_somewhere(Role::Operator)?;
-    text.parse().map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
+    text.parse()
+        .map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
 }
 
 /// Returns the name of the uploader whose artifacts an account may use, which is its own name. Returns `None` for an
@@ -51,7 +52,10 @@ fn uploader(account: &Account) -> Option<String> {
 }
 
 fn unknown(account: &Account, sha256: &Digest) -> String {
-    format!("{} has no artifact {sha256}: upload the file with `hearsay artifact add`", account.name)
+    format!(
+        "{} has no artifact {sha256}: upload the file with `hearsay artifact add`",
+        account.name
+    )
 }
 
 impl App {
@@ -61,7 +65,9 @@ impl App {
         let name = sha256.clone();
         let uploader = uploader(account);
         let path = self.artifacts.path(sha256);
-        let row = self.read(move |store| store.artifact(&name, uploader.as_deref())).await?;
+        let row = self
+            .read(move |store| store.artifact(&name, uploader.as_deref()))
+            .await?;
         let length = tokio::fs::metadata(path).await.ok().map(|file| file.len());
         Ok(row.map(|row| row.size).filter(|&size| length == Some(size)))
     }
@@ -75,16 +81,24 @@ impl App {
         field: &str,
     ) -> Result<(), Problem> {
         let size = self.usable(account, sha256).await?;
-        size.map(drop).ok_or_else(|| Problem::new(400, "not valid", unknown(account, sha256)).at(field))
+        size.map(drop)
+            .ok_or_else(|| Problem::new(400, "not valid", unknown(account, sha256)).at(field))
     }
 
     /// Checks that the account may use every artifact in the stages of a new job.
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
-            let Some(step) = stage.action.view().into_step() else { continue };
-            let field = if matches!(step, Step::Put(_)) { "file.artifact" } else { "exec.command" };
+            let Some(step) = stage.action.view().into_step() else {
+                continue;
+            };
+            let field = if matches!(step, Step::Put(_)) {
+                "file.artifact"
+            } else {
+                "exec.command"
+            };
             for sha256 in step.artifacts() {
-                self.check_artifact(account, sha256, &format!("stage[{i}].{field}")).await?;
+                self.check_artifact(account, sha256, &format!("stage[{i}].{field}"))
+                    .await?;
             }
         }
         Ok(())
@@ -104,11 +118,15 @@ pub(super) async fn list(
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
-        let own =
-            store.releases(false)?.into_iter().filter(|it| uploader.as_ref().is_none_or(|name| it.author == *name));
-        let titles: BTreeMap<_, _> =
-            own.filter_map(|it| Some((it.release.artifact.clone()?, it.release.title()))).collect();
-        rows.iter_mut().for_each(|row| row.release = titles.get(&row.sha256).cloned());
+        let own = store
+            .releases(false)?
+            .into_iter()
+            .filter(|it| uploader.as_ref().is_none_or(|name| it.author == *name));
+        let titles: BTreeMap<_, _> = own
+            .filter_map(|it| Some((it.release.artifact.clone()?, it.release.title())))
+            .collect();
+        rows.iter_mut()
+            .for_each(|row| row.release = titles.get(&row.sha256).cloned());
 
         Ok(rows)
     };
@@ -140,7 +158,9 @@ pub(super) async fn show(
 
     // The artifact is not complete, but the account may have uploaded a part of it.
     let path = app.artifacts.parts.path(&sha256, &account.name);
-    let extent = blocking(move || Ok(parts::extent(&path))).await.map_err(|error| disk_problem(&error))?;
+    let extent = blocking(move || Ok(parts::extent(&path)))
+        .await
+        .map_err(|error| disk_problem(&error))?;
     let Extent { size, received } = extent.ok_or_else(|| missing(&account, &sha256))?;
     Ok(Json(Status { sha256, size, received }))
 }
@@ -160,7 +180,11 @@ pub(super) async fn remove(
 
     let name = sha256.clone();
     let owner = uploader(&account);
-    if app.read(move |store| store.artifact(&name, owner.as_deref())).await?.is_some() {
+    if app
+        .read(move |store| store.artifact(&name, owner.as_deref()))
+        .await?
+        .is_some()
+    {
         app.remove_artifact(sha256.clone(), uploader(&account)).await?;
         info!(account = account.name, %sha256, "removed an artifact");
     } else if !had_part {
@@ -171,6 +195,9 @@ pub(super) async fn remove(
 }
 
 fn missing(account: &Account, sha256: &Digest) -> Problem {
-    let detail = format!("{} has no artifact {sha256}: `hearsay artifact ls` lists them", account.name);
+    let detail = format!(
+        "{} has no artifact {sha256}: `hearsay artifact ls` lists them",
+        account.name
+    );
     Problem::new(404, "not found", detail)
 }

@@ -30,7 +30,9 @@ pub(super) async fn list(
     Extension(account): Extension<Account>,
     Parameters(Filter { on, name }): Parameters<Filter>,
 ) -> Result<Json<Vec<HostComponent>>, Problem> {
-    let (hosts, mut rows) = app.read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?))).await?;
+    let (hosts, mut rows) = app
+        .read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?)))
+        .await?;
     let chosen = choose(&account, &hosts, on.as_ref())?;
     rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));
 
@@ -42,8 +44,14 @@ pub(super) async fn list(
 /// hosts that the account may view.
 pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
     let seen = hosts.iter().filter(|host| account.sees(host));
-    let Some(on) = on else { return Ok(seen.map(|host| host.name.clone()).collect()) };
-    Ok(on.choose(seen).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?.into_iter().collect())
+    let Some(on) = on else {
+        return Ok(seen.map(|host| host.name.clone()).collect());
+    };
+    Ok(on
+        .choose(seen)
+        .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?
+        .into_iter()
+        .collect())
 }
 
 impl App {
@@ -51,7 +59,10 @@ impl App {
     /// inconsistent keeps that state.
     pub(crate) fn mark_absent(&self, rows: &mut [HostComponent]) {
         let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
-        for row in rows.iter_mut().filter(|row| row.update.is_none() && !connected.contains(&row.host)) {
+        for row in rows
+            .iter_mut()
+            .filter(|row| row.update.is_none() && !connected.contains(&row.host))
+        {
             (row.component.state, row.component.reason) = (Health::Unknown, Some("not connected".to_owned()));
         }
     }

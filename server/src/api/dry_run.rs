@@ -16,7 +16,12 @@ static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let mut routes = Vec::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in methods.as_object().into_iter().flatten() {
-            if operation["parameters"].as_array().into_iter().flatten().any(|it| it["name"] == "dry_run") {
+            if operation["parameters"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|it| it["name"] == "dry_run")
+            {
                 routes.push((method.to_uppercase(), path.clone()));
             }
         }

@@ -47,7 +47,9 @@ pub(super) async fn list(
     let limit = limit(filter.limit);
     let wanted = filter.clone();
     let name = account.name.clone();
-    let unsent = app.read_in(Lane::List, move |store| store.events(&wanted, limit, &name)).await?;
+    let unsent = app
+        .read_in(Lane::List, move |store| store.events(&wanted, limit, &name))
+        .await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
     }
@@ -58,7 +60,15 @@ pub(super) async fn list(
     changed.mark_changed();
 
     let _permit = app.admit_stream()?;
-    let reader = Reader { app, account, filter, changed, unsent, read_at: Instant::now(), _permit };
+    let reader = Reader {
+        app,
+        account,
+        filter,
+        changed,
+        unsent,
+        read_at: Instant::now(),
+        _permit,
+    };
     Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
 }
 

@@ -43,7 +43,10 @@ impl App {
             _ => Ok(None),
         };
         let detail = format!("job {id} has no such successful `get`: name its host and stage");
-        let task = self.read(find).await?.ok_or_else(|| Problem::new(404, "not found", detail))?;
+        let task = self
+            .read(find)
+            .await?
+            .ok_or_else(|| Problem::new(404, "not found", detail))?;
         Ok(fetched::folder(&self.data, &task))
     }
 }
@@ -92,6 +95,8 @@ pub(super) async fn remove(
     Parameters(choice): Parameters<Choice>,
 ) -> Result<StatusCode, Problem> {
     let folder = app.fetched(&account, &id, choice).await?;
-    blocking(move || fetched::remove(&folder)).await.map_err(|error| disk_problem(&error))?;
+    blocking(move || fetched::remove(&folder))
+        .await
+        .map_err(|error| disk_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)
 }

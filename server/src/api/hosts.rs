@@ -51,7 +51,10 @@ pub(super) struct Filter {
 /// Returns the facts that a host's agent has reported, without the long lists that have routes of their own.
 pub(crate) fn shown_facts(host: &Host) -> Value {
     let mut facts: Value = serde_json::from_str(&host.facts).unwrap_or_default();
-    facts.as_object_mut().into_iter().for_each(|facts| facts.retain(|key, _| !matches!(&**key, "pending" | "report")));
+    facts
+        .as_object_mut()
+        .into_iter()
+        .for_each(|facts| facts.retain(|key, _| !matches!(&**key, "pending" | "report")));
     facts
 }
 
@@ -64,7 +67,9 @@ pub(super) async fn list(
     let mut hosts = app.read(Store::hosts).await?;
     hosts.retain(|host| account.sees(host) && cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
     if let Some(on) = on {
-        let chosen = on.choose(hosts.iter()).map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
+        let chosen = on
+            .choose(hosts.iter())
+            .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
         let chosen = BTreeSet::from_iter(chosen);
         hosts.retain(|host| chosen.contains(&host.name));
     }
@@ -104,8 +109,14 @@ pub(super) async fn label(
     let who = account.name.clone();
     let name = host.clone();
     match (labels, merge) {
-        (Some(labels), None) => app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply)).await?,
-        (None, Some(changes)) => app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply)).await?,
+        (Some(labels), None) => {
+            app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply))
+                .await?
+        }
+        (None, Some(changes)) => {
+            app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply))
+                .await?
+        }
         _ => return Err(Problem::new(400, "not valid", "send either `labels` or `merge`").at("labels")),
     };
 
@@ -135,7 +146,11 @@ pub(super) async fn move_to_cluster(
         return Err(Problem::new(409, "conflict", detail));
     }
 
-    let call = Call::Move { who: account.name.clone(), host: name.clone(), cluster };
+    let call = Call::Move {
+        who: account.name.clone(),
+        host: name.clone(),
+        cluster,
+    };
     app.ask(|reply| Message::Call(call, reply)).await?;
     show(State(app), Extension(account), Segment(name)).await
 }
@@ -146,12 +161,22 @@ fn obstacle_to_move(store: &Store, Host { name, cluster, .. }: &Host) -> store::
     let mut services = services.iter().filter(|service| service.cluster == *cluster);
     if let Some(service) = services.find(|service| service.members.iter().any(|member| member.host == *name)) {
         let remedy = "take it out with `hearsay service shrink` or `replace`, or remove the service";
-        return Ok(Some(format!("{name} has a member of the service {}: {remedy}", service.name)));
+        return Ok(Some(format!(
+            "{name} has a member of the service {}: {remedy}",
+            service.name
+        )));
     }
 
     let (batches, _) = store.open_batches()?;
-    let batch = batches.iter().find(|saved| saved.batch.hosts.get(name) == Some(cluster));
-    Ok(batch.map(|saved| format!("{name} works for batch {}: wait for its end, or cancel it", saved.batch.id)))
+    let batch = batches
+        .iter()
+        .find(|saved| saved.batch.hosts.get(name) == Some(cluster));
+    Ok(batch.map(|saved| {
+        format!(
+            "{name} works for batch {}: wait for its end, or cancel it",
+            saved.batch.id
+        )
+    }))
 }
 
 /// `DELETE /api/hosts/{name}`
@@ -161,7 +186,8 @@ pub(super) async fn remove(
     Segment(host): Segment,
 ) -> Result<StatusCode, Problem> {
     app.host(&account, &host, Role::Admin).await?;
-    app.ask(|reply| Message::Request(Request::Remove { who: account.name, host }, reply)).await?;
+    app.ask(|reply| Message::Request(Request::Remove { who: account.name, host }, reply))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -182,7 +208,12 @@ pub(super) struct NewJoinToken {
 
 impl Default for NewJoinToken {
     fn default() -> Self {
-        Self { cluster: None, uses: 1, valid: Duration::from_secs(3600), host: None }
+        Self {
+            cluster: None,
+            uses: 1,
+            valid: Duration::from_secs(3600),
+            host: None,
+        }
     }
 }
 
@@ -203,12 +234,23 @@ pub(super) async fn add_token(
         return Err(wrong("host")("`all` means all hosts: choose another name".to_owned()));
     }
     if uses == 0 {
-        return Err(wrong("uses")("no machine could use the token: allow at least one".to_owned()));
+        return Err(wrong("uses")(
+            "no machine could use the token: allow at least one".to_owned(),
+        ));
     }
 
-    let old = app.read(Store::hosts).await?.into_iter().find(|old| host.as_ref() == Some(&old.name));
-    let visible_cluster = old.as_ref().filter(|old| account.sees(old)).map(|old| old.cluster.clone());
-    let cluster = cluster.or(visible_cluster.clone()).unwrap_or_else(|| "default".to_owned());
+    let old = app
+        .read(Store::hosts)
+        .await?
+        .into_iter()
+        .find(|old| host.as_ref() == Some(&old.name));
+    let visible_cluster = old
+        .as_ref()
+        .filter(|old| account.sees(old))
+        .map(|old| old.cluster.clone());
+    let cluster = cluster
+        .or(visible_cluster.clone())
+        .unwrap_or_else(|| "default".to_owned());
     text::check_name("the cluster", &cluster).map_err(wrong("cluster"))?;
     account.need(Role::Admin, &cluster)?;
 
@@ -228,21 +270,53 @@ pub(super) async fn add_token(
     let bytes = secret::draw().map_err(broken)?;
     let hash = secret::hash(&secret::text(&bytes));
     let expires_at = wall().after(valid);
-    let token = Token { hash, purpose: Purpose::Join { cluster, host, uses_left: uses }, expires_at };
-    app.ask(|reply| Message::Access(account.name, Change::AddToken(token), reply)).await?;
-    Ok((StatusCode::CREATED, Json(NewToken { token: app.join_token(&bytes).to_string(), expires_at: expires_at.0 })))
+    let token = Token {
+        hash,
+        purpose: Purpose::Join { cluster, host, uses_left: uses },
+        expires_at,
+    };
+    app.ask(|reply| Message::Access(account.name, Change::AddToken(token), reply))
+        .await?;
+    Ok((
+        StatusCode::CREATED,
+        Json(NewToken {
+            token: app.join_token(&bytes).to_string(),
+            expires_at: expires_at.0,
+        }),
+    ))
 }
 
 impl App {
     fn view(&self, host: Host) -> View {
-        let is_connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&host.name);
-        let alive = self.shared.alive.lock().unwrap_or_else(PoisonError::into_inner).get(&host.name).copied();
-        View { facts: shown_facts(&host), connected: is_connected, alive, host }
+        let is_connected = self
+            .shared
+            .connected
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&host.name);
+        let alive = self
+            .shared
+            .alive
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&host.name)
+            .copied();
+        View {
+            facts: shown_facts(&host),
+            connected: is_connected,
+            alive,
+            host,
+        }
     }
 
     fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {
         let server = self.agents.clone();
         let certificate = self.certificate.clone();
-        JoinToken { server, secret: secret.to_vec(), certificate, gossip_port: Some(self.gossip_port) }
+        JoinToken {
+            server,
+            secret: secret.to_vec(),
+            certificate,
+            gossip_port: Some(self.gossip_port),
+        }
     }
 }

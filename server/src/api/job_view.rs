@@ -97,20 +97,35 @@ impl View {
         // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
         let view = |stage: Stage| {
-            let tasks =
-                std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number)).map(TaskView::from).collect();
-            StageWithTasks { stage: StageView::new(stage, options, sight), tasks }
+            let tasks = std::iter::from_fn(|| tasks.next_if(|task| task.stage == stage.number))
+                .map(TaskView::from)
+                .collect();
+            StageWithTasks {
+                stage: StageView::new(stage, options, sight),
+                tasks,
+            }
         };
         let stages = stages.into_iter().map(view).collect();
 
         let [update, patch] = [false, true].map(|is| update.filter(|it| it.release.is_patch() == is).map(|it| it.id));
-        Self { job, keep_going: options.keep_going, update, patch, replayed: false, stages }
+        Self {
+            job,
+            keep_going: options.keep_going,
+            update,
+            patch,
+            replayed: false,
+            stages,
+        }
     }
 }
 
 impl From<Task> for TaskView {
     fn from(task: Task) -> Self {
-        Self { skipped: task.is_skipped(), common_reason: task.common_reason(), task }
+        Self {
+            skipped: task.is_skipped(),
+            common_reason: task.common_reason(),
+            task,
+        }
     }
 }
 

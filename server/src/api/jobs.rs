@@ -36,7 +36,8 @@ type Accepted = Result<(StatusCode, Json<View>), Problem>;
 
 /// Parses the number of a job in a path. Text that is not a number causes status 404.
 pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
-    text.parse().map_err(|_| Problem::new(404, "not found", format!("`{text}` is not the number of a job")))
+    text.parse()
+        .map_err(|_| Problem::new(404, "not found", format!("`{text}` is not the number of a job")))
 }
 
 impl App {
@@ -53,7 +54,11 @@ impl App {
             // A removed job can only be reached by repeating the idempotency key of its request.
             let is_removed = self.read(move |store| store.is_removed(id)).await?;
             let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
-            return Err(if is_removed { Problem::new(409, "conflict", detail) } else { problem(no_job(id)) });
+            return Err(if is_removed {
+                Problem::new(409, "conflict", detail)
+            } else {
+                problem(no_job(id))
+            });
         };
 
         Ok(Json(View::new(saved, &options, update.as_ref(), sight)))
@@ -62,7 +67,8 @@ impl App {
     /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
     /// operate.
     pub(crate) async fn admit(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
-        self.narrow(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
+        self.narrow(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
+            .await?;
         self.check_artifacts(account, job).await
     }
 
@@ -77,7 +83,8 @@ impl App {
     ) -> Result<(Answer, bool), Problem> {
         let key = key.map(|key| (key.to_owned(), secret::hash_request(&spec)));
         let JobSpec { mut job, options, .. } = spec;
-        self.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect()).await?;
+        self.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
+            .await?;
 
         // A repeated request gets its job even if its artifacts have been deleted since.
         let earlier = self.earlier(&account, key.as_ref()).await?;
@@ -110,10 +117,18 @@ pub(super) async fn list(
     let limit = limit(filter.limit);
     let read = move |store: &Store| {
         let row = |job: Job| {
-            let states = filter.host.as_ref().map(|host| store.task_states(job.id, host)).transpose()?;
+            let states = filter
+                .host
+                .as_ref()
+                .map(|host| store.task_states(job.id, host))
+                .transpose()?;
             Ok(Row { job, host_state: states.as_deref().map(combine) })
         };
-        store.jobs(&filter, limit, &account.name)?.into_iter().map(row).collect()
+        store
+            .jobs(&filter, limit, &account.name)?
+            .into_iter()
+            .map(row)
+            .collect()
     };
 
     app.read_in(Lane::List, read).await.map(Json)
@@ -122,7 +137,10 @@ pub(super) async fn list(
 /// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
 fn combine(states: &[job::State]) -> job::State {
     use job::State::{Canceled, Failed, Pending, Running, Successful};
-    [Failed, Running, Pending, Canceled].into_iter().find(|state| states.contains(state)).unwrap_or(Successful)
+    [Failed, Running, Pending, Canceled]
+        .into_iter()
+        .find(|state| states.contains(state))
+        .unwrap_or(Successful)
 }
 
 /// `GET /api/jobs/{id}`
@@ -179,7 +197,9 @@ pub(super) async fn cancel(
 ) -> Accepted {
     let job = job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
-    let answer = app.ask(|reply| Message::Request(Request::Cancel { who: account.name, job }, reply)).await?;
+    let answer = app
+        .ask(|reply| Message::Request(Request::Cancel { who: account.name, job }, reply))
+        .await?;
     app.accepted(answer, job).await
 }
 

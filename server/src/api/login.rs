@@ -45,7 +45,10 @@ impl NewToken {
     pub(super) fn draw(purpose: Purpose, valid: Duration) -> Result<(Token, Self), Problem> {
         let token = secret::text(&secret::draw().map_err(broken)?);
         let expires_at = wall().after(valid);
-        Ok((Token { hash: secret::hash(&token), purpose, expires_at }, Self { token, expires_at: expires_at.0 }))
+        Ok((
+            Token { hash: secret::hash(&token), purpose, expires_at },
+            Self { token, expires_at: expires_at.0 },
+        ))
     }
 }
 
@@ -62,7 +65,10 @@ pub(super) async fn login(
     let counted = secret::hash(&name);
     // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
     let record_failure = async || {
-        let _ = app.driver.send(Message::FailedLogin(hash.as_ref().map(|_| name.clone()), peer.0.ip())).await;
+        let _ = app
+            .driver
+            .send(Message::FailedLogin(hash.as_ref().map(|_| name.clone()), peer.0.ip()))
+            .await;
     };
     if let Err(problem) = app.count_failure(&counted) {
         record_failure().await;
@@ -70,7 +76,9 @@ pub(super) async fn login(
     }
 
     let known = hash.clone();
-    let is_right = spawn_blocking(move || secret::is_password(&password, known.as_deref())).await.map_err(broken)?;
+    let is_right = spawn_blocking(move || secret::is_password(&password, known.as_deref()))
+        .await
+        .map_err(broken)?;
     if !is_right {
         record_failure().await;
         let detail =
@@ -78,11 +86,15 @@ pub(super) async fn login(
         return Err(Problem::new(401, "wrong password", detail));
     }
 
-    app.failures.lock().unwrap_or_else(PoisonError::into_inner).remove(&counted);
+    app.failures
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .remove(&counted);
     let (token, new) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
     // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
     // was read.
-    app.ask(|reply| Message::Access(name, Change::LogIn { token, password: hash }, reply)).await?;
+    app.ask(|reply| Message::Access(name, Change::LogIn { token, password: hash }, reply))
+        .await?;
     Ok(Json(new))
 }
 

@@ -98,13 +98,19 @@ fn table() -> Routes {
         ("/api/accounts", get(accounts::list).post(accounts::add)),
         ("/api/accounts/{name}", patch(accounts::change).delete(accounts::remove)),
         ("/api/artifacts", get(artifacts::list)),
-        ("/api/artifacts/{sha256}", get(artifacts::show).put(upload::put).delete(artifacts::remove)),
+        (
+            "/api/artifacts/{sha256}",
+            get(artifacts::show).put(upload::put).delete(artifacts::remove),
+        ),
         ("/api/components", get(components::list)),
         ("/api/components/{name}/sync", post(sync::start)),
         ("/api/events", get(events::list)),
         ("/api/jobs/{id}/artifacts", get(artifacts::of_job)),
         ("/api/hosts", get(hosts::list)),
-        ("/api/hosts/{name}", get(hosts::show).patch(hosts::label).delete(hosts::remove)),
+        (
+            "/api/hosts/{name}",
+            get(hosts::show).patch(hosts::label).delete(hosts::remove),
+        ),
         ("/api/hosts/{name}/move", post(hosts::move_to_cluster)),
         ("/api/jobs", get(jobs::list).post(jobs::submit)),
         ("/api/jobs/{id}", get(jobs::show).delete(jobs::remove)),
@@ -139,7 +145,9 @@ fn table() -> Routes {
 
 /// Builds the router of the API and the web UI.
 pub(crate) fn router(app: Arc<App>) -> Router {
-    let guarded = table().into_iter().fold(Router::new(), |router, (path, methods)| router.route(path, methods));
+    let guarded = table()
+        .into_iter()
+        .fold(Router::new(), |router, (path, methods)| router.route(path, methods));
     // A layer applies only to the routes above it, so the routes after `access::check` need no token.
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
@@ -172,7 +180,11 @@ impl App {
         question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
         self.readers.read(lane, question).await.map_err(|error| {
-            if error.is_missing_key() { Problem::new(409, "no key", error.to_string()) } else { broken(error) }
+            if error.is_missing_key() {
+                Problem::new(409, "no key", error.to_string())
+            } else {
+                broken(error)
+            }
         })
     }
 
@@ -181,14 +193,24 @@ impl App {
         let (reply, answer) = oneshot::channel();
         // A failure to send drops `reply`, which causes the error below.
         let _ = self.driver.send(message(reply)).await;
-        let unsaved = |_| Problem::new(503, "not saved", "the server cannot save, or ends: see its log, and try again");
+        let unsaved = |_| {
+            Problem::new(
+                503,
+                "not saved",
+                "the server cannot save, or ends: see its log, and try again",
+            )
+        };
         answer.await.map_err(unsaved)?.map_err(problem)
     }
 }
 
 /// Returns the response with status 503 for an internal failure, usually of the database.
 pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
-    Problem::new(503, "no database", format!("the server cannot read its database: {error}"))
+    Problem::new(
+        503,
+        "no database",
+        format!("the server cannot read its database: {error}"),
+    )
 }
 
 /// Converts a refusal by the driver into an error response.
@@ -224,7 +246,11 @@ mod tests {
     fn the_document_describes_all_routes() {
         let document = openapi::document();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
-        let mut routes: Vec<&str> = table().iter().map(|&(path, _)| path).chain(["/api/login", "/healthz"]).collect();
+        let mut routes: Vec<&str> = table()
+            .iter()
+            .map(|&(path, _)| path)
+            .chain(["/api/login", "/healthz"])
+            .collect();
         routes.sort_unstable();
 
         assert_eq!(described.collect::<Vec<_>>(), routes);

@@ -136,7 +136,10 @@ pub(super) async fn stream(
     let StreamFilter { host, stage, from_stage, max_bytes, follow } = filter;
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
 
-    let (saved, options) = reader.app.read(move |store| Ok((store.job(job)?, store.options(job)?))).await?;
+    let (saved, options) = reader
+        .app
+        .read(move |store| Ok((store.job(job)?, store.options(job)?)))
+        .await?;
     let mut saved = saved.ok_or_else(|| problem(no_job(job)))?;
 
     saved
@@ -170,22 +173,34 @@ pub(super) async fn log(
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
 
     let named = host.clone();
-    let saved = reader
-        .app
-        .read(move |store| store.task(job, named.as_deref(), stage)?.map_or(Ok(None), |task| store.job_around(task)));
+    let saved = reader.app.read(move |store| {
+        store
+            .task(job, named.as_deref(), stage)?
+            .map_or(Ok(None), |task| store.job_around(task))
+    });
     let saved = saved.await?.ok_or_else(|| match host {
         Some(host) => no_task(job, Some(&host), stage),
-        None => {
-            Problem::new(400, "no such task", format!("job {job} has several hosts: name one with `host`")).at("host")
-        }
+        None => Problem::new(
+            400,
+            "no such task",
+            format!("job {job} has several hosts: name one with `host`"),
+        )
+        .at("host"),
     })?;
 
-    if saved.stages.iter().any(|stage| reader.sight.hides_output(&stage.action)) {
+    if saved
+        .stages
+        .iter()
+        .any(|stage| reader.sight.hides_output(&stage.action))
+    {
         let detail = "the output of a dry run shows the content of files, so it needs the role operator";
         return Err(Problem::new(403, "not allowed", detail));
     }
 
-    let offset = reader.open(saved, if follow { Until::TasksEnd } else { Until::Now }, u64::MAX).await?.seek(offset);
+    let offset = reader
+        .open(saved, if follow { Until::TasksEnd } else { Until::Now }, u64::MAX)
+        .await?
+        .seek(offset);
     let response = respond("text/plain; charset=utf-8", try_unfold(reader, Reader::next));
     Ok(([(OFFSET, offset.to_string())], response).into_response())
 }
@@ -207,14 +222,26 @@ impl Reader {
         let sight = app.check_job(&account, job, Role::Viewer).await?;
         let _permit = app.admit_stream()?;
         let checked_at = Instant::now();
-        Ok(Self { app, account, sight, job, subscriber, follower: None, format: Format::Plain, checked_at, _permit })
+        Ok(Self {
+            app,
+            account,
+            sight,
+            job,
+            subscriber,
+            follower: None,
+            format: Format::Plain,
+            checked_at,
+            _permit,
+        })
     }
 
     /// Creates the follower for a job that was read from the database. `limit` is the largest number of bytes of each
     /// task's output.
     async fn open(&mut self, saved: SavedJob, until: Until, limit: u64) -> Result<&mut Follower, Problem> {
         let data = self.app.data.clone();
-        let opened = spawn_blocking(move || Follower::open(&data, saved, until, limit)).await.map_err(broken)?;
+        let opened = spawn_blocking(move || Follower::open(&data, saved, until, limit))
+            .await
+            .map_err(broken)?;
         let unreadable = |error| Problem::new(500, "no logs", format!("the server cannot read the logs: {error}"));
         let mut follower = opened.map_err(unreadable)?;
 
@@ -225,14 +252,20 @@ impl Reader {
     /// Fails if the account has lost a right that it had when its request began.
     async fn check_access(&mut self) -> Result<(), Problem> {
         let account = self.app.check_again(&self.account).await?;
-        let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
+        let role = if self.sight == Sight::Operator {
+            Role::Operator
+        } else {
+            Role::Viewer
+        };
         self.checked_at = Instant::now();
         self.app.check_job(&account, self.job, role).await.map(drop)
     }
 
     /// Waits for the next bytes of the response, and returns `None` after its end.
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
-        let Some(mut follower) = self.follower.take() else { return Ok(None) };
+        let Some(mut follower) = self.follower.take() else {
+            return Ok(None);
+        };
 
         let mut bytes = Vec::new();
         let mut heartbeat = Instant::now() + HEARTBEAT;
@@ -261,7 +294,9 @@ impl Reader {
                     bytes.push(b'\n');
                 }
             } else if is_idle {
-                let deadline = follower.deadline().map_or(heartbeat, |deadline| deadline.min(heartbeat));
+                let deadline = follower
+                    .deadline()
+                    .map_or(heartbeat, |deadline| deadline.min(heartbeat));
                 let _ = timeout_at(deadline.into(), self.subscriber.changed()).await;
             }
         }
@@ -282,13 +317,19 @@ impl Reader {
 
         let frame = match item {
             Item::Job(job) => Frame::Job(job),
-            Item::Stage(stage, hosts) => {
-                Frame::Stage { view: StageView::new(stage, options, self.sight).without_script(), hosts }
-            }
+            Item::Stage(stage, hosts) => Frame::Stage {
+                view: StageView::new(stage, options, self.sight).without_script(),
+                hosts,
+            },
             Item::Task(task) => Frame::Task(task.into()),
             Item::Output { stage, host, offset, data } => {
                 let base64 = |error: std::string::FromUtf8Error| Data::Base64(STANDARD.encode(error.as_bytes()));
-                Frame::Output { stage, host, offset, data: String::from_utf8(data).map_or_else(base64, Data::Text) }
+                Frame::Output {
+                    stage,
+                    host,
+                    offset,
+                    data: String::from_utf8(data).map_or_else(base64, Data::Text),
+                }
             }
             Item::Gap { stage, host, offset, bytes } => Frame::Gap { stage, host, offset, bytes },
             Item::End => Frame::End {},

@@ -59,7 +59,10 @@ fn shown(mut view: View) -> Value {
     let mut hosts = vec![Vec::new(); packages.len()];
     for row in &mut view.saved.hosts {
         for index in row.packages.take().into_iter().flatten() {
-            hosts.get_mut(index).into_iter().for_each(|hosts| hosts.push(row.host.clone()));
+            hosts
+                .get_mut(index)
+                .into_iter()
+                .for_each(|hosts| hosts.push(row.host.clone()));
         }
     }
 
@@ -67,7 +70,10 @@ fn shown(mut view: View) -> Value {
     packages.sort_by(|(a, _), (b, _)| a.upgrade.cmp(&b.upgrade));
 
     let mut json = json!(view);
-    json["packages"] = packages.into_iter().map(|(change, hosts)| json!(WithHosts { change, hosts })).collect();
+    json["packages"] = packages
+        .into_iter()
+        .map(|(change, hosts)| json!(WithHosts { change, hosts }))
+        .collect();
     json
 }
 
@@ -93,7 +99,9 @@ async fn list(
     Parameters(Page { after, limit }): Parameters<Page>,
 ) -> Result<Json<Vec<Value>>, Problem> {
     let filter = UpdateFilter { name: Some(patch::NAME.to_owned()), after, limit };
-    Ok(Json(app.updates(account, filter).await?.into_iter().map(shown).collect()))
+    Ok(Json(
+        app.updates(account, filter).await?.into_iter().map(shown).collect(),
+    ))
 }
 
 /// `GET /api/patches/{id}`
@@ -114,18 +122,33 @@ async fn start(
     headers: HeaderMap,
     Body(patch): Body<NewPatch>,
 ) -> Accepted {
-    let started = app.start_update(account, patch.into(), jobs::request_key(&headers)?, dry_run).await?;
-    Ok((started.status(), Json(if let Started::Update(view) = started { shown(*view) } else { json!(started) })))
+    let started = app
+        .start_update(account, patch.into(), jobs::request_key(&headers)?, dry_run)
+        .await?;
+    Ok((
+        started.status(),
+        Json(if let Started::Update(view) = started {
+            shown(*view)
+        } else {
+            json!(started)
+        }),
+    ))
 }
 
 /// `POST /api/patches/{id}/cancel`
 async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    Ok((StatusCode::ACCEPTED, Json(shown(app.cancel_update(account, (Family::Patches, &id)).await?))))
+    Ok((
+        StatusCode::ACCEPTED,
+        Json(shown(app.cancel_update(account, (Family::Patches, &id)).await?)),
+    ))
 }
 
 /// `POST /api/patches/{id}/rollback`
 async fn roll_back(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    Ok((StatusCode::ACCEPTED, Json(shown(app.roll_back(account, (Family::Patches, &id)).await?))))
+    Ok((
+        StatusCode::ACCEPTED,
+        Json(shown(app.roll_back(account, (Family::Patches, &id)).await?)),
+    ))
 }
 
 #[derive(Deserialize)]
@@ -142,12 +165,19 @@ async fn pending(
 ) -> Result<Json<Value>, Problem> {
     let rows = app.read_in(Lane::List, Store::hosts).await?;
     let chosen = choose(&account, &rows, on.as_ref())?;
-    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let connected = app
+        .shared
+        .connected
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
 
     let mut hosts = Vec::new();
     let mut packages = BTreeMap::<Upgrade, Vec<String>>::new();
     for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
-        let found = serde_json::from_str::<Facts>(&row.facts).ok().and_then(|facts| facts.pending);
+        let found = serde_json::from_str::<Facts>(&row.facts)
+            .ok()
+            .and_then(|facts| facts.pending);
         let checked_at = found.as_ref().map(|found| found.checked_at);
         let Pending { outdated, problem, packages: own, staleness, .. } = found.unwrap_or_default();
 
@@ -162,7 +192,8 @@ async fn pending(
             "stale": staleness.stale,
             "reboot": staleness.reboot,
         }));
-        own.into_iter().for_each(|upgrade| packages.entry(upgrade).or_default().push(row.name.clone()));
+        own.into_iter()
+            .for_each(|upgrade| packages.entry(upgrade).or_default().push(row.name.clone()));
     }
 
     let packages = Vec::from_iter(packages.into_iter().map(|(change, hosts)| WithHosts { change, hosts }));
@@ -194,8 +225,17 @@ async fn scan(
     (scan.no_refresh, scan.manager, job_options.keep_going) = (no_refresh, manager, true);
 
     let usual = NewStage::new(on, Step::Scan(scan).to_action());
-    let stage = NewStage { parallel: SCANNING_MAX, wait: Some(SCAN_WAIT), timeout: Scan::TIMEOUT, ..usual };
-    let job = NewJob { name: "search for patches".to_owned(), exclusive: Some(false), stage: vec![stage] };
+    let stage = NewStage {
+        parallel: SCANNING_MAX,
+        wait: Some(SCAN_WAIT),
+        timeout: Scan::TIMEOUT,
+        ..usual
+    };
+    let job = NewJob {
+        name: "search for patches".to_owned(),
+        exclusive: Some(false),
+        stage: vec![stage],
+    };
 
     jobs::submit(state, account, options, headers, Body(JobSpec::new(job, job_options))).await
 }

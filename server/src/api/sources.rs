@@ -21,7 +21,9 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Jso
     // Only a viewer of all clusters gets the details, because they contain addresses, paths and the names of other
     // people's jobs.
     if account.need(Role::Viewer, ALL).is_err() {
-        let notes = reports.iter_mut().flat_map(|it| it.problem.iter_mut().chain(&mut it.loss));
+        let notes = reports
+            .iter_mut()
+            .flat_map(|it| it.problem.iter_mut().chain(&mut it.loss));
         notes.for_each(|note| note.detail = None);
     }
     Json(reports)
@@ -29,7 +31,17 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Jso
 
 /// Appends a Prometheus gauge with the health of each source.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
-    let value = |it: Report| (format!("source=\"{}\"", it.name), usize::from(it.state == health::State::Healthy));
+    let value = |it: Report| {
+        (
+            format!("source=\"{}\"", it.name),
+            usize::from(it.state == health::State::Healthy),
+        )
+    };
     let values = app.sources.reports().into_iter().map(value);
-    gauge(text, "source_healthy", "1 if the server can read and write this source of jobs.", values);
+    gauge(
+        text,
+        "source_healthy",
+        "1 if the server can read and write this source of jobs.",
+        values,
+    );
 }

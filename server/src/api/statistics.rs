@@ -41,7 +41,11 @@ pub(super) async fn statistics(
     Parameters(Wish { by, since }): Parameters<Wish>,
 ) -> Result<Json<Vec<Statistic>>, Problem> {
     let since = since.map_or(0, |since| wall().0.saturating_sub(since.as_millis() as u64));
-    app.read_in(Lane::Report, move |store| store.statistics(by, Time(since), &account.name)).await.map(Json)
+    app.read_in(Lane::Report, move |store| {
+        store.statistics(by, Time(since), &account.name)
+    })
+    .await
+    .map(Json)
 }
 
 /// `GET /metrics`
@@ -53,20 +57,41 @@ pub(super) async fn metrics(
 
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
     let (hosts, jobs, tasks) = app.read_in(Lane::List, read).await?;
-    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).len();
+    let connected = app
+        .shared
+        .connected
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .len();
     let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    let dead = hosts.iter().filter(|host| alive.get(&host.name) == Some(&false)).count();
+    let dead = hosts
+        .iter()
+        .filter(|host| alive.get(&host.name) == Some(&false))
+        .count();
 
     let mut text = String::new();
-    gauge(&mut text, "server_info", "This server.", [(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1)]);
+    gauge(
+        &mut text,
+        "server_info",
+        "This server.",
+        [(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1)],
+    );
     gauge(&mut text, "hosts", "Hosts.", [("", hosts.len())]);
     gauge(&mut text, "hosts_connected", "Hosts with a session.", [("", connected)]);
-    gauge(&mut text, "hosts_dead", "Hosts that the gossip network declared dead.", [("", dead)]);
+    gauge(
+        &mut text,
+        "hosts_dead",
+        "Hosts that the gossip network declared dead.",
+        [("", dead)],
+    );
     gauge(
         &mut text,
         "jobs",
         "Jobs of the last 90 days by state.",
-        by_state(&jobs, &[Pending, Running, Successful, Failed, Canceled].map(job::State::name)),
+        by_state(
+            &jobs,
+            &[Pending, Running, Successful, Failed, Canceled].map(job::State::name),
+        ),
     );
     gauge(
         &mut text,
@@ -86,7 +111,13 @@ pub(super) async fn metrics(
 /// Appends the gauges for updates, patches and the health of components.
 async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
-    let read = |store: &Store| Ok((store.updates_by_state(false)?, store.updates_by_state(true)?, store.components()?));
+    let read = |store: &Store| {
+        Ok((
+            store.updates_by_state(false)?,
+            store.updates_by_state(true)?,
+            store.components()?,
+        ))
+    };
     let (updates, patches, mut components) = app.read_in(Lane::List, read).await?;
 
     let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
@@ -96,20 +127,40 @@ async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
         "Updates of the last 90 days, and older ones in use, by state.",
         by_state(&updates, &states),
     );
-    gauge(text, "patches", "Patches of the last 90 days by state.", by_state(&patches, &states));
+    gauge(
+        text,
+        "patches",
+        "Patches of the last 90 days by state.",
+        by_state(&patches, &states),
+    );
 
     app.mark_absent(&mut components);
     // Names of hosts and components cannot contain a character that needs escaping in a Prometheus label.
     let health = components.iter().map(|HostComponent { host, component, .. }| {
-        (format!("host=\"{host}\",component=\"{}\"", component.name), usize::from(component.state == Health::Healthy))
+        (
+            format!("host=\"{host}\",component=\"{}\"", component.name),
+            usize::from(component.state == Health::Healthy),
+        )
     });
-    gauge(text, "component_healthy", "1 if the host is connected and reports the component healthy.", health);
+    gauge(
+        text,
+        "component_healthy",
+        "1 if the host is connected and reports the component healthy.",
+        health,
+    );
     Ok(())
 }
 
 /// Returns the Prometheus label and the count for each of `states`. A state that is missing from `rows` has the
 /// count 0.
 fn by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
-    let count = |state: &str| rows.iter().find(|(name, _)| name == state).map_or(0, |(_, count)| *count as usize);
-    states.iter().map(|state| (format!("state=\"{state}\""), count(state))).collect()
+    let count = |state: &str| {
+        rows.iter()
+            .find(|(name, _)| name == state)
+            .map_or(0, |(_, count)| *count as usize)
+    };
+    states
+        .iter()
+        .map(|state| (format!("state=\"{state}\""), count(state)))
+        .collect()
 }

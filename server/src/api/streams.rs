@@ -30,7 +30,9 @@ impl App {
     /// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
     pub(super) fn admit_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
-        Arc::clone(&self.streams).try_acquire_owned().map_err(|_| Problem::new(503, "too many streams", detail()))
+        Arc::clone(&self.streams)
+            .try_acquire_owned()
+            .map_err(|_| Problem::new(503, "too many streams", detail()))
     }
 }
 

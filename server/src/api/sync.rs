@@ -78,7 +78,12 @@ fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Res
             let changed = own.filter(|row| saved.host(&row.host).is_some_and(|host| !host.unchanged));
             let hosts: Vec<String> = changed.map(|row| row.host.clone()).collect();
             if !hosts.is_empty() {
-                copies.push(SyncedCopy { update: *id, name: name.clone(), version: release.version.clone(), hosts });
+                copies.push(SyncedCopy {
+                    update: *id,
+                    name: name.clone(),
+                    version: release.version.clone(),
+                    hosts,
+                });
             }
         }
     }
@@ -95,8 +100,13 @@ pub(super) async fn start(
     headers: HeaderMap,
     Body(request): Body<Request>,
 ) -> Result<(StatusCode, Json<Synced>), Problem> {
-    let synced = app.sync(account, name, request, request_key(&headers)?, dry_run).await?;
-    Ok((synced.update.as_ref().map_or(StatusCode::OK, Started::status), Json(synced)))
+    let synced = app
+        .sync(account, name, request, request_key(&headers)?, dry_run)
+        .await?;
+    Ok((
+        synced.update.as_ref().map_or(StatusCode::OK, Started::status),
+        Json(synced),
+    ))
 }
 
 impl App {
@@ -105,7 +115,9 @@ impl App {
         let mut view = self.update(id).await?;
         if is_withdrawn(&view.saved) {
             let original = view.saved.clone();
-            view.copies = self.read(move |store| copies_of(store, &original, &account.name)).await?;
+            view.copies = self
+                .read(move |store| copies_of(store, &original, &account.name))
+                .await?;
         }
         Ok(view)
     }
@@ -127,12 +139,19 @@ impl App {
         // A repeated request is answered before planning, because the plan changes once its update has run.
         if let Some((id, hash)) = self.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
             if key.is_some_and(|(_, own)| own != hash) {
-                return Err(Problem::new(409, "conflict", format!("the key belongs to job {id}: use a new key")));
+                return Err(Problem::new(
+                    409,
+                    "conflict",
+                    format!("the key belongs to job {id}: use a new key"),
+                ));
             }
 
             let mut view = self.update(id).await?;
             view.replayed = true;
-            return Ok(Synced { plan: None, update: Some(Started::Update(Box::new(view))) });
+            return Ok(Synced {
+                plan: None,
+                update: Some(Started::Update(Box::new(view))),
+            });
         }
 
         let component = name.clone();
@@ -149,12 +168,16 @@ impl App {
         let requester = (account.name, draw_ticket()?);
         let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
         let (plan, start) = planned.map_err(problem)?;
-        let Some(mut start) = start else { return Ok(Synced { plan: Some(plan), update: None }) };
+        let Some(mut start) = start else {
+            return Ok(Synced { plan: Some(plan), update: None });
+        };
 
         let update = &mut start.update;
         self.keep_stored_files(&mut update.release).await?;
-        (update.canary, update.parallel) =
-            (request.canary.unwrap_or(update.canary), request.parallel.or(update.parallel));
+        (update.canary, update.parallel) = (
+            request.canary.unwrap_or(update.canary),
+            request.parallel.or(update.parallel),
+        );
         (update.skip_absent, start.key) = (request.skip_absent, key);
 
         let started = self.submit_update(start, dry_run, false).await?;
@@ -164,12 +187,19 @@ impl App {
     /// Checks that the artifact of a release is still stored, and drops the files of its previous versions that are
     /// not. It does not check who uploaded them, because any operator of a host with the release may use them.
     async fn keep_stored_files(&self, release: &mut Release) -> Result<(), Problem> {
-        let is_stored = async |sha256| tokio::fs::try_exists(self.artifacts.path(sha256)).await.unwrap_or(false);
+        let is_stored = async |sha256| {
+            tokio::fs::try_exists(self.artifacts.path(sha256))
+                .await
+                .unwrap_or(false)
+        };
 
         if let Some(artifact) = &release.artifact
             && !is_stored(artifact).await
         {
-            let detail = format!("the file of {} is gone: upload it with `hearsay artifact add`", release.title());
+            let detail = format!(
+                "the file of {} is gone: upload it with `hearsay artifact add`",
+                release.title()
+            );
             return Err(Problem::new(409, "conflict", detail));
         }
 
@@ -190,8 +220,9 @@ impl App {
     ) -> Result<Inherited, Problem> {
         let name = update.release.name.clone();
         let reader = account.name.clone();
-        let (hosts, updates) =
-            self.read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?))).await?;
+        let (hosts, updates) = self
+            .read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?)))
+            .await?;
 
         // An invalid choice of hosts is ignored here, because starting the update reports it.
         let hosts = Vec::from_iter(choose(account, &hosts, Some(&update.on)).unwrap_or_default());

@@ -60,11 +60,19 @@ pub(crate) enum Started {
 impl Started {
     /// Returns the number of the update, or `None` for a dry run.
     pub(crate) fn id(&self) -> Option<JobId> {
-        if let Self::Update(view) = self { Some(view.saved.update.id) } else { None }
+        if let Self::Update(view) = self {
+            Some(view.saved.update.id)
+        } else {
+            None
+        }
     }
 
     pub(super) fn status(&self) -> StatusCode {
-        if matches!(self, Self::Update(_)) { StatusCode::ACCEPTED } else { StatusCode::OK }
+        if matches!(self, Self::Update(_)) {
+            StatusCode::ACCEPTED
+        } else {
+            StatusCode::OK
+        }
     }
 }
 
@@ -89,7 +97,10 @@ pub(super) enum Family {
 
 impl App {
     pub(super) async fn update(self: &Arc<Self>, id: JobId) -> Result<View, Problem> {
-        self.read(move |store| store.update(id)).await?.map(View::from).ok_or_else(|| problem(no_update(id)))
+        self.read(move |store| store.update(id))
+            .await?
+            .map(View::from)
+            .ok_or_else(|| problem(no_update(id)))
     }
 
     /// Parses `text` as the number of an update or patch, and checks that the account has `role` in the clusters of all
@@ -105,22 +116,39 @@ impl App {
             Family::Patches => ["a", "patch", "history", "update"],
         };
         let missing = |detail| Problem::new(404, "not found", detail);
-        let id = text.parse().map_err(|_| missing(format!("`{text}` is not the number of {article} {noun}")))?;
+        let id = text
+            .parse()
+            .map_err(|_| missing(format!("`{text}` is not the number of {article} {noun}")))?;
 
-        let (clusters, name) = self.read(move |it| Ok((it.clusters_of_update(id)?, it.name_of_update(id)?))).await?;
-        if clusters.is_empty() || clusters.iter().any(|cluster| account.need(Role::Viewer, cluster).is_err()) {
-            return Err(missing(format!("there is no {noun} {id}: `hearsay {noun} {list}` lists them")));
+        let (clusters, name) = self
+            .read(move |it| Ok((it.clusters_of_update(id)?, it.name_of_update(id)?)))
+            .await?;
+        if clusters.is_empty()
+            || clusters
+                .iter()
+                .any(|cluster| account.need(Role::Viewer, cluster).is_err())
+        {
+            return Err(missing(format!(
+                "there is no {noun} {id}: `hearsay {noun} {list}` lists them"
+            )));
         }
         if (name.as_deref() == Some(patch::NAME)) != (family == Family::Patches) {
-            return Err(missing(format!("there is no {noun} {id}: see `hearsay {other} show {id}`")));
+            return Err(missing(format!(
+                "there is no {noun} {id}: see `hearsay {other} show {id}`"
+            )));
         }
 
-        clusters.iter().try_for_each(|cluster| account.need(role, cluster)).map(|()| id)
+        clusters
+            .iter()
+            .try_for_each(|cluster| account.need(role, cluster))
+            .map(|()| id)
     }
 
     pub(super) async fn updates(&self, account: Account, filter: UpdateFilter) -> Result<Vec<View>, Problem> {
         let limit = limit(filter.limit).min(LIST_MAX);
-        let updates = self.read_in(Lane::List, move |store| store.updates(&filter, limit, &account.name)).await?;
+        let updates = self
+            .read_in(Lane::List, move |store| store.updates(&filter, limit, &account.name))
+            .await?;
         Ok(updates.into_iter().map(View::from).collect())
     }
 
@@ -131,7 +159,8 @@ impl App {
         key: Option<&(String, String)>,
     ) -> Result<Option<(JobId, String)>, Problem> {
         let request = key.map(|(key, _)| (account.name.clone(), key.clone()));
-        self.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key))).await
+        self.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key)))
+            .await
     }
 
     /// Starts an update or a patch on behalf of an account. A dry run only reports what would happen.
@@ -158,7 +187,11 @@ impl App {
             }
         }
 
-        let inherited = if release.inherit { Some(self.inheritance(&account, &update).await?) } else { None };
+        let inherited = if release.inherit {
+            Some(self.inheritance(&account, &update).await?)
+        } else {
+            None
+        };
         let mut start = Start::new(account.name, update, draw_ticket()?);
         (start.key, start.inherited) = (key, inherited);
         self.submit_update(start, dry_run, earlier.is_some()).await
@@ -174,11 +207,15 @@ impl App {
     ) -> Result<Started, Problem> {
         if dry_run {
             return Ok(Started::Preview(Box::new(
-                self.ask(|reply| Message::Preview(Box::new(start.update), reply)).await?,
+                self.ask(|reply| Message::Preview(Box::new(start.update), reply))
+                    .await?,
             )));
         }
 
-        let Answer::Job(id) = self.ask(|reply| Message::Update(Request::Start(Box::new(start)), reply)).await? else {
+        let Answer::Job(id) = self
+            .ask(|reply| Message::Update(Request::Start(Box::new(start)), reply))
+            .await?
+        else {
             return Err(broken("the update has no number"));
         };
         Ok(Started::Update(Box::new(View { replayed, ..self.update(id).await? })))
@@ -186,13 +223,15 @@ impl App {
 
     pub(super) async fn cancel_update(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask(|reply| Message::Update(Request::Cancel { who: account.name, update }, reply)).await?;
+        self.ask(|reply| Message::Update(Request::Cancel { who: account.name, update }, reply))
+            .await?;
         self.update(update).await
     }
 
     pub(super) async fn roll_back(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask(|reply| Message::RollBack(account.name.clone(), update, reply)).await?;
+        self.ask(|reply| Message::RollBack(account.name.clone(), update, reply))
+            .await?;
         self.update_with_copies(account, update).await
     }
 }
@@ -232,7 +271,9 @@ pub(super) async fn start(
     headers: HeaderMap,
     Body(update): Body<NewUpdate>,
 ) -> Result<Response, Problem> {
-    let started = app.start_update(account, update, request_key(&headers)?, dry_run).await?;
+    let started = app
+        .start_update(account, update, request_key(&headers)?, dry_run)
+        .await?;
     Ok((started.status(), Json(started)).into_response())
 }
 
@@ -240,10 +281,13 @@ pub(super) async fn start(
 /// as the account whose token is in the request.
 pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRequest) -> Result<Response, Problem> {
     let UpdateRequest { token, body, idempotency_key, dry_run } = request;
-    let account = app.account(secret::hash(&token)).await.map_err(|problem| match problem.status {
-        401 => Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token"),
-        _ => problem,
-    })?;
+    let account = app
+        .account(secret::hash(&token))
+        .await
+        .map_err(|problem| match problem.status {
+            401 => Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token"),
+            _ => problem,
+        })?;
 
     let Body(mut fields) = Body::<Map<String, Value>>::from_request(extract::Request::new(body.into()), &()).await?;
     if fields.insert("on".to_owned(), host.into()).is_some() {
@@ -253,11 +297,22 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
 
     let mut headers = HeaderMap::new();
     if !idempotency_key.is_empty() {
-        headers
-            .insert("idempotency-key", idempotency_key.parse().map_err(|_| invalid("`Idempotency-Key` is no text"))?);
+        headers.insert(
+            "idempotency-key",
+            idempotency_key
+                .parse()
+                .map_err(|_| invalid("`Idempotency-Key` is no text"))?,
+        );
     }
 
-    start(State(app), Extension(account), Parameters(Options { dry_run }), headers, body).await
+    start(
+        State(app),
+        Extension(account),
+        Parameters(Options { dry_run }),
+        headers,
+        body,
+    )
+    .await
 }
 
 /// Returns a 400 error that points to the field which `detail` names first in backticks.
@@ -271,7 +326,10 @@ pub(super) async fn cancel(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    Ok((StatusCode::ACCEPTED, Json(app.cancel_update(account, (Family::Updates, &id)).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        Json(app.cancel_update(account, (Family::Updates, &id)).await?),
+    ))
 }
 
 /// `POST /api/updates/{id}/rollback`
@@ -280,5 +338,8 @@ pub(super) async fn roll_back(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    Ok((StatusCode::ACCEPTED, Json(app.roll_back(account, (Family::Updates, &id)).await?)))
+    Ok((
+        StatusCode::ACCEPTED,
+        Json(app.roll_back(account, (Family::Updates, &id)).await?),
+    ))
 }

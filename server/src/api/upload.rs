@@ -50,7 +50,11 @@ pub(super) async fn put(
 ) -> Result<(StatusCode, Json<Status>), Problem> {
     let length = body.size_hint().exact();
     let mut body = body.into_data_stream();
-    let result = async { app.upload(&account, name(&account, &text)?, section, length, &mut body).await }.await;
+    let result = async {
+        app.upload(&account, name(&account, &text)?, section, length, &mut body)
+            .await
+    }
+    .await;
 
     // Drain a refused body. Otherwise a client that is still sending would see a connection reset instead of the error.
     let is_sending = !headers.contains_key(header::EXPECT) && length.is_some_and(|length| length <= DRAINED_MAX);
@@ -58,7 +62,16 @@ pub(super) async fn put(
         let _ = timeout(STALL, async { while let Some(Ok(_)) = body.next().await {} }).await;
     }
 
-    result.map(|it| (if it.received == it.size { StatusCode::CREATED } else { StatusCode::ACCEPTED }, Json(it)))
+    result.map(|it| {
+        (
+            if it.received == it.size {
+                StatusCode::CREATED
+            } else {
+                StatusCode::ACCEPTED
+            },
+            Json(it),
+        )
+    })
 }
 
 impl Section {
@@ -66,7 +79,10 @@ impl Section {
     /// declared length of the body.
     fn size(self, length: Option<u64>) -> Result<Option<u64>, Problem> {
         if self.offset.is_some() && self.size.is_none() {
-            return Err(wrong("size", "a part needs the size of the whole file: write ?offset=N&size=TOTAL"));
+            return Err(wrong(
+                "size",
+                "a part needs the size of the whole file: write ?offset=N&size=TOTAL",
+            ));
         }
 
         let size = self.size.or(length);
@@ -97,8 +113,10 @@ impl App {
     pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<Claim, Problem> {
         let parts = &self.artifacts.parts;
         parts.claim(parts.path(sha256, &account.name)).ok_or_else(|| {
-            let detail =
-                format!("another upload of this file is running. A silent one ends after {} s", STALL.as_secs());
+            let detail = format!(
+                "another upload of this file is running. A silent one ends after {} s",
+                STALL.as_secs()
+            );
             Problem::new(409, "conflict", detail)
         })
     }
@@ -151,7 +169,10 @@ impl App {
 /// upload starts from the beginning.
 async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Part, Problem> {
     let open = move || {
-        let received = claim.extent().filter(|extent| Some(extent.size) == size).map_or(0, |extent| extent.received);
+        let received = claim
+            .extent()
+            .filter(|extent| Some(extent.size) == size)
+            .map_or(0, |extent| extent.received);
         if let Some(offset) = offset.filter(|&offset| offset != received) {
             let detail = format!("the server has {received} bytes of this file, not {offset}: go on from there");
             return Ok(Err(Problem::new(409, "conflict", detail).at("offset")));

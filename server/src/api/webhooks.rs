@@ -74,7 +74,8 @@ async fn add(
     let mut view = app.view_webhook(&webhook);
     view["secret"] = webhook.secret.as_str().into();
 
-    app.ask(|reply| Message::Webhook(account.name, Request::Add(webhook), reply)).await?;
+    app.ask(|reply| Message::Webhook(account.name, Request::Add(webhook), reply))
+        .await?;
     Ok((StatusCode::CREATED, Json(view)))
 }
 
@@ -98,7 +99,8 @@ async fn edit(
     account.need(Role::Admin, ALL)?;
     // Reading the webhook first gives a specific error if the key that encrypts its row is missing.
     app.webhook(name.clone()).await?;
-    app.ask(|reply| Message::Webhook(account.name, Request::Edit(name.clone(), Box::new(settings)), reply)).await?;
+    app.ask(|reply| Message::Webhook(account.name, Request::Edit(name.clone(), Box::new(settings)), reply))
+        .await?;
     Ok(Json(app.view_webhook(&app.webhook(name).await?)))
 }
 
@@ -109,7 +111,9 @@ async fn remove(
     Segment(name): Segment,
 ) -> Result<StatusCode, Problem> {
     account.need(Role::Admin, ALL)?;
-    app.ask(|reply| Message::Webhook(account.name, Request::Remove(name), reply)).await.map(|_| StatusCode::NO_CONTENT)
+    app.ask(|reply| Message::Webhook(account.name, Request::Remove(name), reply))
+        .await
+        .map(|_| StatusCode::NO_CONTENT)
 }
 
 /// `POST /api/webhooks/{name}/test`
@@ -119,12 +123,24 @@ async fn test(
     Segment(name): Segment,
 ) -> Result<Json<Value>, Problem> {
     account.need(Role::Admin, ALL)?;
-    let failure = webhooks::test(&app, &app.webhook(name).await?, &account.name).await.err();
+    let failure = webhooks::test(&app, &app.webhook(name).await?, &account.name)
+        .await
+        .err();
     Ok(Json(json!({ "delivered": failure.is_none(), "detail": failure })))
 }
 
 /// Appends a Prometheus gauge with the number of failing webhooks.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
-    let failing = app.webhooks.reports().iter().filter(|report| report.state == health::State::Failing).count();
-    gauge(text, "webhooks_failing", "Webhooks whose last attempt failed.", [(String::new(), failing)]);
+    let failing = app
+        .webhooks
+        .reports()
+        .iter()
+        .filter(|report| report.state == health::State::Failing)
+        .count();
+    gauge(
+        text,
+        "webhooks_failing",
+        "Webhooks whose last attempt failed.",
+        [(String::new(), failing)],
+    );
 }

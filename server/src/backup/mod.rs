@@ -64,12 +64,18 @@ pub struct Backup {
 
 /// Returns the text that identifies a database in the file `DATABASE_NOTE`.
 fn note(place: &Place) -> String {
-    if place.is_sqlite() { OWN_DATABASE.to_owned() } else { place.to_string() }
+    if place.is_sqlite() {
+        OWN_DATABASE.to_owned()
+    } else {
+        place.to_string()
+    }
 }
 
 /// Returns the database that the server last used with this data folder. Older releases did not record it.
 fn last_database(data: &Path) -> Option<String> {
-    fs::read_to_string(data.join(DATABASE_NOTE)).ok().map(|text| text.trim().to_owned())
+    fs::read_to_string(data.join(DATABASE_NOTE))
+        .ok()
+        .map(|text| text.trim().to_owned())
 }
 
 /// Records which database a starting server uses, so that a backup cannot copy an outdated database by mistake. Warns
@@ -84,7 +90,10 @@ pub(crate) fn note_database(place: &Place) -> Result<(), Error> {
         None => {}
     }
 
-    Ok(write_secret(&place.data.join(DATABASE_NOTE), &format!("{}\n", note(place)))?)
+    Ok(write_secret(
+        &place.data.join(DATABASE_NOTE),
+        &format!("{}\n", note(place)),
+    )?)
 }
 
 /// Fails if a restore into this data folder was interrupted.

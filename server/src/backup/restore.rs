@@ -39,7 +39,9 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
     if manifest.format != FORMAT {
         let file = file.display();
         let format = manifest.format;
-        return Err(Error(format!("{file} has the format {format} of a newer release: install that release")));
+        return Err(Error(format!(
+            "{file} has the format {format} of a newer release: install that release"
+        )));
     }
 
     let _lock = lock(data)?;
@@ -50,30 +52,46 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
 
     if !data.join(UNFINISHED).exists() && !contents(data).map_err(unusable)?.is_empty() {
         let data = data.display();
-        return Err(Error(format!("{data} is not empty: move it away, and delete it once the restore has worked")));
+        return Err(Error(format!(
+            "{data} is not empty: move it away, and delete it once the restore has worked"
+        )));
     }
 
     let refused = |error| Error(format!("cannot restore into the database {place}: {error}"));
-    let target = (!place.is_sqlite()).then(|| Store::open_empty(&place)).transpose().map_err(refused)?;
+    let target = (!place.is_sqlite())
+        .then(|| Store::open_empty(&place))
+        .transpose()
+        .map_err(refused)?;
 
     write_secret(&data.join(UNFINISHED), "")?;
     let unpacked = clear(data).and_then(|()| unpack(entries, data));
-    let restored = unpacked.and_then(|files| verify(archive).map(|()| files)).map_err(|error| {
-        Error(format!("cannot restore {} into {}: {}", file.display(), data.display(), explain(&error)))
-    });
+    let restored = unpacked
+        .and_then(|files| verify(archive).map(|()| files))
+        .map_err(|error| {
+            Error(format!(
+                "cannot restore {} into {}: {}",
+                file.display(),
+                data.display(),
+                explain(&error)
+            ))
+        });
     let restored = restored.and_then(|files| finish(&place, target.as_ref(), &manifest, files));
 
     // If the folder cannot be emptied after a failure, the marker stays, so that no server starts with it.
     if restored.is_err() && clear(data).is_err() {
         return restored;
     }
-    fs::remove_file(data.join(UNFINISHED)).and_then(|()| sync_folder(data)).map_err(unusable)?;
+    fs::remove_file(data.join(UNFINISHED))
+        .and_then(|()| sync_folder(data))
+        .map_err(unusable)?;
     restored
 }
 
 /// Returns the manifest of a backup, or `None` if the file is not a readable backup.
 pub(super) fn manifest_of(file: &Path) -> Option<Manifest> {
-    open(file).and_then(|mut archive| read_manifest(&mut archive.entries()?)).ok()
+    open(file)
+        .and_then(|mut archive| read_manifest(&mut archive.entries()?))
+        .ok()
 }
 
 fn open(file: &Path) -> io::Result<Archive<Input>> {
@@ -81,7 +99,10 @@ fn open(file: &Path) -> io::Result<Archive<Input>> {
 }
 
 fn read_manifest(entries: &mut Entries<'_, Input>) -> io::Result<Manifest> {
-    let first = entries.next().and_then(Result::ok).filter(|entry| *entry.path_bytes() == *MANIFEST.as_bytes());
+    let first = entries
+        .next()
+        .and_then(Result::ok)
+        .filter(|entry| *entry.path_bytes() == *MANIFEST.as_bytes());
     let manifest = first.and_then(|entry| serde_json::from_reader(entry.take(MANIFEST_MAX)).ok());
     manifest.ok_or_else(|| io::Error::other("it is not a file that `hearsay server backup` has written"))
 }
@@ -97,12 +118,22 @@ fn explain(error: &io::Error) -> String {
 /// Returns the entries of a data folder, except for the lock, `lost+found` and the marker of an unfinished restore.
 fn contents(data: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = files::entries(data)?;
-    paths.retain(|path| ["lock", "lost+found", UNFINISHED].iter().all(|name| *path != data.join(name)));
+    paths.retain(|path| {
+        ["lock", "lost+found", UNFINISHED]
+            .iter()
+            .all(|name| *path != data.join(name))
+    });
     Ok(paths)
 }
 
 fn clear(data: &Path) -> io::Result<()> {
-    let remove = |path: &PathBuf| if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    let remove = |path: &PathBuf| {
+        if path.is_dir() {
+            fs::remove_dir_all(path)
+        } else {
+            fs::remove_file(path)
+        }
+    };
     contents(data)?.iter().try_for_each(remove)
 }
 
@@ -113,11 +144,16 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
         if !entry.header().entry_type().is_file() || !path.components().all(|it| matches!(it, Component::Normal(_))) {
-            return Err(io::Error::other(format!("{path:?} is not a file below the data folder")));
+            return Err(io::Error::other(format!(
+                "{path:?} is not a file below the data folder"
+            )));
         }
 
         let target = data.join(path);
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(base::atomic::folder_of(&target))?;
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(base::atomic::folder_of(&target))?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(target)?;
         if io::copy(&mut entry, &mut file)? < entry.size() {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -125,7 +161,10 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         count += 1;
     }
 
-    match [OWN_DATABASE, IDENTITY].into_iter().find(|name| !data.join(name).exists()) {
+    match [OWN_DATABASE, IDENTITY]
+        .into_iter()
+        .find(|name| !data.join(name).exists())
+    {
         Some(name) => Err(io::Error::other(format!("it has no {name}"))),
         None => Ok(count - 1),
     }
@@ -150,7 +189,9 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
     let contents = store.contents().map_err(|error| failed(&error))?;
 
     note_database(place)?;
-    target.map_or(Ok(()), |target| store.copy_into(target)).map_err(|error| failed(&error))?;
+    target
+        .map_or(Ok(()), |target| store.copy_into(target))
+        .map_err(|error| failed(&error))?;
     drop(store);
     tidy(data, place.is_sqlite()).map_err(|error| failed(&error))?;
 
@@ -160,19 +201,34 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
              may run again: `hearsay batch retry {batch}`"
         )
     };
-    let warnings = cancelled.iter().map(warning).chain(open_jobs_warning(&open_jobs)).collect();
+    let warnings = cancelled
+        .iter()
+        .map(warning)
+        .chain(open_jobs_warning(&open_jobs))
+        .collect();
 
     let database = place.to_string();
     let hosts = contents.hosts;
     let last_job = contents.last_job;
-    Ok(Backup { created_at: manifest.created_at, database, hosts, last_job, files, warnings })
+    Ok(Backup {
+        created_at: manifest.created_at,
+        database,
+        hosts,
+        last_job,
+        files,
+        warnings,
+    })
 }
 
 /// Returns a warning that lists the open jobs, which may fail when their hosts connect. Returns `None` if there are
 /// none.
 fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
     let named: Vec<String> = jobs.iter().take(NAMED_JOBS_MAX).map(JobId::to_string).collect();
-    let more = if jobs.len() > named.len() { format!(" and {} more", jobs.len() - named.len()) } else { String::new() };
+    let more = if jobs.len() > named.len() {
+        format!(" and {} more", jobs.len() - named.len())
+    } else {
+        String::new()
+    };
 
     (!jobs.is_empty()).then(|| {
         format!(
@@ -187,7 +243,9 @@ fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
 /// `keeps_database` is true if the server will use the SQLite database.
 fn tidy(data: &Path, keeps_database: bool) -> io::Result<()> {
     for path in contents(data)? {
-        let rest = path.file_name().and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
+        let rest = path
+            .file_name()
+            .and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
         // A suffix with a dot marks the copy that a migration has made. The version follows the dot.
         if rest.is_some_and(|rest| !keeps_database || rest.starts_with('.')) {
             fs::remove_file(path)?;
@@ -208,7 +266,9 @@ fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
 
     lchown(path, Some(owner.uid()), Some(owner.gid()))?;
     if fs::symlink_metadata(path)?.is_dir() {
-        files::entries(path)?.iter().try_for_each(|path| give_to_owner(data, path))?;
+        files::entries(path)?
+            .iter()
+            .try_for_each(|path| give_to_owner(data, path))?;
     }
     Ok(())
 }

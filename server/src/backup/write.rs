@@ -37,12 +37,19 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let unreadable = |error| Error(format!("cannot copy the database {place}: {error}"));
     let source = Store::open_source(&place).map_err(unreadable)?;
     if let Some(lost) = source.unreadable().map_err(unreadable)? {
-        return Err(Error(format!("a backup would be incomplete, so none is written: {}", opening::describe(&lost))));
+        return Err(Error(format!(
+            "a backup would be incomplete, so none is written: {}",
+            opening::describe(&lost)
+        )));
     }
 
     let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(unreadable)?;
     let contents = snapshot.contents().map_err(unreadable)?;
-    if let Some(newer) = earlier.as_ref().map(|it| it.last_job).filter(|&newer| newer > contents.last_job) {
+    if let Some(newer) = earlier
+        .as_ref()
+        .map(|it| it.last_job)
+        .filter(|&newer| newer > contents.last_job)
+    {
         return Err(Error(format!(
             "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the \
              file away",
@@ -53,9 +60,22 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
 
     let draft = Draft::named(scratch.folder.join("archive"), file).map_err(unwritten)?;
     let tar = Builder::new(GzEncoder::new(BufWriter::new(draft.file()), Compression::fast()));
-    let mut archive = Archive { tar, data, last_job: contents.last_job, files: 0, artifacts: BTreeSet::new() };
-    let manifest = serde_json::json!(Manifest { format: FORMAT, created_at, last_job: contents.last_job }).to_string();
-    archive.append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes()).map_err(unwritten)?;
+    let mut archive = Archive {
+        tar,
+        data,
+        last_job: contents.last_job,
+        files: 0,
+        artifacts: BTreeSet::new(),
+    };
+    let manifest = serde_json::json!(Manifest {
+        format: FORMAT,
+        created_at,
+        last_job: contents.last_job
+    })
+    .to_string();
+    archive
+        .append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes())
+        .map_err(unwritten)?;
     archive.add(Path::new("")).map_err(unwritten)?;
 
     let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
@@ -65,12 +85,22 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
     let files = archive.files;
-    archive.finish(&scratch.folder.join(OWN_DATABASE)).and_then(|()| draft.commit()).map_err(unwritten)?;
+    archive
+        .finish(&scratch.folder.join(OWN_DATABASE))
+        .and_then(|()| draft.commit())
+        .map_err(unwritten)?;
 
     let database = place.to_string();
     let hosts = contents.hosts;
     let last_job = contents.last_job;
-    Ok(Backup { created_at, database, hosts, last_job, files, warnings })
+    Ok(Backup {
+        created_at,
+        database,
+        hosts,
+        last_job,
+        files,
+        warnings,
+    })
 }
 
 /// Checks that the data folder belongs to a server, is completely restored, and was last used with this database.
@@ -79,9 +109,15 @@ fn check_source(place: &Place) -> Result<(), Error> {
     match File::open(place.data.join(IDENTITY)) {
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(Error(format!("{data} has no {IDENTITY}: name the server's data folder with --data")));
+            return Err(Error(format!(
+                "{data} has no {IDENTITY}: name the server's data folder with --data"
+            )));
         }
-        Err(error) => return Err(Error(format!("cannot read {data}: {error}. Run this as the server's user or root"))),
+        Err(error) => {
+            return Err(Error(format!(
+                "cannot read {data}: {error}. Run this as the server's user or root"
+            )));
+        }
     }
 
     check_complete(&place.data)?;
@@ -101,7 +137,12 @@ fn check_source(place: &Place) -> Result<(), Error> {
 /// Checks that `file` may be written. Returns its path with symbolic links resolved, and the manifest of the backup
 /// that it currently holds, if any.
 fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>), Error> {
-    let refuse = |problem| Err(Error(format!("{} {problem}: name another file for the backup", file.display())));
+    let refuse = |problem| {
+        Err(Error(format!(
+            "{} {problem}: name another file for the backup",
+            file.display()
+        )))
+    };
     if file == Path::new("-") || fs::metadata(file).is_ok_and(|target| !target.is_file()) {
         return refuse("is not a regular file");
     }
@@ -138,11 +179,15 @@ impl Scratch {
 
         let found = fs::symlink_metadata(&folder)?;
         if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o077 != 0 {
-            return Err(io::Error::other(format!("{} is in the way: remove it", folder.display())));
+            return Err(io::Error::other(format!(
+                "{} is in the way: remove it",
+                folder.display()
+            )));
         }
 
         let lock = File::open(&folder)?;
-        lock.try_lock().map_err(|_| io::Error::other("another backup is writing it"))?;
+        lock.try_lock()
+            .map_err(|_| io::Error::other("another backup is writing it"))?;
 
         // A backup that was killed may have left files.
         files::entries(&folder)?.iter().try_for_each(fs::remove_file)?;
@@ -194,7 +239,8 @@ impl<W: Write> Archive<'_, W> {
             Ok((Some(file), _)) => {
                 self.append_file(path, file).map_err(locate)?;
                 self.files += 1;
-                self.artifacts.extend(path.strip_prefix("artifacts").ok().map(Path::to_owned));
+                self.artifacts
+                    .extend(path.strip_prefix("artifacts").ok().map(Path::to_owned));
                 Ok(())
             }
             Ok((None, found)) if found.is_dir() => {
@@ -231,7 +277,9 @@ impl<W: Write> Archive<'_, W> {
     fn finish(mut self, database: &Path) -> io::Result<()> {
         // SQLite does not report a failure to merge its write-ahead log on closing, but it then keeps the log's file.
         if database.with_extension("db-wal").try_exists()? {
-            return Err(io::Error::other("the copy of the database is incomplete: check that the disk has room"));
+            return Err(io::Error::other(
+                "the copy of the database is incomplete: check that the disk has room",
+            ));
         }
 
         self.append_file(Path::new(OWN_DATABASE), File::open(database)?)?;
@@ -249,7 +297,14 @@ mod tests {
         let finish = || {
             let tar = Builder::new(GzEncoder::new(io::sink(), Compression::fast()));
             let data = folder.path();
-            Archive { tar, data, last_job: 0, files: 0, artifacts: BTreeSet::new() }.finish(&data.join(OWN_DATABASE))
+            Archive {
+                tar,
+                data,
+                last_job: 0,
+                files: 0,
+                artifacts: BTreeSet::new(),
+            }
+            .finish(&data.join(OWN_DATABASE))
         };
 
         let store = Store::open(&Place::sqlite(folder.path())).unwrap();

@@ -37,9 +37,17 @@ impl Absences {
     /// gossip network whether it is alive.
     pub(super) fn take_lost(&mut self, now: Duration, alive: &BTreeMap<String, bool>) -> Vec<(String, &'static str)> {
         let is_dead = |host: &String| alive.get(host) == Some(&false);
-        let lost = self.0.extract_if(.., |host, since| is_dead(host) || now.saturating_sub(*since) >= PATIENCE);
+        let lost = self.0.extract_if(.., |host, since| {
+            is_dead(host) || now.saturating_sub(*since) >= PATIENCE
+        });
 
-        let reason = |host| if is_dead(host) { "not connected, and dead by gossip" } else { "not connected for 60 s" };
+        let reason = |host| {
+            if is_dead(host) {
+                "not connected, and dead by gossip"
+            } else {
+                "not connected for 60 s"
+            }
+        };
         let lost: Vec<String> = lost.map(|(host, _)| host).collect();
         lost.iter().map(|host| (host.clone(), reason(host))).collect()
     }
@@ -59,8 +67,14 @@ mod tests {
         absences.on_event(at(1), What::HostConnected, "back");
         absences.on_event(at(1), What::HostRemoved, "removed");
 
-        let mut lost =
-            |now| absences.take_lost(at(now), &alive).into_iter().map(|it| it.0).collect::<Vec<_>>().join(" ");
+        let mut lost = |now| {
+            absences
+                .take_lost(at(now), &alive)
+                .into_iter()
+                .map(|it| it.0)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
         assert_eq!([lost(2), lost(59), lost(60), lost(600)], ["dead", "", "silent", ""]);
 
         absences.on_event(at(700), What::HostConnected, "silent");

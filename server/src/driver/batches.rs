@@ -23,7 +23,10 @@ pub(crate) enum Message {
 }
 
 pub(crate) fn no_batch(id: BatchId) -> Refusal {
-    Refusal { problem: Problem::Missing, detail: format!("there is no batch {id}: `hearsay batch ls` lists them") }
+    Refusal {
+        problem: Problem::Missing,
+        detail: format!("there is no batch {id}: `hearsay batch ls` lists them"),
+    }
 }
 
 impl Driver {
@@ -49,7 +52,10 @@ impl Driver {
         match &mut request {
             Request::Start(start) => {
                 // Look up whether an earlier request with this idempotency key has started a batch.
-                let former = start.key.as_ref().map(|(key, _)| self.store.batch_request(&start.author, key));
+                let former = start
+                    .key
+                    .as_ref()
+                    .map(|(key, _)| self.store.batch_request(&start.author, key));
                 start.former = former.transpose()?.flatten();
             }
             // Make the next clean-up due at once.
@@ -64,6 +70,9 @@ impl Driver {
     /// Returns a refusal if the job runs an item of a batch, because the batch would not learn the result of a retry.
     pub(super) fn refuse_item_retry(&self, job: JobId) -> store::Result<Option<Refusal>> {
         let detail = |batch| format!("job {job} is an item of batch {batch}: `hearsay batch retry {batch}` repeats it");
-        Ok(self.store.batch_of_job(job)?.map(|batch| Refusal { problem: Problem::Conflict, detail: detail(batch) }))
+        Ok(self
+            .store
+            .batch_of_job(job)?
+            .map(|batch| Refusal { problem: Problem::Conflict, detail: detail(batch) }))
     }
 }

@@ -27,9 +27,16 @@ impl Driver {
         }
 
         let token = self.store.token(&hash)?.filter(|token| token.expires_at > wall());
-        let Some(Token { purpose: Purpose::Join { cluster, host, uses_left: 1.. }, .. }) = token else {
+        let Some(Token {
+            purpose: Purpose::Join { cluster, host, uses_left: 1.. },
+            ..
+        }) = token
+        else {
             let detail = "the join token is unknown, used up or too old: make a new one with `hearsay host add`";
-            let _ = reply.send(Err(Refusal { problem: Problem::Missing, detail: detail.to_owned() }));
+            let _ = reply.send(Err(Refusal {
+                problem: Problem::Missing,
+                detail: detail.to_owned(),
+            }));
             return Ok(());
         };
 
@@ -43,7 +50,15 @@ impl Driver {
         // A token that names a host replaces any existing host of that name.
         let used_order = self.store.used_order(&name)?;
         let replaces = host.is_some();
-        let enrolment = Enrolment { host: name, cluster, machine, key_hash, last_order, used_order, replaces };
+        let enrolment = Enrolment {
+            host: name,
+            cluster,
+            machine,
+            key_hash,
+            last_order,
+            used_order,
+            replaces,
+        };
         self.ask(Request::Enrol(enrolment), Waiting::Enrol(hash, reply));
         Ok(())
     }

@@ -32,7 +32,11 @@ impl FailedLogins {
     /// no event. Returns 0 while the period continues.
     pub(super) fn take_rest(&mut self, now: Duration, is_ending: bool) -> u64 {
         let is_over = is_ending || now.saturating_sub(self.since) >= PERIOD;
-        if is_over { std::mem::take(&mut self.count).saturating_sub(SINGLE_MAX) } else { 0 }
+        if is_over {
+            std::mem::take(&mut self.count).saturating_sub(SINGLE_MAX)
+        } else {
+            0
+        }
     }
 }
 

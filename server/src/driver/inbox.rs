@@ -39,12 +39,17 @@ impl Driver {
                 let Some(position) = position else { return Ok(()) };
                 // The engine's answer is sent to `reply` after the same transaction, so this write gets a dummy
                 // channel.
-                (Change::PositionAfterJob { position, author, key, hash }, oneshot::channel().0)
+                (
+                    Change::PositionAfterJob { position, author, key, hash },
+                    oneshot::channel().0,
+                )
             }
             Message::Answer(who, answer, position, reply) => {
                 let Answer { source, key, job, detail, .. } = &answer;
                 let what = if job.is_some() { REPEATED } else { REFUSED };
-                let event = self.fleet.note(self.now(), &who, what, *job, format!("{source}, key {key}: {detail}"));
+                let event = self
+                    .fleet
+                    .note(self.now(), &who, what, *job, format!("{source}, key {key}: {detail}"));
                 (Change::Answer(event, answer, position), reply)
             }
             Message::Save(positions, reply) => (Change::Positions(positions), reply),

@@ -98,7 +98,10 @@ pub(crate) struct SessionId {
 }
 
 pub(crate) fn no_job(id: JobId) -> Refusal {
-    Refusal { problem: Problem::Missing, detail: format!("there is no job {id}: `hearsay job ls` lists the jobs") }
+    Refusal {
+        problem: Problem::Missing,
+        detail: format!("there is no job {id}: `hearsay job ls` lists the jobs"),
+    }
 }
 
 /// Converts a refusal into the gRPC status that an agent receives.

@@ -152,7 +152,10 @@ impl Driver {
 
         while !self.is_ending {
             let mut batch = Vec::new();
-            let next = self.fleet.poll_timeout().map(|at| tokio::time::Instant::from_std(self.start + at));
+            let next = self
+                .fleet
+                .poll_timeout()
+                .map(|at| tokio::time::Instant::from_std(self.start + at));
             runtime.block_on(async {
                 let received = self.inputs.recv_many(&mut batch, BATCH);
                 match next {
@@ -227,7 +230,8 @@ impl Driver {
                 self.store.check()?;
                 self.record_lost_hosts(&members);
                 for (host, is_alive) in members {
-                    self.fleet.handle_input(self.now(), Input::Membership { host, is_alive });
+                    self.fleet
+                        .handle_input(self.now(), Input::Membership { host, is_alive });
                 }
                 self.clean();
             }
@@ -236,7 +240,8 @@ impl Driver {
             Message::Closed(id) => {
                 if self.is_current(&id) {
                     self.forget_session(&id.host);
-                    self.fleet.handle_input(self.now(), Input::Closed { host: id.host.to_string() });
+                    self.fleet
+                        .handle_input(self.now(), Input::Closed { host: id.host.to_string() });
                 }
             }
         }
@@ -397,7 +402,9 @@ impl Driver {
         self.waiting.clear();
         self.connected().clear();
         for (_, session) in self.sessions.drain() {
-            let _ = session.outgoing.try_send(Err(Status::unavailable("the server cannot save: see its log")));
+            let _ = session
+                .outgoing
+                .try_send(Err(Status::unavailable("the server cannot save: see its log")));
         }
 
         loop {

@@ -19,7 +19,9 @@ impl Driver {
         }
 
         // Drop the job's open logs, because a host may still be sending output.
-        self.sessions.values_mut().for_each(|session| session.logs.retain(|_, log| log.job != id));
+        self.sessions
+            .values_mut()
+            .for_each(|session| session.logs.retain(|_, log| log.job != id));
         self.fleet.note(self.now(), who, REMOVED, Some(id), String::new());
         self.writes.push((Write::RemoveJob(id), reply));
 

@@ -46,7 +46,9 @@ pub(super) struct Candidate {
 impl Driver {
     /// Returns whether this session is still open, and has not been replaced by a newer session of its host.
     pub(super) fn is_current(&self, id: &SessionId) -> bool {
-        self.sessions.get(&*id.host).is_some_and(|session| session.number == id.number)
+        self.sessions
+            .get(&*id.host)
+            .is_some_and(|session| session.number == id.number)
     }
 
     /// Authenticates an agent by its key, and asks the engine whether the session may open.
@@ -69,14 +71,20 @@ impl Driver {
         let mut logs = Vec::new();
         // The engine refuses a host with more open orders than this, so further ones need not be read.
         for &order in hello.open_orders.iter().take(OPEN_TASKS_MAX).collect::<BTreeSet<_>>() {
-            let Some(row) = self.store.former(&host, order)? else { continue };
+            let Some(row) = self.store.former(&host, order)? else {
+                continue;
+            };
             let log = Log::open(&self.data, &row.task);
             logs.push(LogSaved { order, offset: log.map_or(0, |log| log.end()) });
             former.push(row);
         }
 
-        let waiting =
-            Waiting::Open(Candidate { host: host.as_str().into(), last_order: hello.last_order, logs, answer });
+        let waiting = Waiting::Open(Candidate {
+            host: host.as_str().into(),
+            last_order: hello.last_order,
+            logs,
+            answer,
+        });
         self.ask(Request::Open { host, key_hash: hash, hello, former }, waiting);
         Ok(())
     }
@@ -85,18 +93,25 @@ impl Driver {
     pub(super) fn hear(&mut self, host: &str, message: FromHost) -> store::Result<()> {
         let input = match message {
             FromHost::Hello(_) => {
-                self.hang_up(host, Status::invalid_argument("a session has one Hello only: upgrade the agent"));
+                self.hang_up(
+                    host,
+                    Status::invalid_argument("a session has one Hello only: upgrade the agent"),
+                );
                 return Ok(());
             }
             FromHost::Facts(json) => Input::Facts { host: host.to_owned(), json },
             FromHost::Log(LogPart { order, offset, data }) => {
-                let Some(saved) = self.append(host, order, offset, &data)? else { return Ok(()) };
+                let Some(saved) = self.append(host, order, offset, &data)? else {
+                    return Ok(());
+                };
                 self.send(host, ToHost::LogSaved(LogSaved { order, offset: saved }));
                 Input::Log { host: host.to_owned(), order, saved }
             }
             FromHost::Result(result) => {
                 // Appending nothing only returns the saved length of the log.
-                let Some(saved) = self.append(host, result.order, 0, &[])? else { return Ok(()) };
+                let Some(saved) = self.append(host, result.order, 0, &[])? else {
+                    return Ok(());
+                };
                 let former = self.store.former(host, result.order)?;
                 Input::Result { host: host.to_owned(), result, saved, former }
             }
@@ -118,19 +133,31 @@ impl Driver {
         let name = host.to_string();
         let (outgoing, receiver) = mpsc::channel(OUTGOING_MAX);
         let (end, ended) = oneshot::channel();
-        let session = Session { number, outgoing, logs: HashMap::new(), newest_order: last_order, end: Some(end) };
+        let session = Session {
+            number,
+            outgoing,
+            logs: HashMap::new(),
+            newest_order: last_order,
+            end: Some(end),
+        };
         self.sessions.insert(name.clone(), session);
         self.connected().insert(name.clone());
         info!(host = name, "connected");
 
         self.send(&name, ToHost::Welcome(Welcome { log_window: LOG_WINDOW, logs }));
         // The task that receives this answer always reports the end of the session with `Message::Closed`.
-        let _ = answer.send(Ok(Opened { id: SessionId { host, number }, outgoing: receiver, end: ended }));
+        let _ = answer.send(Ok(Opened {
+            id: SessionId { host, number },
+            outgoing: receiver,
+            end: ended,
+        }));
     }
 
     /// Queues a message for a host, if it has a session. Ends the session if the message cannot be queued.
     pub(super) fn send(&mut self, host: &str, message: ToHost) {
-        let Some(session) = self.sessions.get_mut(host).filter(|session| session.end.is_some()) else { return };
+        let Some(session) = self.sessions.get_mut(host).filter(|session| session.end.is_some()) else {
+            return;
+        };
         if session.outgoing.try_send(Ok(message.into())).is_err() {
             // End the session, so that no later order overtakes the lost message. `Message::Closed` follows.
             session.end = None;
@@ -141,7 +168,8 @@ impl Driver {
     pub(super) fn hang_up(&mut self, host: &str, reason: Status) {
         if let Some(session) = self.forget_session(host) {
             let _ = session.outgoing.try_send(Err(reason));
-            self.fleet.handle_input(self.now(), Input::Closed { host: host.to_owned() });
+            self.fleet
+                .handle_input(self.now(), Input::Closed { host: host.to_owned() });
         }
     }
 

@@ -32,7 +32,9 @@ impl Driver {
     /// Appends to the log of an order, and returns the log's saved length. Returns `None` if the host has no session,
     /// or if the log cannot be written, which ends the session.
     pub(super) fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> store::Result<Option<u64>> {
-        let Some(session) = self.sessions.get_mut(host) else { return Ok(None) };
+        let Some(session) = self.sessions.get_mut(host) else {
+            return Ok(None);
+        };
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
             Entry::Vacant(place) => match self.store.former(host, order)? {
@@ -74,7 +76,9 @@ impl Driver {
     /// Tells an agent to forget an order. If the order has a log with content, that happens only after the log is
     /// synced.
     pub(super) fn finish_log(&mut self, host: &str, order: u64) {
-        let Some(session) = self.sessions.get_mut(host) else { return };
+        let Some(session) = self.sessions.get_mut(host) else {
+            return;
+        };
         match session.logs.remove(&order) {
             Some(log) if log.end() > 0 => {
                 let id = SessionId { host: host.into(), number: session.number };

@@ -9,7 +9,10 @@ use super::{Driver, Reply, Waiting};
 use crate::store;
 
 pub(crate) fn no_update(id: JobId) -> Refusal {
-    Refusal { problem: Problem::Missing, detail: format!("there is no update {id}: `hearsay update ls` lists them") }
+    Refusal {
+        problem: Problem::Missing,
+        detail: format!("there is no update {id}: `hearsay update ls` lists them"),
+    }
 }
 
 impl Driver {

@@ -30,7 +30,9 @@ const PAUSE: Duration = Duration::from_secs(600);
 pub(crate) async fn clean(app: Arc<App>) {
     loop {
         let parts = Arc::clone(&app.artifacts.parts);
-        let parts = blocking(move || parts.clean(DAY)).await.map_err(|error| disk_problem(&error));
+        let parts = blocking(move || parts.clean(DAY))
+            .await
+            .map_err(|error| disk_problem(&error));
         for result in [parts, clean_fetched(&app).await, clean_artifacts(&app).await] {
             if let Err(problem) = result {
                 warn!("cannot delete old files: {}", problem.detail);
@@ -48,13 +50,26 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
 
     // Keep the artifacts of the versions that hosts currently have, because `update sync` needs them.
     let standing = app.read(|store| store.releases(true)).await?;
-    let is_standing = |sha256: &_| standing.iter().any(|update| update.release.artifact.as_ref() == Some(sha256));
+    let is_standing = |sha256: &_| {
+        standing
+            .iter()
+            .any(|update| update.release.artifact.as_ref() == Some(sha256))
+    };
 
-    for sha256 in rows.into_iter().filter(is_expired).map(|row| row.sha256).filter(|it| !is_standing(it)) {
+    for sha256 in rows
+        .into_iter()
+        .filter(is_expired)
+        .map(|row| row.sha256)
+        .filter(|it| !is_standing(it))
+    {
         // Check again under the lock, because the artifact may have been uploaded again meanwhile.
         let _held = app.artifacts.catalogue.lock().await;
         let name = sha256.clone();
-        if app.read(move |store| store.artifact(&name, None)).await?.is_some_and(|row| is_expired(&row)) {
+        if app
+            .read(move |store| store.artifact(&name, None))
+            .await?
+            .is_some_and(|row| is_expired(&row))
+        {
             match app.remove_under_lock(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
                 // An open job, a stack, a service or a schedule still uses the artifact.
@@ -77,7 +92,9 @@ async fn clean_fetched(app: &Arc<App>) -> Result<(), Problem> {
     for job in names::<JobId>(folder.clone()).await? {
         if !app.read(move |store| store.was_open_after(job, ago(DAY))).await? {
             let path = folder.join(job.to_string());
-            blocking(move || remove(&path)).await.map_err(|error| disk_problem(&error))?;
+            blocking(move || remove(&path))
+                .await
+                .map_err(|error| disk_problem(&error))?;
         }
     }
     Ok(())
@@ -89,8 +106,13 @@ fn ago(time: Duration) -> Time {
 
 /// Returns the names in a folder that parse as `T`.
 async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
-    let paths = blocking(move || entries(&folder)).await.map_err(|error| disk_problem(&error))?;
-    Ok(paths.iter().filter_map(|path| path.file_name()?.to_str()?.parse().ok()).collect())
+    let paths = blocking(move || entries(&folder))
+        .await
+        .map_err(|error| disk_problem(&error))?;
+    Ok(paths
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str()?.parse().ok())
+        .collect())
 }
 
 /// Returns the paths in a folder. A missing folder counts as empty.
@@ -102,5 +124,7 @@ pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 pub(super) fn is_older(path: &Path, age: Duration) -> bool {
-    fs::metadata(path).and_then(|file| file.modified()).is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
+    fs::metadata(path)
+        .and_then(|file| file.modified())
+        .is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
 }

@@ -34,7 +34,9 @@ pub(crate) struct Arrival {
 }
 
 pub(crate) fn folder(data: &Path, task: &Task) -> PathBuf {
-    data.join(FOLDER).join(task.job.to_string()).join(format!("{}-{}", task.stage, task.host))
+    data.join(FOLDER)
+        .join(task.job.to_string())
+        .join(format!("{}-{}", task.stage, task.host))
 }
 
 pub(crate) fn open(folder: &Path) -> io::Result<(File, About)> {
@@ -51,7 +53,12 @@ impl Arrival {
     pub(crate) fn begin(folder: PathBuf, claim: Claim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
-        let arrival = Self { sink: Sink::open(&folder.join("file"), 0, None)?, folder, is_kept: false, _claim: claim };
+        let arrival = Self {
+            sink: Sink::open(&folder.join("file"), 0, None)?,
+            folder,
+            is_kept: false,
+            _claim: claim,
+        };
         arrival.sink.check_room(size)?;
         Ok(arrival)
     }
@@ -60,7 +67,11 @@ impl Arrival {
     pub(crate) fn keep(mut self, mode: u32) -> io::Result<()> {
         self.sink.sync()?;
 
-        let about = About { sha256: self.sink.digest(), size: self.sink.length(), mode: mode & 0o777 };
+        let about = About {
+            sha256: self.sink.digest(),
+            size: self.sink.length(),
+            mode: mode & 0o777,
+        };
         let path = self.folder.join("about");
         let mut file = File::create(&path)?;
         file.write_all(&serde_json::to_vec(&about)?)?;

@@ -47,7 +47,11 @@ pub(crate) struct Artifacts {
 impl Artifacts {
     pub(crate) fn new(data: &Path) -> Self {
         let folder = data.join("artifacts");
-        Self { parts: Arc::new(Parts::new(folder.join("parts"))), folder, catalogue: Mutex::new(()) }
+        Self {
+            parts: Arc::new(Parts::new(folder.join("parts"))),
+            folder,
+            catalogue: Mutex::new(()),
+        }
     }
 
     pub(crate) fn path(&self, sha256: &Digest) -> PathBuf {
@@ -78,8 +82,12 @@ impl App {
             let _held = app.artifacts.catalogue.lock().await;
             let size = part.sink.length();
             let path = app.artifacts.path(&sha256);
-            blocking(move || part.keep_as(&path)).await.map_err(|error| disk_problem(&error))?;
-            app.change_artifact(Change::Add { sha256, size, account, at: wall() }).await.map(drop)
+            blocking(move || part.keep_as(&path))
+                .await
+                .map_err(|error| disk_problem(&error))?;
+            app.change_artifact(Change::Add { sha256, size, account, at: wall() })
+                .await
+                .map(drop)
         })
         .await
     }
@@ -106,7 +114,9 @@ impl App {
             };
 
             blocking(write).await.map_err(|error| disk_problem(&error))?;
-            app.change_artifact(Change::Add { sha256, size, account: String::new(), at: wall() }).await.map(drop)
+            app.change_artifact(Change::Add { sha256, size, account: String::new(), at: wall() })
+                .await
+                .map(drop)
         })
         .await
     }
@@ -130,10 +140,13 @@ impl App {
     async fn remove_under_lock(self: &Arc<Self>, sha256: Digest, account: Option<String>) -> Result<(), Problem> {
         let path = self.artifacts.path(&sha256);
         let release = |account| Change::Release(sha256.clone(), account);
-        self.change_artifact(account.map_or_else(|| Change::Remove(sha256.clone()), release)).await?;
+        self.change_artifact(account.map_or_else(|| Change::Remove(sha256.clone()), release))
+            .await?;
 
         if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
-            blocking(move || remove(&path)).await.map_err(|error| disk_problem(&error))?;
+            blocking(move || remove(&path))
+                .await
+                .map_err(|error| disk_problem(&error))?;
         }
         Ok(())
     }
@@ -146,7 +159,9 @@ impl App {
 
 /// Runs `work` as a task of its own, so that it completes even if the caller's future is dropped.
 async fn to_the_end(work: impl Future<Output = Result<(), Problem>> + Send + 'static) -> Result<(), Problem> {
-    tokio::spawn(work).await.map_err(|error| Problem::new(503, "not saved", error))?
+    tokio::spawn(work)
+        .await
+        .map_err(|error| Problem::new(503, "not saved", error))?
 }
 
 /// Runs blocking file IO on another thread.
@@ -180,12 +195,19 @@ pub(crate) fn disk_problem(error: &io::Error) -> Problem {
 
 /// Returns whether an error means that there is no room for the file.
 pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
+    )
 }
 
 /// Removes a file or a whole folder. A missing path is not an error.
 fn remove(path: &Path) -> io::Result<()> {
-    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+    match if path.is_dir() {
+        fs::remove_dir_all(path)
+    } else {
+        fs::remove_file(path)
+    } {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

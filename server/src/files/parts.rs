@@ -78,8 +78,15 @@ impl Parts {
     /// Deletes the parts that have not been written for the time `kept`, and the size files that have no part.
     pub(super) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
         for path in entries(&self.folder)? {
-            let part = if path.extension().is_some_and(|end| end == "size") { path.with_extension("") } else { path };
-            if let Some(claim) = self.claim(part).filter(|claim| !claim.path.exists() || is_older(&claim.path, kept)) {
+            let part = if path.extension().is_some_and(|end| end == "size") {
+                path.with_extension("")
+            } else {
+                path
+            };
+            if let Some(claim) = self
+                .claim(part)
+                .filter(|claim| !claim.path.exists() || is_older(&claim.path, kept))
+            {
                 claim.discard()?;
             }
         }
@@ -96,7 +103,10 @@ fn size_path(part: &Path) -> PathBuf {
 /// counted, because an upload is complete only once its checksum is verified.
 pub(crate) fn extent(part: &Path) -> Option<Extent> {
     let size: u64 = fs::read_to_string(size_path(part)).ok()?.parse().ok()?;
-    Some(Extent { size, received: fs::metadata(part).ok()?.len().min(size.checked_sub(1)?) })
+    Some(Extent {
+        size,
+        received: fs::metadata(part).ok()?.len().min(size.checked_sub(1)?),
+    })
 }
 
 impl Claim {
@@ -109,7 +119,11 @@ impl Claim {
     pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<Part> {
         fs::create_dir_all(&self.parts.folder)?;
         let known = self.parts.state().paused.remove(&self.path);
-        let mut part = Part { sink: Sink::open(&self.path, offset, known)?, claim: self, is_resumable: offset > 0 };
+        let mut part = Part {
+            sink: Sink::open(&self.path, offset, known)?,
+            claim: self,
+            is_resumable: offset > 0,
+        };
         part.sink.check_room(size.unwrap_or(0).saturating_sub(offset))?;
 
         if let (0, Some(size)) = (offset, size) {

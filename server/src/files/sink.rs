@@ -41,7 +41,13 @@ impl Sink {
     /// Opens or creates a file, and truncates it to `offset`. The remaining content is read to compute its checksum,
     /// unless `known` already covers exactly that length.
     pub(super) fn open(path: &Path, offset: u64, known: Option<Progress>) -> io::Result<Self> {
-        let mut file = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        let mut file = File::options()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)?;
         file.set_len(offset)?;
 
         let mut progress = known.filter(|known| known.length == offset).unwrap_or_default();

@@ -69,7 +69,10 @@ impl Health {
     }
 
     pub(crate) fn reports(&self) -> Vec<Report> {
-        self.sources().iter().map(|(name, source)| source.report(name)).collect()
+        self.sources()
+            .iter()
+            .map(|(name, source)| source.report(name))
+            .collect()
     }
 }
 
@@ -107,7 +110,12 @@ impl Source {
             None if self.has_worked => State::Healthy,
             None => State::Starting,
         };
-        Report { name: name.to_owned(), state, problem, loss: self.loss.clone() }
+        Report {
+            name: name.to_owned(),
+            state,
+            problem,
+            loss: self.loss.clone(),
+        }
     }
 }
 

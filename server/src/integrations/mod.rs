@@ -56,7 +56,9 @@ pub(crate) struct Sources {
 impl Sources {
     /// Validates the settings. It contacts no service, because a service may be down when the server starts.
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
-        let Options { drop, kafka, redis, llm, inbox_max_age: max_age, .. } = options;
+        let Options {
+            drop, kafka, redis, llm, inbox_max_age: max_age, ..
+        } = options;
         for (flag, feature, is_wanted, is_built) in [
             ("--drop", "ftp", drop.is_some(), cfg!(feature = "ftp")),
             ("--kafka", "kafka", kafka.is_some(), cfg!(feature = "kafka")),
@@ -64,21 +66,34 @@ impl Sources {
             ("--llm", "advice", llm.is_some(), cfg!(feature = "advice")),
         ] {
             if is_wanted && !is_built {
-                return Err(Error(format!("this program cannot use {flag}: build it with the feature `{feature}`")));
+                return Err(Error(format!(
+                    "this program cannot use {flag}: build it with the feature `{feature}`"
+                )));
             }
         }
 
         if max_age.is_some_and(|age| age.is_zero()) {
-            return Err(Error("--inbox-max-age is 0, which refuses every message: give a time such as 10m".to_owned()));
+            return Err(Error(
+                "--inbox-max-age is 0, which refuses every message: give a time such as 10m".to_owned(),
+            ));
         }
 
         Ok(Self {
             #[cfg(feature = "kafka")]
-            kafka: kafka.as_ref().map(|it| it.check("--kafka", kafka::Cluster::parse)).transpose()?,
+            kafka: kafka
+                .as_ref()
+                .map(|it| it.check("--kafka", kafka::Cluster::parse))
+                .transpose()?,
             #[cfg(feature = "redis")]
-            redis: redis.as_ref().map(|it| it.check("--redis", redis::Redis::parse)).transpose()?,
+            redis: redis
+                .as_ref()
+                .map(|it| it.check("--redis", redis::Redis::parse))
+                .transpose()?,
             #[cfg(feature = "ftp")]
-            ftp: drop.as_ref().map(|it| it.check("--drop", ftp::Folder::open)).transpose()?,
+            ftp: drop
+                .as_ref()
+                .map(|it| it.check("--drop", ftp::Folder::open))
+                .transpose()?,
             max_age: *max_age,
         })
     }
@@ -88,17 +103,26 @@ impl Sources {
     pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
         #[cfg(feature = "ftp")]
         if let Some((folder, account)) = self.ftp {
-            tasks.spawn(ftp::run(inbox::Inbox::open(app, "drop", account, self.max_age).await?, folder));
+            tasks.spawn(ftp::run(
+                inbox::Inbox::open(app, "drop", account, self.max_age).await?,
+                folder,
+            ));
         }
 
         #[cfg(feature = "kafka")]
         if let Some((cluster, account)) = self.kafka {
-            tasks.spawn(kafka::run(inbox::Inbox::open(app, "kafka", account, self.max_age).await?, cluster));
+            tasks.spawn(kafka::run(
+                inbox::Inbox::open(app, "kafka", account, self.max_age).await?,
+                cluster,
+            ));
         }
 
         #[cfg(feature = "redis")]
         if let Some((redis, account)) = self.redis {
-            tasks.spawn(redis::run(inbox::Inbox::open(app, "redis", account, self.max_age).await?, redis));
+            tasks.spawn(redis::run(
+                inbox::Inbox::open(app, "redis", account, self.max_age).await?,
+                redis,
+            ));
         }
 
         Ok(())

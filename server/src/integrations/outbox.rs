@@ -58,14 +58,24 @@ impl Status {
             what @ ("job.ended" | "task.ended") => {
                 // The engine writes `STATE` or `STATE: REASON`.
                 let (name, reason) = detail.split_once(": ").unwrap_or((&detail, ""));
-                let state =
-                    [State::Successful, State::Failed, State::Canceled].into_iter().find(|it| it.name() == name);
+                let state = [State::Successful, State::Failed, State::Canceled]
+                    .into_iter()
+                    .find(|it| it.name() == name);
                 (what, state, reason.to_owned())
             }
             what => (what, None, detail),
         };
 
-        Self { event: event.id, key, job: event.job, what: what.to_owned(), host: event.host, state, detail, message }
+        Self {
+            event: event.id,
+            key,
+            job: event.job,
+            what: what.to_owned(),
+            host: event.host,
+            state,
+            detail,
+            message,
+        }
     }
 }
 
@@ -88,7 +98,14 @@ impl Outbox {
     pub(super) fn new(app: &Arc<App>, source: &'static str, account: Option<String>, name: &str, after: u64) -> Self {
         let mut changed = app.shared.feed.events.subscribe();
         changed.mark_changed();
-        Self { app: Arc::clone(app), source, account, name: name.to_owned(), after, changed }
+        Self {
+            app: Arc::clone(app),
+            source,
+            account,
+            name: name.to_owned(),
+            after,
+            changed,
+        }
     }
 
     /// Returns whether all events have been read.
@@ -113,7 +130,9 @@ impl Outbox {
         let source = self.source;
         let account = self.account.clone();
         let after = self.after;
-        let read = self.app.read_in(Lane::List, move |store| store.outgoing(source, account.as_deref(), after, BATCH));
+        let read = self.app.read_in(Lane::List, move |store| {
+            store.outgoing(source, account.as_deref(), after, BATCH)
+        });
         let (events, last) = read.await?;
 
         // A full batch may be followed by more events.
@@ -131,7 +150,11 @@ impl Outbox {
 
     /// Returns the position after `event`. The caller saves it once that event is published.
     pub(super) fn position_at(&self, event: u64) -> Position {
-        Position { source: self.source, name: self.name.clone(), value: Some(event.to_string()) }
+        Position {
+            source: self.source,
+            name: self.name.clone(),
+            value: Some(event.to_string()),
+        }
     }
 }
 
@@ -141,8 +164,17 @@ impl Outbox {
     /// first configured.
     pub(super) async fn open(inbox: &Arc<Inbox>, name: &str) -> Result<Self, Problem> {
         let positions = inbox.positions().await?;
-        let after = positions.get(name).or(positions.get(SINCE_EVENT)).and_then(|number| number.parse().ok());
-        Ok(Self::new(&inbox.app, inbox.source, Some(inbox.account.clone()), name, after.unwrap_or(0)))
+        let after = positions
+            .get(name)
+            .or(positions.get(SINCE_EVENT))
+            .and_then(|number| number.parse().ok());
+        Ok(Self::new(
+            &inbox.app,
+            inbox.source,
+            Some(inbox.account.clone()),
+            name,
+            after.unwrap_or(0),
+        ))
     }
 
     /// Works like [`read_events`](Self::read_events), but converts the events to status messages.
@@ -180,7 +212,11 @@ mod tests {
     #[test]
     fn the_state_is_that_of_the_event() {
         let status = |what: &str, detail: &str| {
-            let mut row = Outgoing { key: Some("k1".to_owned()), state: Some(State::Canceled), ..Outgoing::default() };
+            let mut row = Outgoing {
+                key: Some("k1".to_owned()),
+                state: Some(State::Canceled),
+                ..Outgoing::default()
+            };
             (row.event.id, row.event.job, row.event.what, row.event.detail) = (12, Some(7), what.into(), detail.into());
             Status::new(row)
         };

@@ -61,7 +61,10 @@ impl Part {
 
     /// Records that this part has done all its current work, which clears its failure.
     pub(super) fn succeed(&self) {
-        self.inbox.app.sources.change(self.inbox.source, |source| source.on_success(&self.what));
+        self.inbox
+            .app
+            .sources
+            .change(self.inbox.source, |source| source.on_success(&self.what));
     }
 
     /// Repeats `work` until it succeeds, and reports each failure.
@@ -87,7 +90,10 @@ impl Part {
             };
 
             let detail = format!("cannot {what}: {trouble}");
-            inbox.app.sources.change(inbox.source, |source| source.on_failure(wall(), what, &detail));
+            inbox
+                .app
+                .sources
+                .change(inbox.source, |source| source.on_failure(wall(), what, &detail));
             if warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
                 warn!("cannot {what}, and keeps trying: {trouble}");
                 warned_at = Some(Instant::now());
@@ -100,6 +106,9 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        self.inbox.app.sources.change(self.inbox.source, |source| source.on_end(&self.what));
+        self.inbox
+            .app
+            .sources
+            .change(self.inbox.source, |source| source.on_end(&self.what));
     }
 }

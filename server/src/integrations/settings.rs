@@ -26,13 +26,18 @@ impl Source {
     /// Errors name the command-line option `flag`.
     pub(super) fn check<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
         text::check_name(&format!("{flag}-account"), &self.account).map_err(Error)?;
-        Ok((parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?, self.account.clone()))
+        Ok((
+            parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?,
+            self.account.clone(),
+        ))
     }
 }
 
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Source").field("account", &self.account).finish_non_exhaustive()
+        f.debug_struct("Source")
+            .field("account", &self.account)
+            .finish_non_exhaustive()
     }
 }
 
@@ -54,6 +59,8 @@ impl Model {
 
 impl fmt::Debug for Model {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Model").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Model")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

@@ -40,13 +40,23 @@ impl Tail {
         let data = inbox.app.data.clone();
         let subscriber = app.shared.feed.subscribe(job, None);
         let sight = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
-        let saved = app.read(move |store| store.job(job)).await?.ok_or_else(|| problem(no_job(job)))?;
+        let saved = app
+            .read(move |store| store.job(job))
+            .await?
+            .ok_or_else(|| problem(no_job(job)))?;
 
         let opened = spawn_blocking(move || Follower::open(&data, saved, Until::JobEnds, u64::MAX)).await;
         let mut follower = opened.map_err(broken)?.map_err(unreadable)?;
         follower.hide(|stage| sight.hides_output(&stage.action));
 
-        Ok(Self { inbox: Arc::clone(inbox), job, sight, subscriber, follower: Some(follower), has_more: true })
+        Ok(Self {
+            inbox: Arc::clone(inbox),
+            job,
+            sight,
+            subscriber,
+            follower: Some(follower),
+            has_more: true,
+        })
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -58,15 +68,26 @@ impl Tail {
         let changes = self.subscriber.take();
         let now = Instant::now();
         if changes.access {
-            let role = if self.sight == Sight::Operator { Role::Operator } else { Role::Viewer };
-            self.inbox.app.check_job(&self.inbox.account().await?, self.job, role).await?;
+            let role = if self.sight == Sight::Operator {
+                Role::Operator
+            } else {
+                Role::Viewer
+            };
+            self.inbox
+                .app
+                .check_job(&self.inbox.account().await?, self.job, role)
+                .await?;
         }
 
         let is_due = self.has_more || !changes.is_empty() || self.deadline().is_some_and(|at| at <= now);
-        let Some(mut follower) = self.follower.take_if(|_| is_due) else { return Ok(Vec::new()) };
+        let Some(mut follower) = self.follower.take_if(|_| is_due) else {
+            return Ok(Vec::new());
+        };
 
         follower.apply(changes, now);
-        let (items, follower) = spawn_blocking(move || (follower.poll(now), follower)).await.map_err(broken)?;
+        let (items, follower) = spawn_blocking(move || (follower.poll(now), follower))
+            .await
+            .map_err(broken)?;
         let items = items.map_err(unreadable)?;
 
         self.has_more = !items.is_empty();

@@ -24,7 +24,10 @@ impl CronCalendar {
     pub(crate) fn new(cron: &str, zone: &str) -> Result<Self, Problem> {
         let invalid = |field, detail| Problem::new(400, "not valid", detail).at(field);
         let cron = parse(cron).map_err(|detail| invalid("cron", detail))?;
-        Ok(Self { cron, zone: find_zone(zone).map_err(|detail| invalid("zone", detail))? })
+        Ok(Self {
+            cron,
+            zone: find_zone(zone).map_err(|detail| invalid("zone", detail))?,
+        })
     }
 
     /// Returns the name of the zone in its usual letter case.
@@ -34,7 +37,9 @@ impl CronCalendar {
 
     /// Returns a time as the clocks of the zone show it: `Sun 2027-03-28 03:00:00 CEST`.
     pub(crate) fn local(&self, time: Time) -> String {
-        let Some(local) = self.zoned(time) else { return time.to_string() };
+        let Some(local) = self.zoned(time) else {
+            return time.to_string();
+        };
         let weekday =
             ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"][local.weekday().to_monday_zero_offset() as usize];
         let offset = self.zone.to_offset_info(local.timestamp());
@@ -42,7 +47,11 @@ impl CronCalendar {
     }
 
     fn zoned(&self, time: Time) -> Option<ZonedDateTime> {
-        Some(Timestamp::from_second(i64::try_from(time.0 / 1000).ok()?).ok()?.to_zoned_datetime(self.zone.clone()))
+        Some(
+            Timestamp::from_second(i64::try_from(time.0 / 1000).ok()?)
+                .ok()?
+                .to_zoned_datetime(self.zone.clone()),
+        )
     }
 }
 
@@ -74,18 +83,32 @@ fn parse(expression: &str) -> Result<Cron, String> {
     // Refuse a step that exceeds its field's range. Cron would read `*/90` as the first value only, not as every 90
     // minutes.
     for (field, values) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
-        let mut steps = field.split(',').filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+        let mut steps = field
+            .split(',')
+            .filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
         if let Some(step) = steps.find(|&step| step > values) {
-            return Err(wrong(&format_args!("has the step {step} in a field that begins again after {values}")));
+            return Err(wrong(&format_args!(
+                "has the step {step} in a field that begins again after {values}"
+            )));
         }
     }
 
-    let rule = if is_fixed { FixedTimeRule::All } else { FixedTimeRule::NoWildcard };
-    let parser =
-        CronParser::builder().year(Year::Disallowed).dom_and_dow(needs_both_days).fixed_time_rule(rule).build();
+    let rule = if is_fixed {
+        FixedTimeRule::All
+    } else {
+        FixedTimeRule::NoWildcard
+    };
+    let parser = CronParser::builder()
+        .year(Year::Disallowed)
+        .dom_and_dow(needs_both_days)
+        .fixed_time_rule(rule)
+        .build();
     parser.parse(expression).map_err(|error| match fields[..] {
         [_] => wrong(&"is none of @hourly, @daily, @weekly, @monthly and @yearly"),
-        _ => wrong(&format_args!("is not valid ({})", error.to_string().trim_end_matches('.'))),
+        _ => wrong(&format_args!(
+            "is not valid ({})",
+            error.to_string().trim_end_matches('.')
+        )),
     })
 }
 
@@ -98,10 +121,17 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
     }
 
     let city = name.rsplit('/').next().unwrap_or(name).trim().replace(' ', "_");
-    let similar =
-        bundled.available().find(|it| it.as_str().rsplit('/').next().is_some_and(|it| it.eq_ignore_ascii_case(&city)));
+    let similar = bundled.available().find(|it| {
+        it.as_str()
+            .rsplit('/')
+            .next()
+            .is_some_and(|it| it.eq_ignore_ascii_case(&city))
+    });
     let example = similar.as_ref().map_or("Europe/Berlin or UTC", |it| it.as_str());
-    Err(format!("there is no time zone {:?}: write a name such as {example}", text::clean(name, text::NAME_MAX)))
+    Err(format!(
+        "there is no time zone {:?}: write a name such as {example}",
+        text::clean(name, text::NAME_MAX)
+    ))
 }
 
 #[cfg(test)]
@@ -111,9 +141,17 @@ mod tests {
     /// Returns the first `count` due times after noon UTC on `day`, without their year.
     fn next(cron: &str, zone: &str, day: &str, count: usize) -> String {
         let calendar = CronCalendar::new(cron, zone).unwrap();
-        let noon = Time(format!("{day}T12:00:00Z").parse::<Timestamp>().unwrap().as_millisecond() as u64);
+        let noon = Time(
+            format!("{day}T12:00:00Z")
+                .parse::<Timestamp>()
+                .unwrap()
+                .as_millisecond() as u64,
+        );
         let times = std::iter::successors(calendar.after(noon), |&time| calendar.after(time)).take(count);
-        times.map(|time| calendar.local(time)[9..].replace(":00 ", " ")).collect::<Vec<_>>().join(", ")
+        times
+            .map(|time| calendar.local(time)[9..].replace(":00 ", " "))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     #[test]
@@ -123,8 +161,14 @@ mod tests {
             ("0 0 */2 * FRI", "01-15 00:00 UTC, 01-29 00:00 UTC, 02-05 00:00 UTC"),
             ("0 0 * * 7", "01-03 00:00 UTC, 01-10 00:00 UTC, 01-17 00:00 UTC"),
             ("@Weekly\r\n", "01-03 00:00 UTC, 01-10 00:00 UTC, 01-17 00:00 UTC"),
-            (" 5\t4 31 jan-may * ", "01-31 04:05 UTC, 03-31 04:05 UTC, 05-31 04:05 UTC"),
-            ("*/20 * * * * *", "01-01 12:00:20 UTC, 01-01 12:00:40 UTC, 01-01 12:01 UTC"),
+            (
+                " 5\t4 31 jan-may * ",
+                "01-31 04:05 UTC, 03-31 04:05 UTC, 05-31 04:05 UTC",
+            ),
+            (
+                "*/20 * * * * *",
+                "01-01 12:00:20 UTC, 01-01 12:00:40 UTC, 01-01 12:01 UTC",
+            ),
         ] {
             assert_eq!(next(cron, "utc", "2027-01-01", 3), expected, "{cron}");
         }
@@ -133,11 +177,31 @@ mod tests {
     #[test]
     fn a_fixed_time_runs_once_when_the_clocks_change_and_a_wildcard_follows_them() {
         for (cron, day, expected) in [
-            ("30 2 * * *", "2027-03-27", "03-28 03:00 CEST, 03-29 02:30 CEST, 03-30 02:30 CEST"),
-            ("0,30 2,3 * * *", "2027-03-27", "03-28 03:00 CEST, 03-28 03:30 CEST, 03-29 02:00 CEST"),
-            ("*/30 2 * * *", "2027-03-27", "03-29 02:00 CEST, 03-29 02:30 CEST, 03-30 02:00 CEST"),
-            ("30 2,14 * * *", "2027-10-30", "10-30 14:30 CEST, 10-31 02:30 CEST, 10-31 14:30 CET"),
-            ("*/40 2 * * *", "2027-10-30", "10-31 02:00 CEST, 10-31 02:40 CEST, 10-31 02:00 CET"),
+            (
+                "30 2 * * *",
+                "2027-03-27",
+                "03-28 03:00 CEST, 03-29 02:30 CEST, 03-30 02:30 CEST",
+            ),
+            (
+                "0,30 2,3 * * *",
+                "2027-03-27",
+                "03-28 03:00 CEST, 03-28 03:30 CEST, 03-29 02:00 CEST",
+            ),
+            (
+                "*/30 2 * * *",
+                "2027-03-27",
+                "03-29 02:00 CEST, 03-29 02:30 CEST, 03-30 02:00 CEST",
+            ),
+            (
+                "30 2,14 * * *",
+                "2027-10-30",
+                "10-30 14:30 CEST, 10-31 02:30 CEST, 10-31 14:30 CET",
+            ),
+            (
+                "*/40 2 * * *",
+                "2027-10-30",
+                "10-31 02:00 CEST, 10-31 02:40 CEST, 10-31 02:00 CET",
+            ),
         ] {
             assert_eq!(next(cron, "Europe/Berlin", day, 3), expected, "{cron}");
         }

@@ -73,7 +73,11 @@ pub(crate) struct Note {
 
 impl Default for Scheduler {
     fn default() -> Self {
-        Self { lock: Mutex::default(), changed: Notify::new(), started: Instant::now() }
+        Self {
+            lock: Mutex::default(),
+            changed: Notify::new(),
+            started: Instant::now(),
+        }
     }
 }
 
@@ -85,13 +89,22 @@ impl Schedule {
 
     /// Returns the calendar of due times, or `None` if the schedule is paused or has no timing.
     pub(crate) fn calendar(&self) -> Result<Option<CronCalendar>, Problem> {
-        self.timing.as_ref().filter(|_| !self.paused).map(|it| CronCalendar::new(&it.cron, &it.zone)).transpose()
+        self.timing
+            .as_ref()
+            .filter(|_| !self.paused)
+            .map(|it| CronCalendar::new(&it.cron, &it.zone))
+            .transpose()
     }
 }
 
 impl Note {
     pub(crate) fn new(who: &str, what: &'static str, detail: impl Into<String>) -> Self {
-        Self { who: who.to_owned(), what, job: None, detail: detail.into() }
+        Self {
+            who: who.to_owned(),
+            what,
+            job: None,
+            detail: detail.into(),
+        }
     }
 }
 

@@ -69,7 +69,10 @@ async fn poll_all(app: &Arc<App>) -> Option<Duration> {
             warn!(schedule = name, "cannot run the schedule: {}", problem.detail);
             Some(RETRY_PAUSE)
         });
-        wake_at = wake_at.into_iter().chain(pause.map(|pause| app.scheduler.started.elapsed() + pause)).min();
+        wake_at = wake_at
+            .into_iter()
+            .chain(pause.map(|pause| app.scheduler.started.elapsed() + pause))
+            .min();
     }
 
     wake_at.map(|at| at.saturating_sub(app.scheduler.started.elapsed()).min(POLL_INTERVAL))
@@ -78,11 +81,15 @@ async fn poll_all(app: &Arc<App>) -> Option<Duration> {
 /// Starts the schedule's run if one is due. Returns the time until its next poll, or `None` if it has no due times.
 async fn poll(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>, Problem> {
     let calendar = schedule.calendar()?;
-    let is_due = calendar.as_ref().is_some_and(|calendar| schedule.progress.is_due(wall(), calendar));
+    let is_due = calendar
+        .as_ref()
+        .is_some_and(|calendar| schedule.progress.is_due(wall(), calendar));
     if is_due || schedule.progress.claim().is_some() {
         let _held = app.scheduler.lock.lock().await;
         // Read the schedule again, because it may have changed before the lock was taken.
-        let Some(fresh) = app.schedule(&schedule.name).await? else { return Ok(None) };
+        let Some(fresh) = app.schedule(&schedule.name).await? else {
+            return Ok(None);
+        };
         schedule = fresh;
         app.run_if_due(&mut schedule).await?;
     }
@@ -111,7 +118,9 @@ impl App {
         change: Change,
         notes: Vec<Note>,
     ) -> Result<(), Problem> {
-        self.ask(|reply| Message::Schedule(Box::new((schedule.clone(), change)), notes, reply)).await.map(drop)
+        self.ask(|reply| Message::Schedule(Box::new((schedule.clone(), change)), notes, reply))
+            .await
+            .map(drop)
     }
 
     /// Starts a run at the request of `caller`. If the idempotency key `key` already has a job, that job is returned
@@ -131,29 +140,53 @@ impl App {
 
         let (owner, work) = self.select_hosts(&mut schedule).await?;
         // The run has the owner's rights, so check that the caller does not gain any rights through it.
-        schedule.clusters.iter().try_for_each(|cluster| caller.need(Role::Operator, cluster))?;
+        schedule
+            .clusters
+            .iter()
+            .try_for_each(|cluster| caller.need(Role::Operator, cluster))?;
 
-        let situation = Situation { id: &schedule.id, owner: &schedule.owner, open: self.open_run(&schedule).await? };
+        let situation = Situation {
+            id: &schedule.id,
+            owner: &schedule.owner,
+            open: self.open_run(&schedule).await?,
+        };
         schedule.progress.request(situation, key.clone()).map_err(|job| {
-            Problem::new(409, "conflict", format!("job {job} of an earlier run has not ended: wait, or cancel it"))
+            Problem::new(
+                409,
+                "conflict",
+                format!("job {job} of an earlier run has not ended: wait, or cancel it"),
+            )
         })?;
         self.save_schedule(&schedule, Change::Progress, Vec::new()).await?;
 
         let submitted = work.submit(self, owner, Some(&key)).await;
-        self.settle_claim(&mut schedule, &caller.name, outcome(&submitted)?).await?;
+        self.settle_claim(&mut schedule, &caller.name, outcome(&submitted)?)
+            .await?;
         submitted.map(|job| Started { kind, job, replayed: false })
     }
 
     async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
         self.recover_claim(schedule).await?;
-        let Some(calendar) = schedule.calendar()? else { return Ok(()) };
+        let Some(calendar) = schedule.calendar()? else {
+            return Ok(());
+        };
 
-        let situation = Situation { id: &schedule.id, owner: &schedule.owner, open: self.open_run(schedule).await? };
-        let now = Now { wall: wall(), steady: self.scheduler.started.elapsed() };
+        let situation = Situation {
+            id: &schedule.id,
+            owner: &schedule.owner,
+            open: self.open_run(schedule).await?,
+        };
+        let now = Now {
+            wall: wall(),
+            steady: self.scheduler.started.elapsed(),
+        };
         let skips = schedule.progress.poll(now, &calendar, situation);
-        self.save_schedule(schedule, Change::Progress, skips.into_iter().map(Note::from).collect()).await?;
+        self.save_schedule(schedule, Change::Progress, skips.into_iter().map(Note::from).collect())
+            .await?;
 
-        let Some(Claim { key, .. }) = schedule.progress.claim().cloned() else { return Ok(()) };
+        let Some(Claim { key, .. }) = schedule.progress.claim().cloned() else {
+            return Ok(());
+        };
         let outcome = match self.select_hosts(schedule).await {
             Ok((owner, work)) => outcome(&work.submit(self, owner, Some(&key)).await)?,
             Err(problem) => refused(&problem),
@@ -165,8 +198,10 @@ impl App {
     /// clusters of the hosts that the work selects.
     async fn select_hosts(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(Account, Work), Problem> {
         if self.account_since(&schedule.owner).await? != Some(schedule.owner_since) {
-            let detail =
-                format!("its owner {} was removed: take it over with `hearsay schedule add --replace`", schedule.owner);
+            let detail = format!(
+                "its owner {} was removed: take it over with `hearsay schedule add --replace`",
+                schedule.owner
+            );
             return Err(Problem::new(409, "conflict", detail));
         }
 
@@ -182,30 +217,45 @@ impl App {
     /// Returns the creation time of an account, or `None` if the account does not exist.
     pub(crate) async fn account_since(self: &Arc<Self>, name: &str) -> Result<Option<Time>, Problem> {
         let name = name.to_owned();
-        self.read(move |store| Ok(store.accounts(Some(&name))?.first().map(|account| account.created_at))).await
+        self.read(move |store| Ok(store.accounts(Some(&name))?.first().map(|account| account.created_at)))
+            .await
     }
 
     /// Settles the claim of a run that a crash or a database failure has interrupted, by looking for a job with its
     /// key.
     async fn recover_claim(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
-        let Some(Claim { author, key, .. }) = schedule.progress.claim() else { return Ok(()) };
-        let outcome = self.job_of_key(author, key).await?.map_or(Outcome::Lost, |job| Outcome::Accepted(Some(job)));
+        let Some(Claim { author, key, .. }) = schedule.progress.claim() else {
+            return Ok(());
+        };
+        let outcome = self
+            .job_of_key(author, key)
+            .await?
+            .map_or(Outcome::Lost, |job| Outcome::Accepted(Some(job)));
         self.settle_claim(schedule, "server", outcome).await
     }
 
     /// Ends the schedule's claim with `outcome`, and saves that with an event about the start or the skip.
     async fn settle_claim(&self, schedule: &mut Schedule, who: &str, outcome: Outcome) -> Result<(), Problem> {
-        let job = if let Outcome::Accepted(job) = outcome { job } else { None };
-        let started = job.map(|id| Note { job, ..Note::new(who, "schedule.started", format!("started job {id}")) });
+        let job = if let Outcome::Accepted(job) = outcome {
+            job
+        } else {
+            None
+        };
+        let started = job.map(|id| Note {
+            job,
+            ..Note::new(who, "schedule.started", format!("started job {id}"))
+        });
         let skipped = schedule.progress.settle(wall(), outcome).map(Note::from);
-        self.save_schedule(schedule, Change::Progress, started.into_iter().chain(skipped).collect()).await
+        self.save_schedule(schedule, Change::Progress, started.into_iter().chain(skipped).collect())
+            .await
     }
 
     /// Returns the job that `author` submitted with the idempotency key `key`, if there is one.
     async fn job_of_key(self: &Arc<Self>, author: &str, key: &str) -> Result<Option<JobId>, Problem> {
         let author = author.to_owned();
         let key = key.to_owned();
-        self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job))).await
+        self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job)))
+            .await
     }
 
     /// Returns the job of the schedule's unfinished run, if there is one.
@@ -218,7 +268,9 @@ impl App {
     /// long as the caller keeps the returned lock.
     pub(crate) async fn admit_retry(self: &Arc<Self>, job: JobId) -> Result<MutexGuard<'_, ()>, Problem> {
         let lock = self.scheduler.lock.lock().await;
-        let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else { return Ok(lock) };
+        let Some(schedule) = self.read(move |store| store.schedule_of_job(job)).await? else {
+            return Ok(lock);
+        };
 
         // If the open run is this job itself or its retry, leave the refusal to the engine (the state machine that
         // decides about jobs), which has a more precise message.

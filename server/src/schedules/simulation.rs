@@ -28,8 +28,19 @@ const END: u64 = BEGIN + 365 * DAY;
 
 /// Returns the moments of the year at which Berlin's clocks show half past two.
 fn half_past_two() -> BTreeSet<u64> {
-    let shown = |time: u64| (time + if (SPRING..AUTUMN).contains(&time) { 2 * HOUR } else { HOUR }) % DAY;
-    (BEGIN..END).step_by(30 * MINUTE as usize).filter(|&time| shown(time) == 150 * MINUTE).collect()
+    let shown = |time: u64| {
+        (time
+            + if (SPRING..AUTUMN).contains(&time) {
+                2 * HOUR
+            } else {
+                HOUR
+            })
+            % DAY
+    };
+    (BEGIN..END)
+        .step_by(30 * MINUTE as usize)
+        .filter(|&time| shown(time) == 150 * MINUTE)
+        .collect()
 }
 
 /// Returns two cron expressions with their due times: a fixed time, and a wildcard that follows the local clock.
@@ -39,7 +50,13 @@ fn cases() -> [(&'static str, BTreeSet<u64>); 2] {
     assert!(fixed.insert(SPRING) && fixed.remove(&(AUTUMN + 30 * MINUTE)) && fixed.len() == 365);
     [
         ("30 2 * * *", fixed),
-        ("*/30 2 * * *", half_past_two().into_iter().flat_map(|it| [it - 30 * MINUTE, it]).collect()),
+        (
+            "*/30 2 * * *",
+            half_past_two()
+                .into_iter()
+                .flat_map(|it| [it - 30 * MINUTE, it])
+                .collect(),
+        ),
     ]
 }
 
@@ -89,7 +106,10 @@ impl World {
             wall: BEGIN,
             steady: 0,
             booted: 0,
-            database: Database { progress: serde_json::to_string(&progress).unwrap(), jobs: Vec::new() },
+            database: Database {
+                progress: serde_json::to_string(&progress).unwrap(),
+                jobs: Vec::new(),
+            },
             started: BTreeSet::new(),
             reported: BTreeSet::new(),
             taken: BTreeSet::new(),
@@ -133,18 +153,27 @@ impl World {
         let mut progress: Progress = serde_json::from_str(&self.database.progress).unwrap();
         if let Some(claim) = progress.claim() {
             let job = self.database.jobs.iter().rposition(|(key, _)| *key == claim.key);
-            let skip =
-                progress.settle(Time(self.wall), job.map_or(Outcome::Lost, |it| Outcome::Accepted(Some(it as u64))));
+            let skip = progress.settle(
+                Time(self.wall),
+                job.map_or(Outcome::Lost, |it| Outcome::Accepted(Some(it as u64))),
+            );
             self.save(&progress, skip)?;
         }
 
-        let open =
-            progress.last_run().and_then(|run| run.job).filter(|&it| self.database.jobs[it as usize].1 > self.steady);
-        let now = Now { wall: Time(self.wall), steady: Duration::from_millis(self.steady - self.booted) };
+        let open = progress
+            .last_run()
+            .and_then(|run| run.job)
+            .filter(|&it| self.database.jobs[it as usize].1 > self.steady);
+        let now = Now {
+            wall: Time(self.wall),
+            steady: Duration::from_millis(self.steady - self.booted),
+        };
         let skips = progress.poll(now, &self.calendar, Situation { id: "a", owner: "olga", open });
         self.save(&progress, skips)?;
 
-        let Some(claim) = progress.claim().cloned() else { return Some(()) };
+        let Some(claim) = progress.claim().cloned() else {
+            return Some(());
+        };
         let due = claim.due.unwrap().0;
         assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
 
@@ -153,7 +182,11 @@ impl World {
             Outcome::Refused(String::new())
         } else {
             assert!(self.started.insert(due), "{} started twice", Time(due));
-            let length = if self.happens("long job", 30) { 30 * HOUR } else { MINUTE };
+            let length = if self.happens("long job", 30) {
+                30 * HOUR
+            } else {
+                MINUTE
+            };
             self.database.jobs.push((claim.key, self.steady + length));
             Outcome::Accepted(Some(self.database.jobs.len() as u64 - 1))
         };
@@ -177,14 +210,19 @@ impl World {
             Cause::Missed { count, last } => {
                 let last = last.map_or(skip.at.0, |last| last.0);
                 let missed = Vec::from_iter(self.expected.range(due..=last).filter(|it| !self.taken.contains(it)));
-                assert!(count <= COUNTED_MAX && (last >= END || missed.len() == count as usize), "{skip}: {missed:?}");
+                assert!(
+                    count <= COUNTED_MAX && (last >= END || missed.len() == count as usize),
+                    "{skip}: {missed:?}"
+                );
                 self.reported.extend(missed);
                 "missed"
             }
             Cause::Repeated => self.taken.contains(&due).then_some("repeated").expect("it had no turn"),
             Cause::Overlap(_) => self.taken.insert(due).then_some("overlap").expect("it had its turn"),
             Cause::Refused(_) => "refused",
-            Cause::Interrupted => (!self.started.contains(&due)).then_some("interrupted").expect("it has started"),
+            Cause::Interrupted => (!self.started.contains(&due))
+                .then_some("interrupted")
+                .expect("it has started"),
         };
 
         self.reported.insert(due);
@@ -198,7 +236,11 @@ impl World {
         let booted = self.booted;
         self.pass(due - self.wall + delay);
         self.poll();
-        assert!(self.booted != booted || self.taken.contains(&due), "{} had no turn", Time(due));
+        assert!(
+            self.booted != booted || self.taken.contains(&due),
+            "{} had no turn",
+            Time(due)
+        );
     }
 
     /// Occasionally makes the wall clock jump forwards or backwards.
@@ -245,8 +287,11 @@ impl World {
         }
 
         assert!(self.started.range(..END).all(|due| self.expected.contains(due)));
-        let silent =
-            Vec::from_iter(self.expected.iter().filter(|it| !self.started.contains(it) && !self.reported.contains(it)));
+        let silent = Vec::from_iter(
+            self.expected
+                .iter()
+                .filter(|it| !self.started.contains(it) && !self.reported.contains(it)),
+        );
         assert!(silent.is_empty(), "neither started nor reported: {silent:?}");
     }
 }
@@ -269,11 +314,17 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
             let mut world = World::new(seed, case, true);
             world.run_year(seed % 3 == 0);
             assert!(world.started.len() > world.expected.len() / 2, "seed {seed}");
-            world.seen.into_iter().for_each(|(what, count)| *seen.entry(what).or_default() += count);
+            world
+                .seen
+                .into_iter()
+                .for_each(|(what, count)| *seen.entry(what).or_default() += count);
         }
     }
 
     // Every kind of fault and of event must have occurred.
     let least_count = test_support::size(1, 5);
-    assert!(seen.len() == 14 && seen.values().all(|&count| count >= least_count), "{seen:?}");
+    assert!(
+        seen.len() == 14 && seen.values().all(|&count| count >= least_count),
+        "{seen:?}"
+    );
 }

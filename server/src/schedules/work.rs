@@ -64,10 +64,19 @@ impl Work {
     pub(crate) fn artifacts(&self) -> BTreeSet<Digest> {
         match self {
             Self::Job(spec) => {
-                let steps = Vec::from_iter(spec.job.stage.iter().filter_map(|stage| stage.action.view().into_step()));
+                let steps = Vec::from_iter(
+                    spec.job
+                        .stage
+                        .iter()
+                        .filter_map(|stage| stage.action.view().into_step()),
+                );
                 steps.iter().flat_map(|step| step.artifacts()).cloned().collect()
             }
-            Self::Patch(patch) => NewUpdate::from((**patch).clone()).release.previous_files().cloned().collect(),
+            Self::Patch(patch) => NewUpdate::from((**patch).clone())
+                .release
+                .previous_files()
+                .cloned()
+                .collect(),
             Self::Sync(_) => BTreeSet::new(),
         }
     }
@@ -88,7 +97,11 @@ impl Work {
             chosen.extend(choose(account, &hosts, Some(on)).map_err(invalid)?);
         }
 
-        Ok(hosts.into_iter().filter(|host| chosen.contains(&host.name)).map(|host| host.cluster).collect())
+        Ok(hosts
+            .into_iter()
+            .filter(|host| chosen.contains(&host.name))
+            .map(|host| host.cluster)
+            .collect())
     }
 
     /// Submits the work as a request of `account`, and returns its job, if one was started. Without an idempotency key,
@@ -108,7 +121,11 @@ impl Work {
             Self::Patch(patch) => Ok(app.start_update(account, (*patch).into(), key, dry_run).await?.id()),
             Self::Sync(Sync { component, on, canary, parallel, skip_absent }) => {
                 let request = sync::Request { on, canary, parallel, skip_absent };
-                Ok(app.sync(account, component, request, key, dry_run).await?.update.and_then(|it| it.id()))
+                Ok(app
+                    .sync(account, component, request, key, dry_run)
+                    .await?
+                    .update
+                    .and_then(|it| it.id()))
             }
         }
     }

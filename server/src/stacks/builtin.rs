@@ -68,18 +68,28 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
         };
         let expand = |compressed| {
             let mut archive = Vec::new();
-            GzDecoder::new(compressed).read_to_end(&mut archive).expect("a test reads the built-in stacks");
+            GzDecoder::new(compressed)
+                .read_to_end(&mut archive)
+                .expect("a test reads the built-in stacks");
             archive
         };
 
-        RELEASED.into_iter().map(expand).chain(STACKS.into_iter().map(pack)).map(load).collect()
+        RELEASED
+            .into_iter()
+            .map(expand)
+            .chain(STACKS.into_iter().map(pack))
+            .map(load)
+            .collect()
     });
     &ALL
 }
 
 /// Returns the archive with the SHA-256 `artifact`, if it belongs to a built-in stack.
 pub(crate) fn archive(artifact: &Digest) -> Option<&'static [u8]> {
-    all().iter().find(|(stack, _)| stack.artifact == *artifact).map(|(_, archive)| archive.as_slice())
+    all()
+        .iter()
+        .find(|(stack, _)| stack.artifact == *artifact)
+        .map(|(_, archive)| archive.as_slice())
 }
 
 /// Packs files into a tar archive. The result is reproducible, so the same files always give the same digest.
@@ -90,7 +100,9 @@ pub(super) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
         header.set_mode(0o644);
         header.set_size(content.len() as u64);
         header.set_mtime(0);
-        archive.append_data(&mut header, path, content.as_bytes()).expect("memory takes any relative path");
+        archive
+            .append_data(&mut header, path, content.as_bytes())
+            .expect("memory takes any relative path");
     }
     archive.into_inner().expect("memory takes the end")
 }

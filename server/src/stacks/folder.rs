@@ -50,20 +50,32 @@ impl Folder {
 
         let source = text(MANIFEST, files[MANIFEST].as_deref())?;
         let mut manifest: Manifest = toml::from_str(&source).map_err(|error: toml::de::Error| {
-            let line = error.span().map_or(1, |span| source[..span.start].matches('\n').count() + 1);
+            let line = error
+                .span()
+                .map_or(1, |span| source[..span.start].matches('\n').count() + 1);
             format!("{MANIFEST}:{line}: {}", error.message())
         })?;
 
         let optional = if manifest.format >= Some(2) { Script::ALL } else { &[] };
         for role in &mut manifest.roles {
             if !role.scripts.is_empty() {
-                return Err(format!("{MANIFEST}: `scripts` follows from the files of {}: remove it", role.name));
+                return Err(format!(
+                    "{MANIFEST}: `scripts` follows from the files of {}: remove it",
+                    role.name
+                ));
             }
-            role.scripts = optional.iter().copied().filter(|it| has(&files, &role.name, *it)).collect();
+            role.scripts = optional
+                .iter()
+                .copied()
+                .filter(|it| has(&files, &role.name, *it))
+                .collect();
         }
 
         manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
-        manifest.roles.iter().try_for_each(|role| check_role(&files, &role.name, optional))?;
+        manifest
+            .roles
+            .iter()
+            .try_for_each(|role| check_role(&files, &role.name, optional))?;
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             base::text::check_script(path, content.as_deref().unwrap_or_default())?;
         }
@@ -73,7 +85,11 @@ impl Folder {
 
     /// Returns a warning for each optional script that is ignored because the stack does not declare format 2.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let all = self.manifest.roles.iter().flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
+        let all = self
+            .manifest
+            .roles
+            .iter()
+            .flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
         let ignored = all.filter(|(role, script)| has(&self.files, &role.name, *script) && !role.has(*script));
         ignored
             .map(|(role, it)| format!("{}/{} runs only with `format = 2` in {MANIFEST}", role.name, it.file()))
@@ -88,12 +104,23 @@ impl Folder {
             for (path, content) in &self.files {
                 // Skip the hidden files and backups that editors and file managers leave behind.
                 let is_litter = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
-                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else { continue };
+                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else {
+                    continue;
+                };
 
-                let target = name.strip_suffix(".j2").filter(|target| !target.is_empty() && !target.ends_with('/'));
+                let target = name
+                    .strip_suffix(".j2")
+                    .filter(|target| !target.is_empty() && !target.ends_with('/'));
                 let target =
                     target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
-                templates.insert(target, Template { path, target, source: text(path, content.as_deref())? });
+                templates.insert(
+                    target,
+                    Template {
+                        path,
+                        target,
+                        source: text(path, content.as_deref())?,
+                    },
+                );
             }
         }
 
@@ -109,11 +136,17 @@ fn has(files: &Files, role: &str, script: Script) -> bool {
 /// Returns the bytes of a tar archive, decompressed if it is gzipped. Fails if they exceed `BYTES_MAX`.
 pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
     let is_gzip = archive.fill_buf()?.starts_with(b"\x1f\x8b");
-    let source: Box<dyn Read> = if is_gzip { Box::new(MultiGzDecoder::new(archive)) } else { Box::new(archive) };
+    let source: Box<dyn Read> = if is_gzip {
+        Box::new(MultiGzDecoder::new(archive))
+    } else {
+        Box::new(archive)
+    };
     let mut bytes = Vec::new();
     if source.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
         let limit = BYTES_MAX >> 20;
-        return Err(io::Error::other(format!("it has more than {limit} MiB. Give the software as a package")));
+        return Err(io::Error::other(format!(
+            "it has more than {limit} MiB. Give the software as a package"
+        )));
     }
     Ok(bytes)
 }
@@ -125,16 +158,21 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
     for entry in Archive::new(bytes.as_slice()).entries()? {
         let mut entry = entry.map_err(foreign)?;
         let path = entry.path()?.into_owned();
-        let parts = path.components().filter(|&part| part != Component::CurDir).map(|part| match part {
-            Component::Normal(name) => Ok(name.to_string_lossy().into_owned()),
-            _ => Err(io::Error::other(format!("{} leads out of the folder", path.display()))),
-        });
+        let parts = path
+            .components()
+            .filter(|&part| part != Component::CurDir)
+            .map(|part| match part {
+                Component::Normal(name) => Ok(name.to_string_lossy().into_owned()),
+                _ => Err(io::Error::other(format!("{} leads out of the folder", path.display()))),
+            });
         let name = parts.collect::<io::Result<Vec<_>>>()?.join("/");
 
         match entry.header().entry_type() {
             // The tar of macOS stores a file's attributes as `._NAME`. That name still ends with .j2 or .sh, so the
             // entry would be mistaken for a template or a script.
-            _ if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")) => {}
+            _ if path
+                .file_name()
+                .is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")) => {}
             EntryType::Regular => {
                 let mut content = Vec::new();
                 entry.read_to_end(&mut content)?;
@@ -157,7 +195,11 @@ fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
 
 /// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template.
 fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), String> {
-    for (i, script) in SCRIPTS.into_iter().chain(optional.iter().map(|script| script.file())).enumerate() {
+    for (i, script) in SCRIPTS
+        .into_iter()
+        .chain(optional.iter().map(|script| script.file()))
+        .enumerate()
+    {
         let path = format!("{role}/{script}");
         if files.contains_key(&path) {
             continue;
@@ -171,7 +213,9 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
         };
         let is_meant = |other: &&String| {
             *other == script
-                || other.strip_prefix(&format!("{role}/")).is_some_and(|it| !it.contains('/') && is_similar(it))
+                || other
+                    .strip_prefix(&format!("{role}/"))
+                    .is_some_and(|it| !it.contains('/') && is_similar(it))
         };
 
         match files.keys().find(is_meant) {
@@ -186,7 +230,9 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
         let is_meant =
             |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
         if let Some(path) = files.keys().find(is_meant) {
-            return Err(format!("the stack has {path}, but templates belong in {folder}: rename the folder"));
+            return Err(format!(
+                "the stack has {path}, but templates belong in {folder}: rename the folder"
+            ));
         }
     }
 

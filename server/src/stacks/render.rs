@@ -63,7 +63,11 @@ impl Templates {
     /// Compiles all templates.
     pub(crate) fn new(folder: &Folder) -> Result<Self, String> {
         let mut environment = Environment::new();
-        let syntax = SyntaxConfig::builder().keep_trailing_newline(true).trim_blocks(true).lstrip_blocks(true).build();
+        let syntax = SyntaxConfig::builder()
+            .keep_trailing_newline(true)
+            .trim_blocks(true)
+            .lstrip_blocks(true)
+            .build();
         environment.set_syntax(syntax.map_err(|error| error.to_string())?);
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
@@ -76,8 +80,9 @@ impl Templates {
             _ => minijinja::escape_formatter(out, state, value),
         });
         // `quote` makes a value one word for the shell.
-        environment
-            .add_filter("quote", |value: Value| plain(&value).map(|it| format!("'{}'", it.replace('\'', r"'\''"))));
+        environment.add_filter("quote", |value: Value| {
+            plain(&value).map(|it| format!("'{}'", it.replace('\'', r"'\''")))
+        });
         environment.add_filter("xml", |value: Value| {
             let escape = |it: String| it.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
             plain(&value).map(|text| escape(text).replace('"', "&quot;"))
@@ -88,7 +93,9 @@ impl Templates {
             let paths = roles.entry(role.name.clone()).or_default();
             for template in folder.templates(&role.name)? {
                 paths.push((template.path.to_owned(), template.target.to_owned()));
-                environment.add_template_owned(template.path.to_owned(), template.source).map_err(|it| explain(&it))?;
+                environment
+                    .add_template_owned(template.path.to_owned(), template.source)
+                    .map_err(|it| explain(&it))?;
             }
         }
 
@@ -114,20 +121,29 @@ impl Templates {
             for (path, target) in self.roles.get(&member.role).into_iter().flatten() {
                 let mut output = Output::default();
                 let template = self.environment.get_template(path).map_err(|error| explain(&error))?;
-                template.render_captured_to(context.clone(), &mut output).map_err(|error| match error.kind() {
-                    ErrorKind::WriteFailure => format!("{path} renders more than {} MiB: shorten it", FILE_MAX >> 20),
-                    _ => format!("{} (for {})", explain(&error), member.host),
-                })?;
+                template
+                    .render_captured_to(context.clone(), &mut output)
+                    .map_err(|error| match error.kind() {
+                        ErrorKind::WriteFailure => {
+                            format!("{path} renders more than {} MiB: shorten it", FILE_MAX >> 20)
+                        }
+                        _ => format!("{} (for {})", explain(&error), member.host),
+                    })?;
 
                 bytes += output.0.len();
                 if bytes > BUNDLE_MAX {
-                    return Err(format!("all members' files have more than {} MiB: shorten them", BUNDLE_MAX >> 20));
+                    return Err(format!(
+                        "all members' files have more than {} MiB: shorten them",
+                        BUNDLE_MAX >> 20
+                    ));
                 }
 
                 files.insert(target.clone(), String::from_utf8_lossy(&output.0).into_owned());
             }
 
-            bundle.members.push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));
+            bundle
+                .members
+                .push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));
         }
 
         Ok(bundle)
@@ -146,20 +162,34 @@ fn plain(value: &Value) -> Result<String, minijinja::Error> {
 /// Formats a template error with its file, its line and the offending expression.
 fn explain(error: &minijinja::Error) -> String {
     let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
-    let source = error.template_source().zip(error.range()).and_then(|(source, range)| source.get(range));
+    let source = error
+        .template_source()
+        .zip(error.range())
+        .and_then(|(source, range)| source.get(range));
     let source = source.filter(|source| source.len() < 100 && !source.trim().is_empty());
     let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    format!("{place}: {}{detail}{}", error.kind(), source.map(|it| format!(", at `{it}`")).unwrap_or_default())
+    format!(
+        "{place}: {}{detail}{}",
+        error.kind(),
+        source.map(|it| format!(", at `{it}`")).unwrap_or_default()
+    )
 }
 
 /// Compares the rendered files of a service before and after a change. Members with the same change share an entry.
 pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
-    let olds: BTreeMap<_, _> = old.members.iter().map(|old| ((&old.host, &old.role), &old.files)).collect();
+    let olds: BTreeMap<_, _> = old
+        .members
+        .iter()
+        .map(|old| ((&old.host, &old.role), &old.files))
+        .collect();
     let mut diffs: Vec<Diff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
         let before = olds.get(&(host, folder));
         let role = release.role.as_ref().unwrap_or(folder);
-        let gone = before.into_iter().flat_map(|files| files.keys()).filter(|file| !files.contains_key(*file));
+        let gone = before
+            .into_iter()
+            .flat_map(|files| files.keys())
+            .filter(|file| !files.contains_key(*file));
 
         for file in files.keys().chain(gone) {
             let [from, to] = [before.and_then(|it| it.get(file)), files.get(file)].map(|it| it.map_or("", |it| it));
@@ -167,11 +197,21 @@ pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
                 continue;
             }
 
-            let lines = TextDiff::configure().timeout(std::time::Duration::from_millis(200)).diff_lines(from, to);
+            let lines = TextDiff::configure()
+                .timeout(std::time::Duration::from_millis(200))
+                .diff_lines(from, to);
             let diff = lines.unified_diff().context_radius(1).to_string();
-            match diffs.iter_mut().find(|same| (&same.role, &same.file, &same.diff) == (role, file, &diff)) {
+            match diffs
+                .iter_mut()
+                .find(|same| (&same.role, &same.file, &same.diff) == (role, file, &diff))
+            {
                 Some(same) => same.hosts.push(host.clone()),
-                None => diffs.push(Diff { role: role.clone(), file: file.clone(), hosts: vec![host.clone()], diff }),
+                None => diffs.push(Diff {
+                    role: role.clone(),
+                    file: file.clone(),
+                    hosts: vec![host.clone()],
+                    diff,
+                }),
             }
         }
     }

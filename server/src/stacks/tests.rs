@@ -36,7 +36,9 @@ fn hosts() -> Vec<Host> {
         seen_at: Time(0),
     };
 
-    [("h1", "192.0.2.1"), ("h2", "192.0.2.1"), ("h3", "[2001:db8::3]")].map(host).into()
+    [("h1", "192.0.2.1"), ("h2", "192.0.2.1"), ("h3", "[2001:db8::3]")]
+        .map(host)
+        .into()
 }
 
 /// Plans a new service of the stack in `archive` on all three hosts, and renders its files. `uses` lists the services
@@ -57,12 +59,21 @@ fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Resu
 /// Renders the latest version of a built-in stack with its default settings. It also asserts that bash accepts each
 /// member's `env` file.
 fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
-    let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == name).unwrap();
+    let (_, archive) = builtin::all()
+        .iter()
+        .rfind(|(stack, _)| stack.manifest.name == name)
+        .unwrap();
     let (draft, bundle) = render(archive, json!({}), uses).unwrap();
 
     for member in &bundle.members {
-        let output = Command::new("bash").args(["-euc", &member.files["env"]]).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{name}: {output:?}");
+        let output = Command::new("bash")
+            .args(["-euc", &member.files["env"]])
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{name}: {output:?}"
+        );
     }
 
     (draft, bundle)
@@ -71,7 +82,9 @@ fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
 /// Asserts that a rendered file of the member with this index contains each of `lines`, apart from indentation.
 fn has(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
     let text = &bundle.members[member].files[file];
-    lines.iter().for_each(|line| assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}"));
+    lines
+        .iter()
+        .for_each(|line| assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}"));
 }
 
 /// Returns a line of a Hadoop configuration file.
@@ -81,9 +94,15 @@ fn property(name: &str, value: &str) -> String {
 
 /// Returns the archive of a minimal stack, with `files` added or replaced. The content `MISSING` leaves a file out.
 fn web(files: &[(&str, &str)]) -> Vec<u8> {
-    let usual = [("stack.toml", MANIFEST), ("front/run.sh", "true"), ("front/check.sh", "true")];
+    let usual = [
+        ("stack.toml", MANIFEST),
+        ("front/run.sh", "true"),
+        ("front/check.sh", "true"),
+    ];
     let all: BTreeMap<&str, &str> = usual.into_iter().chain(files.iter().copied()).collect();
-    pack(&Vec::from_iter(all.into_iter().filter(|(_, content)| *content != "MISSING")))
+    pack(&Vec::from_iter(
+        all.into_iter().filter(|(_, content)| *content != "MISSING"),
+    ))
 }
 
 #[test]
@@ -91,35 +110,63 @@ fn all_files_of_the_folder_are_built_in() {
     let current = &builtin::all()[builtin::all().len() - builtin::STACKS.len()..];
 
     for ((stack, _), files) in current.iter().zip(builtin::STACKS) {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("stacks").join(&stack.manifest.name);
-        let found = Command::new("find").args(["-L", ".", "-type", "f"]).current_dir(folder).output().unwrap().stdout;
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("stacks")
+            .join(&stack.manifest.name);
+        let found = Command::new("find")
+            .args(["-L", ".", "-type", "f"])
+            .current_dir(folder)
+            .output()
+            .unwrap()
+            .stdout;
         let mut found: Vec<&str> = str::from_utf8(&found).unwrap().lines().map(|line| &line[2..]).collect();
         found.sort_unstable();
         assert_eq!(found, files.iter().map(|(path, _)| *path).collect::<Vec<_>>());
     }
 
     let untested = current.iter().filter(|(stack, _)| stack.manifest.untested);
-    assert_eq!(untested.map(|(stack, _)| &stack.manifest.name).collect::<Vec<_>>(), ["hdfs", "kafka", "yarn"]);
+    assert_eq!(
+        untested.map(|(stack, _)| &stack.manifest.name).collect::<Vec<_>>(),
+        ["hdfs", "kafka", "yarn"]
+    );
 }
 
 #[test]
 fn the_released_versions_keep_their_artifacts() {
     let name = |(stack, _): &(Stack, _)| {
-        format!("{}={} {:.8}", stack.manifest.name, stack.manifest.version, stack.artifact.as_str())
+        format!(
+            "{}={} {:.8}",
+            stack.manifest.name,
+            stack.manifest.version,
+            stack.artifact.as_str()
+        )
     };
-    let released =
-        ["hdfs=1 cc5fae35", "kafka=1 b6771314", "redis=1 73d274aa", "yarn=1 7aadee92", "zookeeper=1 2ba46122"];
+    let released = [
+        "hdfs=1 cc5fae35",
+        "kafka=1 b6771314",
+        "redis=1 73d274aa",
+        "yarn=1 7aadee92",
+        "zookeeper=1 2ba46122",
+    ];
     assert_eq!(builtin::all()[..5].iter().map(name).collect::<Vec<_>>(), released);
 
-    let released =
-        ["hdfs=2 2d9e7a81", "kafka=2 d8280320", "redis=2 f0d12ea9", "yarn=2 3f00a605", "zookeeper=2 ff131de5"];
+    let released = [
+        "hdfs=2 2d9e7a81",
+        "kafka=2 d8280320",
+        "redis=2 f0d12ea9",
+        "yarn=2 3f00a605",
+        "zookeeper=2 ff131de5",
+    ];
     assert_eq!(builtin::all()[5..10].iter().map(name).collect::<Vec<_>>(), released);
 }
 
 #[test]
 fn other_settings_pass_through_unless_the_stack_manages_them() {
     let render = |name: &str, settings| {
-        let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == name).unwrap();
+        let (_, archive) = builtin::all()
+            .iter()
+            .rfind(|(stack, _)| stack.manifest.name == name)
+            .unwrap();
         render(archive, settings, &[]).map(|(_, bundle)| bundle)
     };
 
@@ -129,9 +176,22 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
         "redis.conf",
         &["maxclients 100", "save \"\""],
     );
-    let zookeeper = render("zookeeper", json!({"conf.snapCount": "5000", "conf.4lw.commands.whitelist": "stat"}));
-    has(&zookeeper.unwrap(), 0, "zoo.cfg", &["snapCount=5000", "4lw.commands.whitelist=srvr,ruok,mntr,conf,stat"]);
-    has(&render("kafka", json!({"conf.num.io.threads": 4})).unwrap(), 3, "server.properties", &["num.io.threads=4"]);
+    let zookeeper = render(
+        "zookeeper",
+        json!({"conf.snapCount": "5000", "conf.4lw.commands.whitelist": "stat"}),
+    );
+    has(
+        &zookeeper.unwrap(),
+        0,
+        "zoo.cfg",
+        &["snapCount=5000", "4lw.commands.whitelist=srvr,ruok,mntr,conf,stat"],
+    );
+    has(
+        &render("kafka", json!({"conf.num.io.threads": 4})).unwrap(),
+        3,
+        "server.properties",
+        &["num.io.threads=4"],
+    );
 
     for (stack, settings, expected) in [
         ("redis", json!({"maxclients": 1}), "write conf.maxclients"),
@@ -149,19 +209,39 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
 fn optional_scripts_count_only_in_format_2() {
     let old = Folder::read(web(&[("front/join.sh", "true"), ("front/leave.py", "")]).as_slice()).unwrap();
     assert!(old.manifest.roles[0].scripts.is_empty());
-    assert_eq!(old.warnings(), ["front/join.sh runs only with `format = 2` in stack.toml"]);
+    assert_eq!(
+        old.warnings(),
+        ["front/join.sh runs only with `format = 2` in stack.toml"]
+    );
 
     let read = |more: &str, script| {
-        Folder::read(web(&[("stack.toml", &format!("format = 2\n{MANIFEST}{more}")), (script, "true")]).as_slice())
+        Folder::read(
+            web(&[
+                ("stack.toml", &format!("format = 2\n{MANIFEST}{more}")),
+                (script, "true"),
+            ])
+            .as_slice(),
+        )
     };
-    assert_eq!(read("shrink = true", "front/join.sh").unwrap().manifest.roles[0].scripts, [Script::Join]);
+    assert_eq!(
+        read("shrink = true", "front/join.sh").unwrap().manifest.roles[0].scripts,
+        [Script::Join]
+    );
 
     for (more, script, expected) in [
         ("", "front/Leave.sh", "but no front/leave.sh"),
         ("scripts = ['join']", "front/join.sh", "follows from the files"),
-        ("check_timeout = '1h'", "front/join.sh", "`check_timeout` must be 1s to 5m"),
+        (
+            "check_timeout = '1h'",
+            "front/join.sh",
+            "`check_timeout` must be 1s to 5m",
+        ),
         ("successor = 'back'", "front/promote.sh", "has no role \"back\""),
-        ("successor = 'front'", "front/promote.sh", "needs `max = 1` and promote.sh"),
+        (
+            "successor = 'front'",
+            "front/promote.sh",
+            "needs `max = 1` and promote.sh",
+        ),
     ] {
         let error = read(more, script).unwrap_err();
         assert!(error.contains(expected), "{error}");
@@ -171,50 +251,108 @@ fn optional_scripts_count_only_in_format_2() {
 #[test]
 fn a_plus_keeps_the_line_break_after_a_tag() {
     let line = |end| format!("{{% for it in roles.front %}}{{{{ it.id }}}}{{% endfor {end}\nnext\n");
-    let (_, bundle) =
-        render(&web(&[("templates/a.j2", &line("%}")), ("templates/b.j2", &line("+%}"))]), json!({}), &[]).unwrap();
+    let (_, bundle) = render(
+        &web(&[("templates/a.j2", &line("%}")), ("templates/b.j2", &line("+%}"))]),
+        json!({}),
+        &[],
+    )
+    .unwrap();
 
-    assert_eq!([&bundle.members[0].files["a"], &bundle.members[0].files["b"]], ["123next\n", "123\nnext\n"]);
+    assert_eq!(
+        [&bundle.members[0].files["a"], &bundle.members[0].files["b"]],
+        ["123next\n", "123\nnext\n"]
+    );
 }
 
 #[test]
 fn zookeeper_and_redis_get_ports_of_their_own() {
     let (_, zookeeper) = builtin("zookeeper", &[]);
-    let servers = ["server.1=192.0.2.1:2888:3888", "server.2=192.0.2.1:2889:3889", "server.3=[2001:db8::3]:2888:3888"];
-    has(&zookeeper, 1, "zoo.cfg", &[&servers[..], &["clientPort=2182", "clientPortAddress=192.0.2.1"]].concat());
+    let servers = [
+        "server.1=192.0.2.1:2888:3888",
+        "server.2=192.0.2.1:2889:3889",
+        "server.3=[2001:db8::3]:2888:3888",
+    ];
+    has(
+        &zookeeper,
+        1,
+        "zoo.cfg",
+        &[&servers[..], &["clientPort=2182", "clientPortAddress=192.0.2.1"]].concat(),
+    );
 
     let (_, redis) = builtin("redis", &[]);
-    assert_eq!(redis.members.iter().map(|it| &it.role).collect::<Vec<_>>(), ["primary", "replica", "replica"]);
+    assert_eq!(
+        redis.members.iter().map(|it| &it.role).collect::<Vec<_>>(),
+        ["primary", "replica", "replica"]
+    );
     assert!(!redis.members[0].files["redis.conf"].contains("replicaof"));
-    has(&redis, 1, "redis.conf", &["port 6380", "replicaof 192.0.2.1 6379", "appendonly yes"]);
+    has(
+        &redis,
+        1,
+        "redis.conf",
+        &["port 6380", "replicaof 192.0.2.1 6379", "appendonly yes"],
+    );
 }
 
 #[test]
 fn kafka_has_one_quorum_and_distinct_nodes() {
     let (_, kafka) = builtin("kafka", &[]);
     let voters = "controller.quorum.voters=1@192.0.2.1:9193,2@192.0.2.1:9194,3@[2001:db8::3]:9193";
-    has(&kafka, 0, "server.properties", &[voters, "process.roles=controller", "listeners=CONTROLLER://192.0.2.1:9193"]);
-    let broker = [voters, "node.id=4", "listeners=PLAINTEXT://192.0.2.1:9094", "min.insync.replicas=2"];
+    has(
+        &kafka,
+        0,
+        "server.properties",
+        &[
+            voters,
+            "process.roles=controller",
+            "listeners=CONTROLLER://192.0.2.1:9193",
+        ],
+    );
+    let broker = [
+        voters,
+        "node.id=4",
+        "listeners=PLAINTEXT://192.0.2.1:9094",
+        "min.insync.replicas=2",
+    ];
     has(&kafka, 3, "server.properties", &broker);
 
     // A Kafka cluster id is a UUID of 16 bytes, in base64.
-    let id = kafka.members[0].files["env"].lines().find_map(|line| line.strip_prefix("CLUSTER_ID=")).unwrap();
-    assert_eq!(base64::Engine::decode(&base64::engine::general_purpose::URL_SAFE_NO_PAD, id).unwrap().len(), 16);
+    let id = kafka.members[0].files["env"]
+        .lines()
+        .find_map(|line| line.strip_prefix("CLUSTER_ID="))
+        .unwrap();
+    assert_eq!(
+        base64::Engine::decode(&base64::engine::general_purpose::URL_SAFE_NO_PAD, id)
+            .unwrap()
+            .len(),
+        16
+    );
 }
 
 #[test]
 fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
-    let (_, archive) = builtin::all().iter().rfind(|(stack, _)| stack.manifest.name == "kafka").unwrap();
+    let (_, archive) = builtin::all()
+        .iter()
+        .rfind(|(stack, _)| stack.manifest.name == "kafka")
+        .unwrap();
     let last_value = |settings, key: &str| {
         let (_, bundle) = render(archive, settings, &[]).unwrap();
         let prefix = format!("share.coordinator.state.topic.{key}=");
-        bundle.members[3].files["server.properties"].lines().rev().find_map(|it| it.strip_prefix(&prefix)?.parse().ok())
+        bundle.members[3].files["server.properties"]
+            .lines()
+            .rev()
+            .find_map(|it| it.strip_prefix(&prefix)?.parse().ok())
     };
 
-    assert_eq!(last_value(json!({"replication_factor": 1}), "replication.factor"), Some(1));
+    assert_eq!(
+        last_value(json!({"replication_factor": 1}), "replication.factor"),
+        Some(1)
+    );
     assert_eq!(last_value(json!({"replication_factor": 1}), "min.isr"), Some(1));
     assert_eq!(last_value(json!({}), "min.isr"), Some(2));
-    assert_eq!(last_value(json!({"conf.share.coordinator.state.topic.min.isr": 3}), "min.isr"), Some(3));
+    assert_eq!(
+        last_value(json!({"conf.share.coordinator.state.topic.min.isr": 3}), "min.isr"),
+        Some(3)
+    );
 }
 
 #[test]
@@ -222,9 +360,20 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = builtin("hdfs", &[]);
     let default = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
     has(&hdfs, 1, "core-site.xml", &[&default]);
-    let own = [property("dfs.datanode.address", "192.0.2.1:9876"), property("dfs.replication", "2")];
+    let own = [
+        property("dfs.datanode.address", "192.0.2.1:9876"),
+        property("dfs.replication", "2"),
+    ];
     has(&hdfs, 1, "hdfs-site.xml", &[&own[0], &own[1]]);
-    has(&hdfs, 0, "hdfs-site.xml", &[&property("dfs.namenode.datanode.registration.ip-hostname-check", "false")]);
+    has(
+        &hdfs,
+        0,
+        "hdfs-site.xml",
+        &[&property(
+            "dfs.namenode.datanode.registration.ip-hostname-check",
+            "false",
+        )],
+    );
 
     let service = json!({
         "cluster": "c", "name": "fs", "wanted": "running", "members": draft.members, "uses": {}, "last_version": 1,
@@ -249,17 +398,30 @@ fn a_setting_stays_text() {
     let (_, old) = render(&archive, json!({}), &[]).unwrap();
     let (_, new) = render(&archive, json!({"word": "it's <{{ 1 }}>", "loud": "TRUE"}), &[]).unwrap();
 
-    assert_eq!(new.members[0].files["a"], "'it'\\''s <{{ 1 }}>' it's &lt;{{ 1 }}&gt; true\n");
+    assert_eq!(
+        new.members[0].files["a"],
+        "'it'\\''s <{{ 1 }}>' it's &lt;{{ 1 }}&gt; true\n"
+    );
     let diffs = json!(compare(&old, &new));
-    assert_eq!((diffs.as_array().unwrap().len(), &diffs[0]["hosts"]), (1, &json!(["h1", "h2", "h3"])));
+    assert_eq!(
+        (diffs.as_array().unwrap().len(), &diffs[0]["hosts"]),
+        (1, &json!(["h1", "h2", "h3"]))
+    );
 
-    assert!(render(&archive, json!({"word": "a\nb=c"}), &[]).unwrap_err().contains("line break"));
+    assert!(
+        render(&archive, json!({"word": "a\nb=c"}), &[])
+            .unwrap_err()
+            .contains("line break")
+    );
 }
 
 #[test]
 fn files_from_windows_give_the_same_result() {
     let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let archive = web(&[("stack.toml", &windows(MANIFEST)), ("front/templates/a.j2", &windows("{{ host.id }}\n"))]);
+    let archive = web(&[
+        ("stack.toml", &windows(MANIFEST)),
+        ("front/templates/a.j2", &windows("{{ host.id }}\n")),
+    ]);
     assert_eq!(render(&archive, json!({}), &[]).unwrap().1.members[1].files["a"], "2\n");
 }
 
@@ -267,7 +429,11 @@ fn files_from_windows_give_the_same_result() {
 fn an_archive_from_macos_gives_the_same_result() {
     // For a file with extended attributes, the tar of macOS adds an AppleDouble file whose name begins with `._`.
     let attributes = "\0\u{5}\u{16}\u{7}Mac OS X\r\n";
-    let files = [("front/._run.sh", attributes), ("templates/._a.j2", attributes), ("templates/a.j2", "text")];
+    let files = [
+        ("front/._run.sh", attributes),
+        ("templates/._a.j2", attributes),
+        ("templates/a.j2", "text"),
+    ];
 
     let (_, bundle) = render(&web(&files), json!({}), &[]).unwrap();
     assert_eq!(Vec::from_iter(bundle.members[0].files.keys()), ["a"]);
@@ -283,19 +449,43 @@ fn each_mistake_is_named_with_its_place() {
         (&[("front/run.sh", "MISSING")][..], "has no front/run.sh"),
         (&[("front/Safe.sh", "true")], "has front/Safe.sh, but no front/safe.sh"),
         (&[("front/save.sh", "true")], "has front/save.sh, but no front/safe.sh"),
-        (&[("front/init.sh.txt", "true")], "has front/init.sh.txt, but no front/init.sh"),
+        (
+            &[("front/init.sh.txt", "true")],
+            "has front/init.sh.txt, but no front/init.sh",
+        ),
         (&[("init.sh", "true")], "has init.sh, but no front/init.sh"),
         (&[("front/Templates/a.j2", "")], "templates belong in front/templates/"),
-        (&[("stack.toml", "MISSING"), ("web/stack.toml", MANIFEST)], "has web/stack.toml, but no stack.toml"),
-        (&[("front/run.sh", "#!/bin/sh\r\n")], "front/run.sh has Windows line endings"),
+        (
+            &[("stack.toml", "MISSING"), ("web/stack.toml", MANIFEST)],
+            "has web/stack.toml, but no stack.toml",
+        ),
+        (
+            &[("front/run.sh", "#!/bin/sh\r\n")],
+            "front/run.sh has Windows line endings",
+        ),
         (&[("stack.toml", &typo)], "stack.toml:6: unknown field `roles`"),
-        (&[("stack.toml", &list)], "the setting word must be a string, a number or a boolean"),
+        (
+            &[("stack.toml", &list)],
+            "the setting word must be a string, a number or a boolean",
+        ),
         (&[("front/templates/a.conf", "")], "a.conf is no template"),
-        (&[("front/templates/a.j2", "\n{% if %}")], "front/templates/a.j2:2: syntax error"),
-        (&[("front/templates/a.j2", "\n\n{{ settings.wrod }}")], "front/templates/a.j2:3: undefined value"),
-        (&[("front/templates/a.j2", "{{ settings.wrod | quote }}")], "front/templates/a.j2:1: undefined value"),
+        (
+            &[("front/templates/a.j2", "\n{% if %}")],
+            "front/templates/a.j2:2: syntax error",
+        ),
+        (
+            &[("front/templates/a.j2", "\n\n{{ settings.wrod }}")],
+            "front/templates/a.j2:3: undefined value",
+        ),
+        (
+            &[("front/templates/a.j2", "{{ settings.wrod | quote }}")],
+            "front/templates/a.j2:1: undefined value",
+        ),
         (&[("front/templates/a.j2", endless)], "fuel"),
-        (&[("front/templates/a.j2", "{{ 'x' * 2000000 }}")], "renders more than 1 MiB"),
+        (
+            &[("front/templates/a.j2", "{{ 'x' * 2000000 }}")],
+            "renders more than 1 MiB",
+        ),
     ] {
         let error = render(&web(files), json!({}), &[]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");

@@ -117,7 +117,12 @@ impl Store {
         let sql = "SELECT name, password, created_at FROM account WHERE ?1 IS NULL OR name = ?1 ORDER BY name";
         let read = |row: &Row| {
             let has_password = row.get::<Option<String>>(1)?.is_some();
-            Ok(Account { name: row.get(0)?, roles: Roles::default(), has_password, created_at: Time(number(row, 2)?) })
+            Ok(Account {
+                name: row.get(0)?,
+                roles: Roles::default(),
+                has_password,
+                created_at: Time(number(row, 2)?),
+            })
         };
         let mut accounts = self.all(sql, params![name], read)?;
 
@@ -164,16 +169,19 @@ impl Store {
         let has = |name: &str| self.accounts(Some(name)).map(|found| !found.is_empty());
 
         match change {
-            Change::AddAccount { name, .. } if has(name)? => {
-                refuse(Problem::Conflict, format!("there is an account {name} already: choose another name"))
-            }
+            Change::AddAccount { name, .. } if has(name)? => refuse(
+                Problem::Conflict,
+                format!("there is an account {name} already: choose another name"),
+            ),
             Change::EditAccount { name, .. } | Change::RemoveAccount(name) if !has(name)? => missing(name),
             Change::AddToken(Token { purpose: Purpose::Api { account }, .. }) if !has(account)? => missing(account),
-            Change::LogIn { token: Token { purpose: Purpose::Login { account }, .. }, password }
-                if self.password(account)? != *password =>
-            {
-                refuse(Problem::Conflict, format!("{account} has a new password: log in with that one"))
-            }
+            Change::LogIn {
+                token: Token { purpose: Purpose::Login { account }, .. },
+                password,
+            } if self.password(account)? != *password => refuse(
+                Problem::Conflict,
+                format!("{account} has a new password: log in with that one"),
+            ),
             Change::RemoveAccount(name) if self.is_last_admin(name)? => refuse_last(name),
             Change::EditAccount { name, roles, .. }
                 if roles.get(ALL).is_some_and(|role| *role != Some(Role::Admin)) && self.is_last_admin(name)? =>
@@ -214,7 +222,10 @@ impl Change {
             Self::EditAccount { name, password, roles } => {
                 let roles = text(&mut roles.iter().map(|(cluster, role)| (cluster, *role)));
                 let password = password.as_ref().map(|_| "new password".to_owned());
-                let parts: Vec<String> = password.into_iter().chain(Some(roles).filter(|it| !it.is_empty())).collect();
+                let parts: Vec<String> = password
+                    .into_iter()
+                    .chain(Some(roles).filter(|it| !it.is_empty()))
+                    .collect();
                 (What::AccountChanged, format!("{name}: {}", parts.join(", ")))
             }
             Self::RemoveAccount(name) => (What::AccountRemoved, name.clone()),
@@ -223,9 +234,10 @@ impl Change {
                 Purpose::Join { cluster, host: None, .. } => {
                     (What::TokenAdded, format!("for new hosts in the cluster {cluster}"))
                 }
-                Purpose::Join { cluster, host: Some(host), .. } => {
-                    (What::TokenAdded, format!("for the host {host} in the cluster {cluster}"))
-                }
+                Purpose::Join { cluster, host: Some(host), .. } => (
+                    What::TokenAdded,
+                    format!("for the host {host} in the cluster {cluster}"),
+                ),
                 Purpose::Login { .. } | Purpose::Removed => return None,
             },
             Self::LogIn { .. } => return None,
@@ -239,15 +251,24 @@ impl Change {
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::AddAccount { name, password, roles, at } => {
-            database.execute("INSERT INTO account VALUES (?1, ?2, ?3)", params![name, password, word(at.0)])?;
+            database.execute(
+                "INSERT INTO account VALUES (?1, ?2, ?3)",
+                params![name, password, word(at.0)],
+            )?;
             for (cluster, role) in &roles.0 {
                 write_role(database, name, cluster, Some(*role))?;
             }
         }
         Change::EditAccount { name, password, roles } => {
             if let Some(password) = password {
-                database.execute("UPDATE account SET password = ?2 WHERE name = ?1", params![name, password])?;
-                database.execute("DELETE FROM token WHERE account = ?1 AND purpose = 'login'", params![name])?;
+                database.execute(
+                    "UPDATE account SET password = ?2 WHERE name = ?1",
+                    params![name, password],
+                )?;
+                database.execute(
+                    "DELETE FROM token WHERE account = ?1 AND purpose = 'login'",
+                    params![name],
+                )?;
             }
             for (cluster, role) in roles {
                 write_role(database, name, cluster, *role)?;
@@ -265,9 +286,15 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 }
 
 fn write_role(database: &Database, account: &str, cluster: &str, role: Option<Role>) -> Result<()> {
-    database.execute("DELETE FROM permission WHERE account = ?1 AND cluster = ?2", params![account, cluster])?;
+    database.execute(
+        "DELETE FROM permission WHERE account = ?1 AND cluster = ?2",
+        params![account, cluster],
+    )?;
     if let Some(role) = role {
-        database.execute("INSERT INTO permission VALUES (?1, ?2, ?3)", params![account, cluster, role.name()])?;
+        database.execute(
+            "INSERT INTO permission VALUES (?1, ?2, ?3)",
+            params![account, cluster, role.name()],
+        )?;
     }
     Ok(())
 }

@@ -50,7 +50,13 @@ pub(crate) struct Artifact {
 fn artifact(row: &Row) -> Result<Artifact> {
     let uploaded_at = Time(number(row, 2)?);
     let used_at = some_number(row, 3)?.map(Time);
-    Ok(Artifact { sha256: from_name(row, 0)?, size: number(row, 1)?, uploaded_at, used_at, release: None })
+    Ok(Artifact {
+        sha256: from_name(row, 0)?,
+        size: number(row, 1)?,
+        uploaded_at,
+        used_at,
+        release: None,
+    })
 }
 
 /// Returns an SQL condition that holds if the parameter `account` is NULL or names an uploader of the artifact.
@@ -96,7 +102,10 @@ pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
 impl Store {
     /// Returns an artifact. If `account` is given, returns it only if that account has uploaded it.
     pub(crate) fn artifact(&self, sha256: &Digest, account: Option<&str>) -> Result<Option<Artifact>> {
-        let sql = format!("SELECT {ARTIFACT} FROM artifact WHERE sha256 = ?1 AND {}", uploaded_by("?2"));
+        let sql = format!(
+            "SELECT {ARTIFACT} FROM artifact WHERE sha256 = ?1 AND {}",
+            uploaded_by("?2")
+        );
         self.one(&sql, params![sha256.as_str(), account], artifact)
     }
 
@@ -107,7 +116,11 @@ impl Store {
             "SELECT {ARTIFACT} FROM artifact WHERE sha256 > ?2 AND {} ORDER BY sha256 LIMIT ?3",
             uploaded_by("?1")
         );
-        self.all(&sql, params![account, after.map_or("", Digest::as_str), word(limit)], artifact)
+        self.all(
+            &sql,
+            params![account, after.map_or("", Digest::as_str), word(limit)],
+            artifact,
+        )
     }
 
     /// Returns the stored artifacts that a job uses.
@@ -121,7 +134,9 @@ impl Store {
 
     /// Refuses to remove an artifact that an open job, a stack, a service or a schedule uses.
     pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
-        let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else { return Ok(None) };
+        let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else {
+            return Ok(None);
+        };
         if let Some(holder) = self.holder(sha256)? {
             let detail = format!("{holder} uses the artifact {sha256}, which stays for as long as that exists");
             return Ok(Some(Refusal { problem: Problem::Conflict, detail }));
@@ -137,14 +152,17 @@ impl Store {
     pub(crate) fn is_used_on(&self, sha256: &Digest, host: &str) -> Result<bool> {
         let sql = "SELECT job_id FROM artifact_use JOIN task USING (job_id, stage)
                    WHERE sha256 = ?1 AND host = ?2 AND state = ?3 LIMIT 1";
-        Ok(self.one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?.is_some())
+        Ok(self
+            .one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?
+            .is_some())
     }
 
     /// Returns whether a task's action is `get`, which fetches files from the host.
     pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
-        let action: Option<Action> =
-            self.one(sql, params![word(task.job), task.stage], |row| self.0.decrypt_json(row, 0))?;
+        let action: Option<Action> = self.one(sql, params![word(task.job), task.stage], |row| {
+            self.0.decrypt_json(row, 0)
+        })?;
         Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
     }
 

@@ -58,12 +58,22 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let (key, hash) = key.clone().unzip();
             let hash = hash.map(|hash| database.encrypt_hash(&hash)).transpose()?;
             let content = database.protect(batch)?;
-            let values = params![word(batch.id), batch.author, key, hash, batch.list, content, json(progress)];
+            let values = params![
+                word(batch.id),
+                batch.author,
+                key,
+                hash,
+                batch.list,
+                content,
+                json(progress)
+            ];
             database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
 
             let sql = "INSERT INTO batch_cluster VALUES (?1, ?2)";
             let clusters: BTreeSet<&String> = batch.hosts.values().collect();
-            clusters.into_iter().try_for_each(|cluster| database.execute(sql, params![word(batch.id), cluster]))
+            clusters
+                .into_iter()
+                .try_for_each(|cluster| database.execute(sql, params![word(batch.id), cluster]))
         }
         Change::Progress(id, progress) => {
             let values = params![word(*id), json(progress), progress.ended_at.map(|time| word(time.0))];
@@ -71,14 +81,27 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         }
         Change::Item(id, item) => {
             if item.state == State::Running {
-                database.execute("UPDATE job SET batch_id = ?1 WHERE id = ?2", params![word(*id), word(item.job)])?;
+                database.execute(
+                    "UPDATE job SET batch_id = ?1 WHERE id = ?2",
+                    params![word(*id), word(item.job)],
+                )?;
             }
             let values = params![word(*id), item.number, item.state.name(), word(item.job), json(item)];
-            put(database, "batch_item", 2, "batch_id, number, state, job_id, content", values)
+            put(
+                database,
+                "batch_item",
+                2,
+                "batch_id, number, state, job_id, content",
+                values,
+            )
         }
-        Change::Event(id, event) => {
-            put(database, "batch_event", 1, "event_id, batch_id", params![word(*event), word(*id)])
-        }
+        Change::Event(id, event) => put(
+            database,
+            "batch_event",
+            1,
+            "event_id, batch_id",
+            params![word(*event), word(*id)],
+        ),
         Change::Remove(id) => {
             let sql = "UPDATE event SET detail = ?2
                        WHERE what = 'batch.started' AND id IN (SELECT event_id FROM batch_event WHERE batch_id = ?1)";
@@ -88,7 +111,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             // content now.
             let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id = (SELECT max(id) FROM job)";
             let newest = database.one(sql, params![word(*id)], |row| number(row, 0))?;
-            newest.iter().try_for_each(|&job| super::removal::write(database, job))?;
+            newest
+                .iter()
+                .try_for_each(|&job| super::removal::write(database, job))?;
 
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![word(*id)])
@@ -109,9 +134,14 @@ pub(super) fn write_chunk(database: &Database, chunk: &Chunk, at: Time) -> Resul
 fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
     let expire = "UPDATE batch SET is_removed = 1, request_key = NULL WHERE ended_at < ?1 AND is_removed = 0";
     database.execute(expire, params![word(old.0)])?;
-    database.execute("DELETE FROM batch_event WHERE event_id < (SELECT min(id) FROM event)", &[])?;
+    database.execute(
+        "DELETE FROM batch_event WHERE event_id < (SELECT min(id) FROM event)",
+        &[],
+    )?;
 
-    for id in database.all("SELECT id FROM batch WHERE is_removed = 1 ORDER BY id", &[], |row| number(row, 0))? {
+    for id in database.all("SELECT id FROM batch WHERE is_removed = 1 ORDER BY id", &[], |row| {
+        number(row, 0)
+    })? {
         let values = params![word(id), word(DELETED_MAX)];
         let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
         let jobs = database.all(sql, values, |row| number(row, 0))?;
@@ -120,7 +150,10 @@ fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)
 
         for (sql, last) in [
             ("DELETE FROM job WHERE batch_id = ?1 AND id <= ?2", jobs.last()),
-            ("DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2", items.last()),
+            (
+                "DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2",
+                items.last(),
+            ),
         ] {
             last.map_or(Ok(()), |&last| database.execute(sql, params![word(id), word(last)]))?;
         }
@@ -137,7 +170,9 @@ fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)
                AND list NOT IN (SELECT list FROM batch WHERE is_removed = 0 AND list IS NOT NULL) LIMIT 1";
     let old = now.0.saturating_sub(LIST_KEPT.as_secs() * 1000);
     let unused: Option<String> = database.one(sql, params![word(old)], |row| row.get(0))?;
-    unused.iter().try_for_each(|list| database.execute("DELETE FROM batch_list WHERE list = ?1", params![list]))?;
+    unused
+        .iter()
+        .try_for_each(|list| database.execute("DELETE FROM batch_list WHERE list = ?1", params![list]))?;
     Ok((Vec::new(), unused.is_some()))
 }
 
@@ -174,7 +209,13 @@ impl Store {
             "SELECT content, progress FROM batch WHERE id < ?1 AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?2",
             sees_batch("?3", "batch.id")
         );
-        let read = |row: &Row| self.0.keys.can_read(&row.get::<String>(0)?).then(|| self.read_batch(row)).transpose();
+        let read = |row: &Row| {
+            self.0
+                .keys
+                .can_read(&row.get::<String>(0)?)
+                .then(|| self.read_batch(row))
+                .transpose()
+        };
         let found = self.all(&sql, params![after.map_or(i64::MAX, word), word(limit), account], read)?;
         Ok(found.into_iter().flatten().collect())
     }
@@ -192,18 +233,29 @@ impl Store {
             saved.open_items = self.all(&sql, params![word(saved.batch.id)], |row| from_json(row, 0))?;
         }
 
-        Ok((open, self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0)))
+        Ok((
+            open,
+            self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?
+                .flatten()
+                .unwrap_or(0),
+        ))
     }
 
     /// Returns the batch that `author` submitted with the idempotency key `key`, and the hash of that request.
     pub(crate) fn batch_request(&self, author: &str, key: &str) -> Result<Option<(BatchId, String)>> {
         let sql = "SELECT id, request_hash FROM batch WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
+        self.one(sql, params![author, key], |row| {
+            Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?))
+        })
     }
 
     /// Returns the batch to which a job belongs, if the job ran an item of a batch.
     pub(crate) fn batch_of_job(&self, job: JobId) -> Result<Option<BatchId>> {
-        Ok(self.one("SELECT batch_id FROM job WHERE id = ?1", params![word(job)], |row| some_number(row, 0))?.flatten())
+        Ok(self
+            .one("SELECT batch_id FROM job WHERE id = ?1", params![word(job)], |row| {
+                some_number(row, 0)
+            })?
+            .flatten())
     }
 
     /// Returns the next waiting items with their numbers. They come from the list that `wanted` names, or else from the
@@ -229,7 +281,11 @@ impl Store {
     /// since the batch was started or retried, so their stored state is out of date.
     pub(crate) fn items(&self, id: BatchId, filter: &ItemFilter, next: u32, limit: u64) -> Result<Vec<Item>> {
         let is_unfinished = filter.state.is_some_and(|state| state != State::Successful);
-        let (index, end) = if is_unfinished { (UNFINISHED, next) } else { ("1 = 1", u32::MAX) };
+        let (index, end) = if is_unfinished {
+            (UNFINISHED, next)
+        } else {
+            ("1 = 1", u32::MAX)
+        };
         let sql = format!(
             "SELECT content FROM batch_item WHERE batch_id = ?1 AND number >= ?2 AND number < ?3 AND {index}
              AND (?4 IS NULL OR state = ?4) ORDER BY number LIMIT ?5"
@@ -247,7 +303,9 @@ impl Store {
         );
         // `content` is the column after those of the task.
         let content = TASK.split(',').count();
-        self.all(&sql, params![word(id), from, limit], |row| Ok((from_json(row, content)?, rows::task(row)?)))
+        self.all(&sql, params![word(id), from, limit], |row| {
+            Ok((from_json(row, content)?, rows::task(row)?))
+        })
     }
 
     /// Runs [`clean`] in a transaction.

@@ -30,7 +30,10 @@ pub(crate) struct Contents {
 fn version(database: &Database) -> Result<usize> {
     let version = database.one(VERSION_QUERY, &[], parse_version);
     let none = |cause| Failure(format!("it is not that of a Hearsay server ({cause})"));
-    match version.map_err(|error| none(error.0))?.ok_or_else(|| none("it has no schema version".to_owned()))? {
+    match version
+        .map_err(|error| none(error.0))?
+        .ok_or_else(|| none("it has no schema version".to_owned()))?
+    {
         version if version > MIGRATIONS.len() => Err(Failure("a newer version of this program has written it".into())),
         version => Ok(version),
     }
@@ -43,10 +46,16 @@ fn version(database: &Database) -> Result<usize> {
 fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
     to.transaction(|| {
         to.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
-        MIGRATIONS[..version(from)?].iter().try_for_each(|statements| to.batch(statements))?;
+        MIGRATIONS[..version(from)?]
+            .iter()
+            .try_for_each(|statements| to.batch(statements))?;
 
         let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY rowid";
-        for table in sqlite.all(sql, &[], |row| row.get::<String>(0))?.into_iter().filter(|table| is_ours(table)) {
+        for table in sqlite
+            .all(sql, &[], |row| row.get::<String>(0))?
+            .into_iter()
+            .filter(|table| is_ours(table))
+        {
             let info = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
             let key = info("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
             let columns = info("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
@@ -59,12 +68,20 @@ fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
 /// Returns whether the server's migrations create this table. Other programs may have added tables, such as the
 /// statistics of SQLite's `ANALYZE`.
 fn is_ours(table: &str) -> bool {
-    table == "meta" || MIGRATIONS.iter().any(|statements| statements.contains(&format!("CREATE TABLE {table} (")))
+    table == "meta"
+        || MIGRATIONS
+            .iter()
+            .any(|statements| statements.contains(&format!("CREATE TABLE {table} (")))
 }
 
 /// Copies the rows of one table, page by page. The first `keys` of `columns` are the primary key.
 fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], keys: usize) -> Result<()> {
-    let marks = |count| (1..=count).map(|number| format!("?{number}")).collect::<Vec<_>>().join(", ");
+    let marks = |count| {
+        (1..=count)
+            .map(|number| format!("?{number}"))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let key = columns[..keys].join(", ");
     let names = columns.join(", ");
     let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", marks(columns.len()));
@@ -90,7 +107,10 @@ impl Store {
         let ids = source.key_ids()?;
         if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| source.keys.has(id))) {
             let key = source.keys.path(key);
-            return Err(Failure(format!("its key {} is missing, so it belongs to another data folder", key.display())));
+            return Err(Failure(format!(
+                "its key {} is missing, so it belongs to another data folder",
+                key.display()
+            )));
         }
 
         Ok(Self(source))
@@ -116,8 +136,14 @@ impl Store {
 
     pub(crate) fn contents(&self) -> Result<Contents> {
         let sql = "SELECT (SELECT count(*) FROM host), (SELECT max(id) FROM job)";
-        let read = |row: &Row| Ok(Contents { hosts: number(row, 0)?, last_job: some_number(row, 1)?.unwrap_or(0) });
-        self.one(sql, &[], read)?.ok_or_else(|| Failure("it cannot count its rows".to_owned()))
+        let read = |row: &Row| {
+            Ok(Contents {
+                hosts: number(row, 0)?,
+                last_job: some_number(row, 1)?.unwrap_or(0),
+            })
+        };
+        self.one(sql, &[], read)?
+            .ok_or_else(|| Failure("it cannot count its rows".to_owned()))
     }
 
     /// Deletes the rows of the artifacts that have no file, and returns their digests.
@@ -131,14 +157,17 @@ impl Store {
         names.retain(|name| !has_file(name));
 
         let remove = |name: &Digest| Write::Artifact(artifacts::Change::Remove(name.clone()));
-        self.write(&names.iter().map(remove).collect::<Vec<_>>()).map(|()| names)
+        self.write(&names.iter().map(remove).collect::<Vec<_>>())
+            .map(|()| names)
     }
 
     /// Opens a database that is to receive a copy of another. Fails if it already has a server's tables.
     pub(crate) fn open_empty(place: &Place) -> Result<Self> {
         let store = Self(Database::open(place)?);
         if store.version()? > 0 {
-            return Err(Failure("it has the tables of a server: name a new database, or drop and create it".into()));
+            return Err(Failure(
+                "it has the tables of a server: name a new database, or drop and create it".into(),
+            ));
         }
         Ok(store)
     }
@@ -150,7 +179,9 @@ impl Store {
 
     /// Returns the numbers of the open jobs of all accounts, in order.
     pub(crate) fn all_open_jobs(&self) -> Result<Vec<control::model::job::JobId>> {
-        self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| super::rows::number(row, 0))
+        self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| {
+            super::rows::number(row, 0)
+        })
     }
 
     /// Prevents a restored database from starting work that the server may already have run since the backup. It
@@ -165,7 +196,10 @@ impl Store {
             let now = Now { wall: now, ..Now::default() };
             let mut fleet = self.load()?.into_fleet(now);
             for &batch in &open {
-                fleet.handle_input(now, Input::Batch(batch, Request::Cancel { who: "restore".to_owned(), batch }));
+                fleet.handle_input(
+                    now,
+                    Input::Batch(batch, Request::Cancel { who: "restore".to_owned(), batch }),
+                );
             }
             let writes = self.drain(&mut fleet, now)?.0;
             self.write(&writes)?;
@@ -173,6 +207,8 @@ impl Store {
 
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
-        self.0.transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()])).map(|()| open)
+        self.0
+            .transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()]))
+            .map(|()| open)
     }
 }

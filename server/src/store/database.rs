@@ -90,7 +90,10 @@ pub(super) enum Tables {
 impl Place {
     /// Returns the location of the SQLite database in a data folder.
     pub(crate) fn sqlite(data: &Path) -> Self {
-        Self { data: data.to_owned(), tables: Tables::File(data.join("hearsay.db")) }
+        Self {
+            data: data.to_owned(),
+            tables: Tables::File(data.join("hearsay.db")),
+        }
     }
 
     pub(crate) fn is_sqlite(&self) -> bool {
@@ -102,13 +105,17 @@ impl Place {
     pub(crate) fn new(url: Option<String>, data: &Path) -> std::result::Result<Self, Error> {
         let Some(url) = url else { return Ok(Self::sqlite(data)) };
         if !url.starts_with("postgres://") && !url.starts_with("postgresql://") {
-            return Err(Error("the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()));
+            return Err(Error(
+                "the database needs a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned(),
+            ));
         }
 
         #[cfg(feature = "postgres")]
         return Ok(Self { data: data.to_owned(), tables: Tables::Url(url) });
         #[cfg(not(feature = "postgres"))]
-        Err(Error("this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned()))
+        Err(Error(
+            "this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned(),
+        ))
     }
 }
 
@@ -200,7 +207,9 @@ impl Database {
 
     /// Returns a value of the table `meta`.
     pub(super) fn meta(&self, name: &str) -> Result<Option<String>> {
-        self.one("SELECT value FROM meta WHERE name = ?1", params![name], |row| row.get(0))
+        self.one("SELECT value FROM meta WHERE name = ?1", params![name], |row| {
+            row.get(0)
+        })
     }
 
     /// Runs `work` in a transaction, which is rolled back if `work` or the commit fails.
@@ -260,7 +269,11 @@ impl ToValue for String {
 
 impl FromValue for String {
     fn from_value(value: &Value) -> Option<Self> {
-        if let Value::Text(text) = value { text.clone() } else { None }
+        if let Value::Text(text) = value {
+            text.clone()
+        } else {
+            None
+        }
     }
 }
 

@@ -37,8 +37,20 @@ struct Column {
 
 /// The columns that are searched for values whose key is missing.
 const ENCRYPTED: &[Column] = &[
-    Column { table: "stage", name: "action", id: "job_id", noun: "job", erase: super::removal::ERASE },
-    Column { table: "job_options", name: "options", id: "job_id", noun: "job", erase: super::removal::ERASE },
+    Column {
+        table: "stage",
+        name: "action",
+        id: "job_id",
+        noun: "job",
+        erase: super::removal::ERASE,
+    },
+    Column {
+        table: "job_options",
+        name: "options",
+        id: "job_id",
+        noun: "job",
+        erase: super::removal::ERASE,
+    },
     Column {
         table: "rollout",
         name: "content",
@@ -58,10 +70,18 @@ const ENCRYPTED: &[Column] = &[
         name: "content",
         id: "id",
         noun: "batch",
-        erase: &["UPDATE batch SET is_removed = 1, request_key = NULL, content = '', ended_at = coalesce(ended_at, 0)
-                  WHERE id = ?1"],
+        erase: &[
+            "UPDATE batch SET is_removed = 1, request_key = NULL, content = '', ended_at = coalesce(ended_at, 0)
+                  WHERE id = ?1",
+        ],
     },
-    Column { table: "webhook", name: "content", id: "name", noun: "webhook", erase: super::webhooks::ERASE },
+    Column {
+        table: "webhook",
+        name: "content",
+        id: "name",
+        noun: "webhook",
+        erase: super::webhooks::ERASE,
+    },
 ];
 
 /// A type whose values may contain secrets, and must then be stored encrypted.
@@ -122,7 +142,11 @@ impl Database {
 
     /// Returns the JSON of a value, encrypted if it has secrets.
     pub(super) fn protect(&self, value: &impl Secrets) -> Result<String> {
-        if value.has_secrets() { self.encrypt_json(value) } else { Ok(json(value)) }
+        if value.has_secrets() {
+            self.encrypt_json(value)
+        } else {
+            Ok(json(value))
+        }
     }
 
     /// Reads a column of JSON that may be encrypted.
@@ -133,24 +157,40 @@ impl Database {
     /// Works like [`decrypt_json`](Self::decrypt_json), but returns `None` if the key is missing, so that a list can
     /// leave out the row.
     pub(super) fn readable_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<Option<T>> {
-        self.keys.can_read(&row.get::<String>(column)?).then(|| self.decrypt_json(row, column)).transpose()
+        self.keys
+            .can_read(&row.get::<String>(column)?)
+            .then(|| self.decrypt_json(row, column))
+            .transpose()
     }
 
     /// Encrypts the hash of a request, unless it is already encrypted. Someone who steals the database could otherwise
     /// test guesses of the request's secrets against the hash.
     pub(super) fn encrypt_hash(&self, hash: &str) -> Result<String> {
-        if hash.starts_with(PREFIX) { Ok(hash.to_owned()) } else { self.keys.encrypt_comparably(hash) }
+        if hash.starts_with(PREFIX) {
+            Ok(hash.to_owned())
+        } else {
+            self.keys.encrypt_comparably(hash)
+        }
     }
 
     /// Decrypts the hash of a request. If the key is missing, returns the encrypted value, which equals no real hash. A
     /// repeated request is then refused, and starts nothing.
     pub(super) fn decrypt_hash(&self, hash: String) -> Result<String> {
-        if self.keys.can_read(&hash) { self.keys.decrypt(hash) } else { Ok(hash) }
+        if self.keys.can_read(&hash) {
+            self.keys.decrypt(hash)
+        } else {
+            Ok(hash)
+        }
     }
 
     /// Returns the IDs of all keys that this database has used, the oldest first.
     pub(super) fn key_ids(&self) -> Result<Vec<String>> {
-        Ok(self.meta("keys")?.iter().flat_map(|ids| ids.split(' ')).map(str::to_owned).collect())
+        Ok(self
+            .meta("keys")?
+            .iter()
+            .flat_map(|ids| ids.split(' '))
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Selects the key for new values, creating one if necessary. Then encrypts the secrets of any rows that were
@@ -170,7 +210,9 @@ impl Database {
         }
 
         self.rewrite("stage", "job_id", "action", |text| self.protect_text::<Action>(text))?;
-        self.rewrite("job_options", "job_id", "options", |text| self.protect_text::<JobOptions>(text))?;
+        self.rewrite("job_options", "job_id", "options", |text| {
+            self.protect_text::<JobOptions>(text)
+        })?;
         self.rewrite("rollout", "id", "content", |text| self.protect_text::<Update>(text))?;
         self.rewrite("job", "id", "request_hash", |hash| self.encrypt_hash(hash))?;
 
@@ -181,8 +223,14 @@ impl Database {
 
     /// Encrypts the JSON of a `T` if it has secrets. JSON that cannot be parsed is encrypted too.
     fn protect_text<T: Secrets>(&self, text: &str) -> Result<String> {
-        let has_secrets = serde_json::from_str::<T>(text).ok().is_none_or(|value| value.has_secrets());
-        if has_secrets { self.keys.encrypt(text) } else { Ok(text.to_owned()) }
+        let has_secrets = serde_json::from_str::<T>(text)
+            .ok()
+            .is_none_or(|value| value.has_secrets());
+        if has_secrets {
+            self.keys.encrypt(text)
+        } else {
+            Ok(text.to_owned())
+        }
     }
 
     /// Applies `change` to each unencrypted value of the column `name`, in pages that are ordered by the column `id`.
@@ -201,10 +249,12 @@ impl Database {
 
             let values = page.iter().filter_map(|(id, text)| Some((id, text.as_ref()?)));
             self.transaction(|| {
-                values.filter(|(_, text)| !text.starts_with(PREFIX)).try_for_each(|(id, old)| match change(old)? {
-                    new if new == *old => Ok(()),
-                    new => self.execute(&update, params![id, old, new]),
-                })
+                values
+                    .filter(|(_, text)| !text.starts_with(PREFIX))
+                    .try_for_each(|(id, old)| match change(old)? {
+                        new if new == *old => Ok(()),
+                        new => self.execute(&update, params![id, old, new]),
+                    })
             })?;
 
             after = last;
@@ -218,7 +268,9 @@ impl Database {
             for column @ Column { table, name, id, .. } in ENCRYPTED {
                 let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {name} LIKE ?1 ORDER BY {id}");
                 let pattern = format!("{PREFIX}{key}:%");
-                found.extend(self.all(&sql, params![pattern], |row| Ok((column, row.0[0].clone(), key.clone())))?);
+                found.extend(self.all(&sql, params![pattern], |row| {
+                    Ok((column, row.0[0].clone(), key.clone()))
+                })?);
             }
         }
         Ok(found)
@@ -256,7 +308,10 @@ impl Store {
             let sql = "INSERT INTO event (id, at, who, what, detail) VALUES (?1, ?2, 'server', 'server.erased', ?3)";
             self.0.execute(sql, params![word(event), word(now.0), detail])?;
             rows.iter().try_for_each(|(column, id, _)| {
-                column.erase.iter().try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
+                column
+                    .erase
+                    .iter()
+                    .try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
             })
         })
     }
@@ -285,6 +340,9 @@ mod tests {
         };
 
         assert!(!has_secrets("arguments", json!([])) && has_secrets("arguments", json!(["-eA=b"])));
-        assert!(has_secrets("inherited", json!({ "services": [], "arguments": ["-eA=b"] })));
+        assert!(has_secrets(
+            "inherited",
+            json!({ "services": [], "arguments": ["-eA=b"] })
+        ));
     }
 }

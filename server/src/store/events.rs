@@ -49,7 +49,11 @@ pub(crate) enum Kinds {
 fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
     let text = String::deserialize(deserializer)?;
     let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
-    text.parse().map(Time).or_else(|_| duration::parse(&text).map(ago)).map(Some).map_err(de::Error::custom)
+    text.parse()
+        .map(Time)
+        .or_else(|_| duration::parse(&text).map(ago))
+        .map(Some)
+        .map_err(de::Error::custom)
 }
 
 impl Store {
@@ -60,8 +64,16 @@ impl Store {
         let order = if after.is_some() { "ASC" } else { "DESC" };
 
         // Use a plain comparison where a filter is set, because `IS NULL OR` keeps the database from using its index.
-        let of_job = if job.is_some() { "job_id = ?2" } else { "(?2 IS NULL OR job_id = ?2)" };
-        let of_host = if host.is_some() { "host = ?3" } else { "(?3 IS NULL OR host = ?3)" };
+        let of_job = if job.is_some() {
+            "job_id = ?2"
+        } else {
+            "(?2 IS NULL OR job_id = ?2)"
+        };
+        let of_host = if host.is_some() {
+            "host = ?3"
+        } else {
+            "(?3 IS NULL OR host = ?3)"
+        };
         let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
         let sql = format!(
             "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
@@ -71,8 +83,16 @@ impl Store {
 
         let first = word(after.unwrap_or(0));
         let last = before.map_or(i64::MAX, word);
-        let params =
-            params![first, job.map(word), host, who, word(limit), account, last, since.map_or(0, |it| word(it.0))];
+        let params = params![
+            first,
+            job.map(word),
+            host,
+            who,
+            word(limit),
+            account,
+            last,
+            since.map_or(0, |it| word(it.0))
+        ];
         let mut events = self.all(&sql, params, rows::event)?;
         if after.is_none() {
             events.reverse();
@@ -82,7 +102,10 @@ impl Store {
 
     /// Returns the number of the last event.
     pub(crate) fn last_event(&self) -> Result<u64> {
-        Ok(self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?.flatten().unwrap_or(0))
+        Ok(self
+            .one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?
+            .flatten()
+            .unwrap_or(0))
     }
 
     /// Returns the hosts that have not been reported as lost since they last connected, enrolled or started a task.

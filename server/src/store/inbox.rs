@@ -68,25 +68,52 @@ pub(crate) struct Outgoing {
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
-        Change::Positions(positions) => positions.iter().try_for_each(|position| write_position(database, position)),
-        Change::PositionAfterJob { position: Position { source, name, value }, author, key, hash } => {
+        Change::Positions(positions) => positions
+            .iter()
+            .try_for_each(|position| write_position(database, position)),
+        Change::PositionAfterJob {
+            position: Position { source, name, value },
+            author,
+            key,
+            hash,
+        } => {
             let sql = "INSERT INTO inbox_position (source, name, value)
                        SELECT ?1, ?2, ?3 FROM job WHERE author = ?4 AND request_key = ?5 AND request_hash = ?6
                        ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
-            database.execute(sql, params![source, name, value, author, key, database.encrypt_hash(hash)?])
+            database.execute(
+                sql,
+                params![source, name, value, author, key, database.encrypt_hash(hash)?],
+            )
         }
         Change::Answer(event, Answer { source, message, key, status, detail, job: _ }, position) => {
             let values = params![word(*event), source, message, key, u32::from(*status), detail];
-            put(database, "inbox_answer", 1, "event_id, source, message, request_key, status, detail", values)?;
-            position.iter().try_for_each(|position| write_position(database, position))
+            put(
+                database,
+                "inbox_answer",
+                1,
+                "event_id, source, message, request_key, status, detail",
+                values,
+            )?;
+            position
+                .iter()
+                .try_for_each(|position| write_position(database, position))
         }
     }
 }
 
 fn write_position(database: &Database, Position { source, name, value }: &Position) -> Result<()> {
     match value {
-        Some(value) => put(database, "inbox_position", 2, "source, name, value", params![source, name, value]),
-        None => database.execute("DELETE FROM inbox_position WHERE source = ?1 AND name = ?2", params![source, name]),
+        Some(value) => put(
+            database,
+            "inbox_position",
+            2,
+            "source, name, value",
+            params![source, name, value],
+        ),
+        None => database.execute(
+            "DELETE FROM inbox_position WHERE source = ?1 AND name = ?2",
+            params![source, name],
+        ),
     }
 }
 
@@ -94,7 +121,10 @@ impl Store {
     /// Returns the positions of a source by name.
     pub(crate) fn positions(&self, source: &str) -> Result<BTreeMap<String, String>> {
         let sql = "SELECT name, value FROM inbox_position WHERE source = ?1";
-        Ok(self.all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?.into_iter().collect())
+        Ok(self
+            .all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?
+            .into_iter()
+            .collect())
     }
 
     /// Returns the answer that a message has already received, if any.
@@ -106,7 +136,14 @@ impl Store {
             let job = some_number(row, 1)?;
             let detail = row.get(3)?;
             let status = u16::try_from(number(row, 2)?).unwrap_or(400);
-            Ok(Answer { source, message: message.to_owned(), key, job, status, detail })
+            Ok(Answer {
+                source,
+                message: message.to_owned(),
+                key,
+                job,
+                status,
+                detail,
+            })
         })
     }
 
@@ -139,14 +176,22 @@ impl Store {
         let events = self.all(&sql, params![source, account, word(after), word(last)], |row| {
             let state = row.get::<Option<String>>(8)?.map(|_| from_name(row, 8)).transpose()?;
             let answer = row.get::<Option<String>>(9)?.zip(row.get(10)?);
-            Ok(Outgoing { event: rows::event(row)?, key: row.get(7)?, state, answer })
+            Ok(Outgoing {
+                event: rows::event(row)?,
+                key: row.get(7)?,
+                state,
+                answer,
+            })
         })?;
         Ok((events, last))
     }
 
     /// Returns the open jobs that an account sees, the oldest first.
     pub(crate) fn open_jobs(&self, account: &str) -> Result<Vec<JobId>> {
-        let sql = format!("SELECT id FROM job WHERE ended_at IS NULL AND {} ORDER BY id", sees_job("?1", "job.id"));
+        let sql = format!(
+            "SELECT id FROM job WHERE ended_at IS NULL AND {} ORDER BY id",
+            sees_job("?1", "job.id")
+        );
         self.all(&sql, params![account], |row| number(row, 0))
     }
 }

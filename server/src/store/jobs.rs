@@ -32,9 +32,19 @@ pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
 ) -> std::result::Result<Option<State>, D::Error> {
     let text = String::deserialize(deserializer)?;
     let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
-    let states = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled];
+    let states = [
+        State::Pending,
+        State::Running,
+        State::Successful,
+        State::Failed,
+        State::Canceled,
+    ];
     let unknown = || de::Error::custom(format!("{text:?} is none of {}", states.map(State::name).join(", ")));
-    states.into_iter().find(|state| state.name() == name).map(Some).ok_or_else(unknown)
+    states
+        .into_iter()
+        .find(|state| state.name() == name)
+        .map(Some)
+        .ok_or_else(unknown)
 }
 
 impl Store {
@@ -44,32 +54,47 @@ impl Store {
         let stages = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
         let tasks = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
         let stages = self.all(&stages, params![word(id)], |row| rows::stage(&self.0, row))?;
-        Ok(Some(SavedJob { job, stages, tasks: self.all(&tasks, params![word(id)], rows::task)? }))
+        Ok(Some(SavedJob {
+            job,
+            stages,
+            tasks: self.all(&tasks, params![word(id)], rows::task)?,
+        }))
     }
 
     /// Returns a job without its stages.
     pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
         let sql = format!("SELECT {JOB} FROM job WHERE id = ?1 AND is_removed = 0");
-        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else { return Ok(None) };
-        Ok(Some(Job { request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?, ..job }))
+        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else {
+            return Ok(None);
+        };
+        Ok(Some(Job {
+            request_hash: job.request_hash.map(|hash| self.0.decrypt_hash(hash)).transpose()?,
+            ..job
+        }))
     }
 
     /// Returns the action of a job's first stage, or `None` if there is no such stage or its encryption key is missing.
     pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
-        Ok(self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?.flatten())
+        Ok(self
+            .one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?
+            .flatten())
     }
 
     pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
         let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        Ok(self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?.unwrap_or_default())
+        Ok(self
+            .one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?
+            .unwrap_or_default())
     }
 
     /// Returns the job of `task`, reduced to that task and its stage.
     pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
         let job = self.job_row(task.job)?;
         let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
-        let stages = self.all(&sql, params![word(task.job), task.stage], |row| rows::stage(&self.0, row))?;
+        let stages = self.all(&sql, params![word(task.job), task.stage], |row| {
+            rows::stage(&self.0, row)
+        })?;
         Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
     }
 
@@ -87,13 +112,19 @@ impl Store {
 
     /// Returns the job that is a retry of this one, if there is any.
     pub(crate) fn retry_of(&self, id: JobId) -> Result<Option<JobId>> {
-        self.one("SELECT id FROM job WHERE retry_of = ?1", params![word(id)], |row| number(row, 0))
+        self.one("SELECT id FROM job WHERE retry_of = ?1", params![word(id)], |row| {
+            number(row, 0)
+        })
     }
 
     /// Returns jobs that an account sees, the newest first.
     pub(crate) fn jobs(&self, filter: &JobFilter, limit: u64, account: &str) -> Result<Vec<Job>> {
         // Each of these two conditions has its own index.
-        let of_batch = if filter.batch.is_some() { "batch_id = ?7" } else { "batch_id IS NULL AND ?7 IS NULL" };
+        let of_batch = if filter.batch.is_some() {
+            "batch_id = ?7"
+        } else {
+            "batch_id IS NULL AND ?7 IS NULL"
+        };
         let sql = format!(
             "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
              AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
@@ -104,22 +135,33 @@ impl Store {
         let JobFilter { state, host, author, batch, after, limit: _ } = filter;
         let after = after.map_or(i64::MAX, word);
         let batch = batch.map(word);
-        self.all(&sql, params![after, state.map(State::name), author, host, word(limit), account, batch], rows::job)
+        self.all(
+            &sql,
+            params![after, state.map(State::name), author, host, word(limit), account, batch],
+            rows::job,
+        )
     }
 
     /// Returns the job that `author` submitted with the idempotency key `key`, and the hash of that request.
     pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
         let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?)))
+        self.one(sql, params![author, key], |row| {
+            Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?))
+        })
     }
 
     /// Returns the task that was sent to `host` under the order number `order`, and whether its job was cancelled.
     pub(crate) fn former(&self, host: &str, order: u64) -> Result<Option<Former>> {
         let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2");
-        let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else { return Ok(None) };
+        let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else {
+            return Ok(None);
+        };
         let sql = "SELECT cancelled_at FROM job WHERE id = ?1";
         let cancelled_at = self.one(sql, params![word(task.job)], |row| some_number(row, 0))?;
-        Ok(Some(Former { task, is_cancelled: cancelled_at.flatten().is_some() }))
+        Ok(Some(Former {
+            task,
+            is_cancelled: cancelled_at.flatten().is_some(),
+        }))
     }
 
     /// Returns a host's task in a job. Without `stage`, that is the task that started last, or the first task if none
@@ -138,6 +180,9 @@ impl Store {
     /// Returns the highest order number that a host of this name ever had.
     pub(crate) fn used_order(&self, host: &str) -> Result<u64> {
         let sql = "SELECT max(order_number) FROM task WHERE host = ?1";
-        Ok(self.one(sql, params![host], |row| some_number(row, 0))?.flatten().unwrap_or(0))
+        Ok(self
+            .one(sql, params![host], |row| some_number(row, 0))?
+            .flatten()
+            .unwrap_or(0))
     }
 }

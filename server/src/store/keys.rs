@@ -55,17 +55,30 @@ impl Key {
     fn derive(secret: &[u8; 32]) -> (String, Self) {
         let root = hmac::Key::new(HMAC_SHA256, secret);
         let [id, cipher, nonces] = ["id", "cipher", "nonces"].map(|label| hmac::sign(&root, label.as_bytes()));
-        let id = id.as_ref()[..ID_DIGITS / 2].iter().map(|byte| format!("{byte:02x}")).collect();
+        let id = id.as_ref()[..ID_DIGITS / 2]
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, cipher.as_ref()).expect("SHA-256 has the length of a key");
-        (id, Self { cipher: LessSafeKey::new(cipher), nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()) })
+        (
+            id,
+            Self {
+                cipher: LessSafeKey::new(cipher),
+                nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()),
+            },
+        )
     }
 
     /// Reads a key file, and verifies that its content matches `id`.
     fn read(path: &Path, id: &str) -> io::Result<Self> {
         let text = fs::read_to_string(path)?;
         let secret = STANDARD.decode(text.trim_start_matches('\u{feff}').trim()).ok();
-        let key = secret.and_then(|bytes| bytes.try_into().ok()).map(|secret| Self::derive(&secret));
-        key.filter(|(own, _)| own == id).map(|(_, key)| key).ok_or_else(|| io::Error::other("it is damaged"))
+        let key = secret
+            .and_then(|bytes| bytes.try_into().ok())
+            .map(|secret| Self::derive(&secret));
+        key.filter(|(own, _)| own == id)
+            .map(|(_, key)| key)
+            .ok_or_else(|| io::Error::other("it is damaged"))
     }
 }
 
@@ -80,14 +93,20 @@ impl Keys {
     pub(super) fn read(data: &Path) -> Result<Self> {
         let folder = data.join(FOLDER);
         let unreadable = |path: &Path, error| {
-            Failure(format!("cannot read {}: {error}. Restore it from a backup, or move it away", path.display()))
+            Failure(format!(
+                "cannot read {}: {error}. Restore it from a backup, or move it away",
+                path.display()
+            ))
         };
 
         let mut keys = BTreeMap::new();
         for path in crate::files::entries(&folder).map_err(|error| unreadable(&folder, error))? {
             let is_id = |name: &&str| name.len() == ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if let Some(id) = path.file_name().and_then(|name| name.to_str()).filter(is_id) {
-                keys.insert(id.to_owned(), Key::read(&path, id).map_err(|error| unreadable(&path, error))?);
+                keys.insert(
+                    id.to_owned(),
+                    Key::read(&path, id).map_err(|error| unreadable(&path, error))?,
+                );
             }
         }
 
@@ -142,15 +161,22 @@ impl Keys {
 
         let nonce = nonce(key)?;
         let mut bytes = text.as_bytes().to_vec();
-        let sealed = key.cipher.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
+        let sealed = key
+            .cipher
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
         sealed.map_err(|_| Failure("a value is too long to encrypt".to_owned()))?;
 
-        Ok(format!("{PREFIX}{id}:{}", STANDARD.encode([&nonce[..], &bytes].concat())))
+        Ok(format!(
+            "{PREFIX}{id}:{}",
+            STANDARD.encode([&nonce[..], &bytes].concat())
+        ))
     }
 
     /// Decrypts a value. An unencrypted value is returned unchanged.
     pub(super) fn decrypt(&self, value: String) -> Result<String> {
-        let Some((id, encoded)) = split(&value) else { return Ok(value) };
+        let Some((id, encoded)) = split(&value) else {
+            return Ok(value);
+        };
         let Some(key) = self.keys.get(id) else {
             return Err(Failure(format!(
                 "{MISSING} {}, which is missing. Copy it from the former data folder or from a backup, and restart the \
@@ -162,7 +188,10 @@ impl Keys {
         let open = || {
             let mut bytes = STANDARD.decode(encoded).ok()?;
             let (nonce, sealed) = bytes.split_first_chunk_mut()?;
-            let text = key.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed).ok()?;
+            let text = key
+                .cipher
+                .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed)
+                .ok()?;
             String::from_utf8(text.to_vec()).ok()
         };
         open().ok_or_else(|| Failure("an encrypted value is damaged".to_owned()))
@@ -188,17 +217,29 @@ mod tests {
 
         let value = keys.encrypt("größe").unwrap();
         assert_ne!(value, keys.encrypt("größe").unwrap());
-        assert_eq!(keys.encrypt_comparably("a").unwrap(), keys.encrypt_comparably("a").unwrap());
-        assert_eq!(Keys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(), "größe");
+        assert_eq!(
+            keys.encrypt_comparably("a").unwrap(),
+            keys.encrypt_comparably("a").unwrap()
+        );
+        assert_eq!(
+            Keys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(),
+            "größe"
+        );
 
         let missing = Keys::read(other.path()).unwrap().decrypt(value.clone()).unwrap_err();
-        assert!(missing.0.contains(&format!("database-keys/{id}, which is missing")), "{missing}");
+        assert!(
+            missing.0.contains(&format!("database-keys/{id}, which is missing")),
+            "{missing}"
+        );
 
         let start = PREFIX.len() + ID_DIGITS + 1;
         for at in start..value.len() {
             let mut changed = value.clone();
             changed.replace_range(at..=at, if &value[at..=at] == "A" { "B" } else { "A" });
-            assert!(keys.decrypt(changed).is_err() && keys.decrypt(value[..at].to_owned()).is_err(), "{at}");
+            assert!(
+                keys.decrypt(changed).is_err() && keys.decrypt(value[..at].to_owned()).is_err(),
+                "{at}"
+            );
         }
 
         let text = fs::read_to_string(keys.path(&id)).unwrap();

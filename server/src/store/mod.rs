@@ -50,8 +50,16 @@ const MIGRATIONS: [&str; 5] = [
     include_str!("0001.sql"),
     include_str!("0002.sql"),
     concat!(include_str!("0003-artifacts.sql"), include_str!("0003-updates.sql")),
-    concat!(include_str!("0004-batches.sql"), include_str!("0004-inbox.sql"), include_str!("0004-services.sql")),
-    concat!(include_str!("0005-secrets.sql"), include_str!("0005-schedules.sql"), include_str!("0005-webhooks.sql")),
+    concat!(
+        include_str!("0004-batches.sql"),
+        include_str!("0004-inbox.sql"),
+        include_str!("0004-services.sql")
+    ),
+    concat!(
+        include_str!("0005-secrets.sql"),
+        include_str!("0005-schedules.sql"),
+        include_str!("0005-webhooks.sql")
+    ),
 ];
 
 /// The first schema version that encrypts secrets.
@@ -139,7 +147,11 @@ pub(crate) enum Purpose {
     /// A token for a program. It acts as the account, but may neither change accounts nor create tokens.
     Api { account: String },
     /// A token with which a machine enrols as a host. If `host` is set, the machine replaces the host of that name.
-    Join { cluster: String, host: Option<String>, uses_left: u64 },
+    Join {
+        cluster: String,
+        host: Option<String>,
+        uses_left: u64,
+    },
     /// The key of a host that has been removed.
     Removed,
 }
@@ -147,12 +159,17 @@ pub(crate) enum Purpose {
 /// Parses the row of [`VERSION_QUERY`].
 fn parse_version(row: &Row) -> Result<usize> {
     let text: String = row.get(0)?;
-    text.parse().map_err(|_| Failure(format!("its schema version {text:?} is not a number")))
+    text.parse()
+        .map_err(|_| Failure(format!("its schema version {text:?} is not a number")))
 }
 
 /// Returns the migrations that a database of this version needs. Fails if the database is newer than this program.
 fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'static [&'static str], Error> {
-    let newer = || Error(format!("a newer version of this program has written {place}: install that version"));
+    let newer = || {
+        Error(format!(
+            "a newer version of this program has written {place}: install that version"
+        ))
+    };
     MIGRATIONS.get(version..).ok_or_else(newer)
 }
 
@@ -162,7 +179,9 @@ impl Store {
         let wrong = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
         let mut store = Self(Database::open(place).map_err(wrong)?);
         let version = store.version().map_err(wrong)?;
-        store.migrate(version, pending_migrations(place, version)?).map_err(wrong)?;
+        store
+            .migrate(version, pending_migrations(place, version)?)
+            .map_err(wrong)?;
         store.0.start_encrypting().map_err(wrong)?;
         Ok(store)
     }
@@ -184,7 +203,8 @@ impl Store {
 
     /// Returns the schema version, which is 0 for a new database. Creates the table `meta` if it is missing.
     fn version(&self) -> Result<usize> {
-        self.0.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
+        self.0
+            .batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
         let version = self.one(VERSION_QUERY, &[], |row| {
             parse_version(row).map_err(|error| Failure(format!("{error}. Restore it from a backup")))
         })?;
@@ -228,9 +248,10 @@ impl Store {
                 Write::Inbox(change) => inbox::write(&self.0, change),
                 Write::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
                 Write::Webhook(change) => webhooks::write(&self.0, change),
-                Write::UseToken(hash) => {
-                    self.0.execute("UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1", params![hash])
-                }
+                Write::UseToken(hash) => self.0.execute(
+                    "UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1",
+                    params![hash],
+                ),
             })
         })
     }
@@ -270,7 +291,8 @@ impl Store {
 
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
             self.0.execute(sql, params![word(old.0)])?;
-            self.0.execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
+            self.0
+                .execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
             Ok(jobs)
         })
     }
@@ -286,10 +308,19 @@ impl Store {
     /// Loads the state that the engine and the fleet need after a start.
     pub(crate) fn load(&self) -> Result<Loaded> {
         let open = self.all_open_jobs()?;
-        let options = open.iter().map(|&id| Ok((id, self.options(id)?))).collect::<Result<_>>()?;
-        let jobs = open.into_iter().filter_map(|id| self.job(id).transpose()).collect::<Result<_>>()?;
+        let options = open
+            .iter()
+            .map(|&id| Ok((id, self.options(id)?)))
+            .collect::<Result<_>>()?;
+        let jobs = open
+            .into_iter()
+            .filter_map(|id| self.job(id).transpose())
+            .collect::<Result<_>>()?;
 
-        let last = |sql| self.one(sql, &[], |row| some_number(row, 0)).map(|last| last.flatten().unwrap_or(0));
+        let last = |sql| {
+            self.one(sql, &[], |row| some_number(row, 0))
+                .map(|last| last.flatten().unwrap_or(0))
+        };
         let last_job = last("SELECT max(id) FROM job")?;
         let last_event = last("SELECT max(id) FROM event")?;
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
@@ -299,7 +330,12 @@ impl Store {
         (fleet.services, fleet.operations) = (self.services()?, self.open_operations()?);
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
 
-        Ok(Loaded { saved, options, fleet, expected: self.expected_hosts()? })
+        Ok(Loaded {
+            saved,
+            options,
+            fleet,
+            expected: self.expected_hosts()?,
+        })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
@@ -308,7 +344,9 @@ impl Store {
 
     /// Returns the name of the host whose key has this hash.
     pub(crate) fn host_of_key(&self, hash: &str) -> Result<Option<String>> {
-        self.one("SELECT name FROM host WHERE key_hash = ?1", params![hash], |row| row.get(0))
+        self.one("SELECT name FROM host WHERE key_hash = ?1", params![hash], |row| {
+            row.get(0)
+        })
     }
 
     pub(crate) fn token(&self, hash: &str) -> Result<Option<Token>> {
@@ -323,13 +361,21 @@ impl Store {
                 }
                 _ => Purpose::Removed,
             };
-            Ok(Token { hash: hash.to_owned(), purpose, expires_at: Time(number(row, 5)?) })
+            Ok(Token {
+                hash: hash.to_owned(),
+                purpose,
+                expires_at: Time(number(row, 5)?),
+            })
         })
     }
 
     /// Returns the hash of an account's password, or `None` if the account does not exist or has no password.
     pub(crate) fn password(&self, account: &str) -> Result<Option<String>> {
-        let password = self.one("SELECT password FROM account WHERE name = ?1", params![account], |row| row.get(0))?;
+        let password = self.one(
+            "SELECT password FROM account WHERE name = ?1",
+            params![account],
+            |row| row.get(0),
+        )?;
         Ok(password.flatten())
     }
 
@@ -341,8 +387,12 @@ impl Store {
     /// Adds an account that is admin of all clusters. `password` is the hash of its password.
     pub(crate) fn add_admin(&mut self, name: &str, password: &str, now: Time) -> Result<()> {
         self.0.transaction(|| {
-            self.0.execute("INSERT INTO account VALUES (?1, ?2, ?3)", params![name, password, word(now.0)])?;
-            self.0.execute("INSERT INTO permission VALUES (?1, '*', 'admin')", params![name])
+            self.0.execute(
+                "INSERT INTO account VALUES (?1, ?2, ?3)",
+                params![name, password, word(now.0)],
+            )?;
+            self.0
+                .execute("INSERT INTO permission VALUES (?1, '*', 'admin')", params![name])
         })
     }
 }
@@ -358,17 +408,31 @@ mod tests {
 
     /// Writes a job that has ended without tasks, as the engine creates it for a host that does not exist.
     fn add_job(store: &mut Store, at: u64) {
-        let now = Now { wall: Time(at), steady: std::time::Duration::from_millis(at) };
+        let now = Now {
+            wall: Time(at),
+            steady: std::time::Duration::from_millis(at),
+        };
         let mut engine = store.load().unwrap().into_fleet(now);
         let job = r#"{"stage":[{"on":"h1","wait":"0s","exec":{"command":["true"]}}]}"#;
         let job = serde_json::from_str(job).unwrap();
-        let submission = Submission { author: "olga".to_owned(), job, key: None, former: None };
+        let submission = Submission {
+            author: "olga".to_owned(),
+            job,
+            key: None,
+            former: None,
+        };
         engine.handle(now, Input::Request { id: 1, request: Request::Submit(submission) });
         engine.handle(now, Input::Timeout);
 
         let effects = std::iter::from_fn(|| engine.poll_effect());
         let writes: Vec<Write> = effects
-            .filter_map(|effect| if let Effect::Save(change) = effect { Some(Write::Change(change)) } else { None })
+            .filter_map(|effect| {
+                if let Effect::Save(change) = effect {
+                    Some(Write::Change(change))
+                } else {
+                    None
+                }
+            })
             .collect();
         store.write(&writes).unwrap();
     }
@@ -392,9 +456,16 @@ mod tests {
             enrolled_at: Time(1),
             seen_at: Time(1),
         };
-        let other = Host { name: "H2".to_owned(), machine: "n".to_owned(), key_hash: "l".to_owned(), ..host.clone() };
+        let other = Host {
+            name: "H2".to_owned(),
+            machine: "n".to_owned(),
+            key_hash: "l".to_owned(),
+            ..host.clone()
+        };
         let hosts = [other, host];
-        store.write(&hosts.clone().map(|host| Write::Change(Change::Host(host)))).unwrap();
+        store
+            .write(&hosts.clone().map(|host| Write::Change(Change::Host(host))))
+            .unwrap();
         assert_eq!(store.hosts().unwrap(), hosts, "in the order of bytes");
 
         for at in [10, 20, 30] {
@@ -403,13 +474,24 @@ mod tests {
 
         assert_eq!(store.clean(Time(25), Time(25)).unwrap(), [1, 2]);
         assert!(store.job(2).unwrap().is_none() && store.task(2, None, None).unwrap().is_none());
-        assert!(store.events(&EventFilter::default(), 100, "admin").unwrap().iter().all(|event| event.job == Some(3)));
+        assert!(
+            store
+                .events(&EventFilter::default(), 100, "admin")
+                .unwrap()
+                .iter()
+                .all(|event| event.job == Some(3))
+        );
 
         // The newest rows stay, however old they are.
         assert_eq!(store.clean(Time(1000), Time(1000)).unwrap(), [0; 0]);
         add_job(&mut store, 2000);
         assert_eq!(
-            store.jobs(&JobFilter::default(), 10, "admin").unwrap().iter().map(|job| job.id).collect::<Vec<_>>(),
+            store
+                .jobs(&JobFilter::default(), 10, "admin")
+                .unwrap()
+                .iter()
+                .map(|job| job.id)
+                .collect::<Vec<_>>(),
             [4, 3]
         );
     }
@@ -423,7 +505,10 @@ mod tests {
         let refused = |account: &str, password: &str| {
             let purpose = Purpose::Login { account: account.to_owned() };
             let token = Token { hash: "h".to_owned(), purpose, expires_at: Time(9) };
-            store.refuse(&accounts::Change::LogIn { token, password: Some(password.to_owned()) }).unwrap().is_some()
+            store
+                .refuse(&accounts::Change::LogIn { token, password: Some(password.to_owned()) })
+                .unwrap()
+                .is_some()
         };
 
         assert!(refused("admin", "old") && refused("nobody", "new") && !refused("admin", "new"));
@@ -438,10 +523,20 @@ mod tests {
 
         store.migrate(old, &["ALTER TABLE host ADD COLUMN rack TEXT"]).unwrap();
         assert_eq!(store.version().unwrap(), old + 1);
-        assert!(Store::open(&place).err().unwrap().to_string().contains("a newer version"));
+        assert!(
+            Store::open(&place)
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("a newer version")
+        );
 
         drop(store);
-        std::fs::rename(folder.path().join(format!("hearsay.db.{old}")), folder.path().join("hearsay.db")).unwrap();
+        std::fs::rename(
+            folder.path().join(format!("hearsay.db.{old}")),
+            folder.path().join("hearsay.db"),
+        )
+        .unwrap();
         assert_eq!(Store::open(&place).unwrap().version().unwrap(), old);
     }
 }

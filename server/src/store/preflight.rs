@@ -46,17 +46,25 @@ pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Er
 /// Returns the schema version of a sound database, or 0 if its tables have yet to be created.
 fn inspect(path: &Path, was_used: bool) -> Result<usize> {
     // SQLite keeps the log beside the target of a symbolic link.
-    let mut wal = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned()).into_os_string();
+    let mut wal = fs::canonicalize(path)
+        .unwrap_or_else(|_| path.to_owned())
+        .into_os_string();
     wal.push("-wal");
     let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure(format!("{}: {error}", wal.display())))?;
 
     match length(path).map_err(|error| Failure(error.to_string()))? {
-        None if has_frames => Err(Failure(format!("it is missing, but {} holds changes to it", wal.display()))),
+        None if has_frames => Err(Failure(format!(
+            "it is missing, but {} holds changes to it",
+            wal.display()
+        ))),
         None => Ok(0),
         Some(0) if !was_used && !has_frames => Ok(0),
         Some(..HEADER) => Err(Failure("it is empty or truncated".to_owned())),
         Some(_) => match inspect_tables(path)? {
-            0 if was_used => Err(Failure(format!("its tables are gone; {} may have been lost", wal.display()))),
+            0 if was_used => Err(Failure(format!(
+                "its tables are gone; {} may have been lost",
+                wal.display()
+            ))),
             version => Ok(version),
         },
     }
@@ -82,7 +90,9 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
     if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
-        return Err(Failure("it has tables but no schema version, so it may belong to another program".to_owned()));
+        return Err(Failure(
+            "it has tables but no schema version, so it may belong to another program".to_owned(),
+        ));
     }
 
     Ok(0)

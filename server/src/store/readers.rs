@@ -36,7 +36,10 @@ impl Readers {
     /// Creates a pool with the connection `first`. Further connections are opened on demand.
     pub(crate) fn new(place: Place, first: Store) -> Self {
         let pool = Arc::new(Pool { place, idle: Mutex::new(vec![first]) });
-        Self { pool, lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))) }
+        Self {
+            pool,
+            lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))),
+        }
     }
 
     /// Waits for a free slot in `lane`, and runs `question` with a connection on a blocking thread.

@@ -22,7 +22,9 @@ pub(super) const ERASE: &[&str] = &[
 ];
 
 pub(super) fn write(database: &Database, job: JobId) -> Result<()> {
-    ERASE.iter().try_for_each(|sql| database.execute(sql, params![word(job)]))
+    ERASE
+        .iter()
+        .try_for_each(|sql| database.execute(sql, params![word(job)]))
 }
 
 impl Store {
@@ -37,14 +39,20 @@ impl Store {
         }
 
         if let Some(batch) = self.batch_of_job(id)? {
-            return conflict(format!("job {id} ran an item of batch {batch}: `hearsay batch rm {batch}` removes all"));
+            return conflict(format!(
+                "job {id} ran an item of batch {batch}: `hearsay batch rm {batch}` removes all"
+            ));
         }
 
-        if let Some(operation) =
-            self.open_operations()?.into_iter().find(|it| it.id == id || it.rollbacks.contains(&id))
+        if let Some(operation) = self
+            .open_operations()?
+            .into_iter()
+            .find(|it| it.id == id || it.rollbacks.contains(&id))
         {
             let service = operation.service;
-            return conflict(format!("job {id} belongs to an open change of the service {service}: wait for its end"));
+            return conflict(format!(
+                "job {id} belongs to an open change of the service {service}: wait for its end"
+            ));
         }
 
         let update = self.update_of_action(id, self.first_action(id)?.as_ref())?;
@@ -52,7 +60,9 @@ impl Store {
         let noun = update.release.noun();
         let number = update.id;
         if update.ended_at.is_none() {
-            return conflict(format!("job {id} belongs to {noun} {number}, which is still open: wait for its end"));
+            return conflict(format!(
+                "job {id} belongs to {noun} {number}, which is still open: wait for its end"
+            ));
         }
         if self.can_roll_back(&update)? {
             return conflict(format!(
@@ -66,13 +76,21 @@ impl Store {
 
     /// Returns the newest job if it has been removed. The clean-up never deletes the row of the newest job.
     pub(crate) fn removed_newest_job(&self) -> Result<Option<JobId>> {
-        self.one("SELECT id FROM job WHERE id = (SELECT max(id) FROM job) AND is_removed = 1", &[], |row| {
-            number(row, 0)
-        })
+        self.one(
+            "SELECT id FROM job WHERE id = (SELECT max(id) FROM job) AND is_removed = 1",
+            &[],
+            |row| number(row, 0),
+        )
     }
 
     /// Returns whether somebody has removed this job.
     pub(crate) fn is_removed(&self, id: JobId) -> Result<bool> {
-        Ok(self.one("SELECT id FROM job WHERE id = ?1 AND is_removed = 1", params![word(id)], |_| Ok(()))?.is_some())
+        Ok(self
+            .one(
+                "SELECT id FROM job WHERE id = ?1 AND is_removed = 1",
+                params![word(id)],
+                |_| Ok(()),
+            )?
+            .is_some())
     }
 }

@@ -43,14 +43,33 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 }
 
 fn write_host(database: &Database, row: &Host) -> Result<()> {
-    let Host { name, cluster, machine, key_hash, facts, gossip_address, .. } = row;
+    let Host {
+        name,
+        cluster,
+        machine,
+        key_hash,
+        facts,
+        gossip_address,
+        ..
+    } = row;
     let labels = json(&row.labels);
     let next = word(row.next_order);
     let seen = word(row.seen_order);
     let enrolled_at = word(row.enrolled_at.0);
     let seen_at = word(row.seen_at.0);
-    let values =
-        params![name, cluster, machine, key_hash, labels, facts, next, seen, gossip_address, enrolled_at, seen_at];
+    let values = params![
+        name,
+        cluster,
+        machine,
+        key_hash,
+        labels,
+        facts,
+        next,
+        seen,
+        gossip_address,
+        enrolled_at,
+        seen_at
+    ];
     put(database, "host", 1, HOST, values)
 }
 
@@ -68,7 +87,11 @@ fn remove_host(database: &Database, name: &str) -> Result<()> {
 
 fn write_job(database: &Database, row: &Job) -> Result<()> {
     let Job { name, reason, author, request_key, exclusive, .. } = row;
-    let request_hash = row.request_hash.as_deref().map(|hash| database.encrypt_hash(hash)).transpose()?;
+    let request_hash = row
+        .request_hash
+        .as_deref()
+        .map(|hash| database.encrypt_hash(hash))
+        .transpose()?;
     let values = params![
         word(row.id),
         name,
@@ -88,7 +111,13 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
 }
 
 pub(super) fn write_options(database: &Database, job: JobId, options: &JobOptions) -> Result<()> {
-    put(database, "job_options", 1, "job_id, options", params![word(job), database.protect(options)?])
+    put(
+        database,
+        "job_options",
+        1,
+        "job_id, options",
+        params![word(job), database.protect(options)?],
+    )
 }
 
 fn write_stage(database: &Database, row: &Stage) -> Result<()> {
@@ -138,7 +167,16 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
     let sql = "INSERT INTO token (hash, id, purpose, account, cluster, host, uses_left, expires_at)
                VALUES (?1, ?8, ?2, ?3, ?4, ?5, ?6, ?7)";
     let id = advance_token_id(database, 1)?;
-    let values = params![token.hash, purpose, account, cluster, host, uses.map(word), word(token.expires_at.0), id];
+    let values = params![
+        token.hash,
+        purpose,
+        account,
+        cluster,
+        host,
+        uses.map(word),
+        word(token.expires_at.0),
+        id
+    ];
     database.execute(sql, values)
 }
 
@@ -148,8 +186,19 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
 pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     let sql = "SELECT coalesce(max(id), 0) FROM token
                UNION ALL SELECT CAST(value AS BIGINT) FROM meta WHERE name = 'last_token'";
-    let id = database.all(sql, &[], |row| row.get::<i64>(0))?.into_iter().max().unwrap_or(0) + step;
-    put(database, "meta", 1, "name, value", params!["last_token", id.to_string()])?;
+    let id = database
+        .all(sql, &[], |row| row.get::<i64>(0))?
+        .into_iter()
+        .max()
+        .unwrap_or(0)
+        + step;
+    put(
+        database,
+        "meta",
+        1,
+        "name, value",
+        params!["last_token", id.to_string()],
+    )?;
     Ok(id)
 }
 
@@ -157,7 +206,10 @@ pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
 pub(super) fn put(database: &Database, table: &str, keys: usize, columns: &str, values: &[Value]) -> Result<()> {
     let names: Vec<&str> = columns.split(", ").collect();
     let marks: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
-    let changes: Vec<String> = names[keys..].iter().map(|name| format!("{name} = excluded.{name}")).collect();
+    let changes: Vec<String> = names[keys..]
+        .iter()
+        .map(|name| format!("{name} = excluded.{name}"))
+        .collect();
     let key = names[..keys].join(", ");
     let marks = marks.join(", ");
     let changes = changes.join(", ");
@@ -254,7 +306,9 @@ pub(super) fn number(row: &Row, column: usize) -> Result<u64> {
 
 /// Reads a nullable column as an unsigned number. Negative values become 0.
 pub(super) fn some_number(row: &Row, column: usize) -> Result<Option<u64>> {
-    Ok(row.get::<Option<i64>>(column)?.map(|number| u64::try_from(number).unwrap_or(0)))
+    Ok(row
+        .get::<Option<i64>>(column)?
+        .map(|number| u64::try_from(number).unwrap_or(0)))
 }
 
 fn some_time(row: &Row, column: usize) -> Result<Option<Time>> {

@@ -54,7 +54,13 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, e
     if matches!(change, Change::Remove) {
         return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
     }
-    put(database, "schedule", 1, "name, content", params![name, json(&Versioned { format: FORMAT, value: schedule })])?;
+    put(
+        database,
+        "schedule",
+        1,
+        "name, content",
+        params![name, json(&Versioned { format: FORMAT, value: schedule })],
+    )?;
 
     let Change::Work(work) = change else { return Ok(()) };
     let encrypted = database.encrypt_json(&Versioned { format: FORMAT, value: work })?;
@@ -62,7 +68,9 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, e
 
     database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
     let sql = "INSERT INTO schedule_artifact VALUES (?1, ?2)";
-    work.artifacts().iter().try_for_each(|sha256| database.execute(sql, params![name, sha256.as_str()]))
+    work.artifacts()
+        .iter()
+        .try_for_each(|sha256| database.execute(sql, params![name, sha256.as_str()]))
 }
 
 /// Returns an SQL condition that holds if the current row of `event` is about a schedule, and the account sees all
@@ -78,7 +86,9 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 /// Checks the format of a stored value, and deserialises it.
 fn open<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
     if format != FORMAT {
-        return Err(Failure(format!("a schedule has the format {format}: install the version that wrote it")));
+        return Err(Failure(format!(
+            "a schedule has the format {format}: install the version that wrote it"
+        )));
     }
     // Discard serde's message, because it may quote a secret.
     serde_json::from_value(value).map_err(|_| Failure("a schedule has an unexpected value".to_owned()))
@@ -94,7 +104,9 @@ impl Store {
     }
 
     pub(crate) fn schedule_count(&self) -> Result<u64> {
-        Ok(self.one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?.unwrap_or(0))
+        Ok(self
+            .one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?
+            .unwrap_or(0))
     }
 
     pub(crate) fn schedule(&self, name: &str) -> Result<Option<Schedule>> {
@@ -120,8 +132,13 @@ impl Store {
 
     /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
     pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
-        let Some(key) = self.first_request_key(job)? else { return Ok(None) };
-        Ok(self.schedules()?.into_iter().find(|schedule| schedule.has_run_with_key(&key)))
+        let Some(key) = self.first_request_key(job)? else {
+            return Ok(None);
+        };
+        Ok(self
+            .schedules()?
+            .into_iter()
+            .find(|schedule| schedule.has_run_with_key(&key)))
     }
 
     /// Returns an unfinished job of a schedule: either the job of its last run, or a retry of any run.
@@ -139,13 +156,19 @@ impl Store {
     /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
     pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
         let later = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
-        self.first_of_schedule(schedule, self.all(later, params![word(job)], |row| rows::number(row, 0))?)
+        self.first_of_schedule(
+            schedule,
+            self.all(later, params![word(job)], |row| rows::number(row, 0))?,
+        )
     }
 
     /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
     fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
         for job in jobs {
-            if self.first_request_key(job)?.is_some_and(|key| schedule.has_run_with_key(&key)) {
+            if self
+                .first_request_key(job)?
+                .is_some_and(|key| schedule.has_run_with_key(&key))
+            {
                 return Ok(Some(job));
             }
         }
@@ -177,9 +200,16 @@ impl Store {
     /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
     pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
         let read = |rows: &str| {
-            self.one(&format!("SELECT state, ended_at FROM {rows}"), params![word(job)], |row| {
-                Ok(RunState { name: row.get(0)?, ended_at: some_number(row, 1)?.map(Time) })
-            })
+            self.one(
+                &format!("SELECT state, ended_at FROM {rows}"),
+                params![word(job)],
+                |row| {
+                    Ok(RunState {
+                        name: row.get(0)?,
+                        ended_at: some_number(row, 1)?.map(Time),
+                    })
+                },
+            )
         };
         read("rollout WHERE id = ?1")?
             .map_or_else(|| read("job WHERE id = ?1 AND is_removed = 0"), |state| Ok(Some(state)))
@@ -201,7 +231,9 @@ mod tests {
     fn format_1_opens_whole_and_a_later_one_is_refused() {
         let mut rows: Vec<Value> = serde_json::from_str(include_str!("schedule-1.json")).unwrap();
         assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
-        rows[1..].iter().for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
+        rows[1..]
+            .iter()
+            .for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
 
         rows[1]["format"] = 2.into();
         assert!(reopen::<Work>(&rows[1]).unwrap_err().0.contains("has the format 2"));

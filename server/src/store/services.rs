@@ -32,7 +32,13 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             database.execute(sql, params![name, version, stack.artifact.as_str(), json(stack)])
         }
         Change::Fleet(ServiceChange::Service(row)) => {
-            put(database, "service", 2, "cluster, name, content", params![row.cluster, row.name, json(row)])?;
+            put(
+                database,
+                "service",
+                2,
+                "cluster, name, content",
+                params![row.cluster, row.name, json(row)],
+            )?;
             hold(database, &row.cluster, &row.name, &row.deployment.config)
         }
         Change::Fleet(ServiceChange::Version((cluster, name), row)) => {
@@ -44,11 +50,18 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Fleet(ServiceChange::Operation(row)) => {
             let ended_at = row.ended_at.map(|time| word(time.0));
             let values = params![word(row.id), row.cluster, row.service, ended_at, json(row)];
-            put(database, "service_operation", 1, "id, cluster, name, ended_at, content", values)
+            put(
+                database,
+                "service_operation",
+                1,
+                "id, cluster, name, ended_at, content",
+                values,
+            )
         }
-        Change::Fleet(ServiceChange::Remove((cluster, name))) => {
-            database.execute("DELETE FROM service WHERE cluster = ?1 AND name = ?2", params![cluster, name])
-        }
+        Change::Fleet(ServiceChange::Remove((cluster, name))) => database.execute(
+            "DELETE FROM service WHERE cluster = ?1 AND name = ?2",
+            params![cluster, name],
+        ),
         Change::Fleet(other) => Err(Failure(format!("there is no table for {other:?}"))),
     }
 }
@@ -69,11 +82,15 @@ pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
 impl Store {
     /// Returns the stacks that were added, the oldest first.
     pub(crate) fn stacks(&self) -> Result<Vec<Stack>> {
-        self.all("SELECT content FROM stack ORDER BY number", &[], |row| from_json(row, 0))
+        self.all("SELECT content FROM stack ORDER BY number", &[], |row| {
+            from_json(row, 0)
+        })
     }
 
     pub(crate) fn services(&self) -> Result<Vec<Service>> {
-        self.all("SELECT content FROM service ORDER BY cluster, name", &[], |row| from_json(row, 0))
+        self.all("SELECT content FROM service ORDER BY cluster, name", &[], |row| {
+            from_json(row, 0)
+        })
     }
 
     /// Returns the settings versions of a service, the oldest first.
@@ -83,7 +100,11 @@ impl Store {
     }
 
     pub(crate) fn operation(&self, id: JobId) -> Result<Option<Operation>> {
-        self.one("SELECT content FROM service_operation WHERE id = ?1", params![word(id)], |row| from_json(row, 0))
+        self.one(
+            "SELECT content FROM service_operation WHERE id = ?1",
+            params![word(id)],
+            |row| from_json(row, 0),
+        )
     }
 
     /// Returns the operations of a service with a lower number than `after`, the newest first. The operations of a
@@ -93,7 +114,11 @@ impl Store {
                    ORDER BY id DESC LIMIT ?4";
         let after = after.map_or(i64::MAX, word);
         let first = word(service.first_operation);
-        self.all(sql, params![service.cluster, service.name, after, word(limit), first], |row| from_json(row, 0))
+        self.all(
+            sql,
+            params![service.cluster, service.name, after, word(limit), first],
+            |row| from_json(row, 0),
+        )
     }
 
     /// Returns the operations that have not ended, the oldest first.

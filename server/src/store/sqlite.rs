@@ -74,7 +74,12 @@ impl database::Connection for Connection {
     fn compact(&self, _tables: &[&str]) -> Result<()> {
         self.batch("VACUUM")?;
 
-        if self.query(CHECKPOINT, &[])?.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0 {
+        if self
+            .query(CHECKPOINT, &[])?
+            .first()
+            .map_or(Ok(0), |row| row.get::<i64>(0))?
+            != 0
+        {
             return Err(Failure(
                 "another program keeps reading it, so its clear text cannot be erased: end that".into(),
             ));

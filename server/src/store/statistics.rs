@@ -57,7 +57,12 @@ impl Store {
         self.all(&sql, params![word(since.0), account], |row| {
             let count = number(row, 1)?;
             let failures = number(row, 2)?;
-            Ok(Statistic { name: row.get(0)?, count, failures, median_ms: some_number(row, 3)? })
+            Ok(Statistic {
+                name: row.get(0)?,
+                count,
+                failures,
+                median_ms: some_number(row, 3)?,
+            })
         })
     }
 

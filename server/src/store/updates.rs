@@ -48,21 +48,40 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Update(row) => {
             let ended_at = row.ended_at.map(|time| word(time.0));
-            let values = params![word(row.id), row.release.name, row.state.name(), ended_at, database.protect(&**row)?];
+            let values = params![
+                word(row.id),
+                row.release.name,
+                row.state.name(),
+                ended_at,
+                database.protect(&**row)?
+            ];
             put(database, "rollout", 1, "id, name, state, ended_at, content", values)
         }
-        Change::UpdateHost(id, row) => {
-            put(database, "rollout_host", 2, "rollout_id, host, content", params![word(*id), row.host, json(row)])
-        }
-        Change::Component(row) => {
-            put(database, "component", 2, "host, name, content", params![row.host, row.component.name, json(row)])
-        }
-        Change::RemoveComponent { host, name } => {
-            database.execute("DELETE FROM component WHERE host = ?1 AND name = ?2", params![host, name])
-        }
-        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => {
-            put(database, "event", 1, EVENT, params![word(*id), word(at.0), who, what, job.map(word), host, detail])
-        }
+        Change::UpdateHost(id, row) => put(
+            database,
+            "rollout_host",
+            2,
+            "rollout_id, host, content",
+            params![word(*id), row.host, json(row)],
+        ),
+        Change::Component(row) => put(
+            database,
+            "component",
+            2,
+            "host, name, content",
+            params![row.host, row.component.name, json(row)],
+        ),
+        Change::RemoveComponent { host, name } => database.execute(
+            "DELETE FROM component WHERE host = ?1 AND name = ?2",
+            params![host, name],
+        ),
+        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => put(
+            database,
+            "event",
+            1,
+            EVENT,
+            params![word(*id), word(at.0), who, what, job.map(word), host, detail],
+        ),
         other => Err(Failure(format!("there is no table for {other:?}"))),
     }
 }
@@ -92,10 +111,15 @@ impl Store {
         let sql = "SELECT content, '' AS host FROM rollout WHERE id = ?1
                    UNION ALL SELECT content, host FROM rollout_host WHERE rollout_id = ?1 ORDER BY host";
         let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(0))?;
-        let Some((update, hosts)) = rows.split_first() else { return Ok(None) };
+        let Some((update, hosts)) = rows.split_first() else {
+            return Ok(None);
+        };
 
         let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
-        let hosts = hosts.iter().map(|host| serde_json::from_str(host).map_err(damaged)).collect::<Result<_>>()?;
+        let hosts = hosts
+            .iter()
+            .map(|host| serde_json::from_str(host).map_err(damaged))
+            .collect::<Result<_>>()?;
         let update = self.0.keys.decrypt(update.clone())?;
         let mut saved = SavedUpdate::new(serde_json::from_str(&update).map_err(damaged)?, hosts);
 
@@ -118,8 +142,13 @@ impl Store {
         };
 
         let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
-        let updates = self.all(sql, params![name, word(earliest), word(id)], |row| self.0.readable_json(row, 0))?;
-        Ok(updates.into_iter().flatten().find(|update: &Update| update.ticket == ticket))
+        let updates = self.all(sql, params![name, word(earliest), word(id)], |row| {
+            self.0.readable_json(row, 0)
+        })?;
+        Ok(updates
+            .into_iter()
+            .flatten()
+            .find(|update: &Update| update.ticket == ticket))
     }
 
     /// Returns whether an update that has ended may still be rolled back on some host.
@@ -139,7 +168,11 @@ impl Store {
 
     /// Returns the updates that have not ended, the oldest first.
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
-        let open = self.all("SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id", &[], |row| number(row, 0))?;
+        let open = self.all(
+            "SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id",
+            &[],
+            |row| number(row, 0),
+        )?;
         self.updates_by_id(open)
     }
 
@@ -154,7 +187,13 @@ impl Store {
              ORDER BY id DESC LIMIT ?3"
         );
 
-        let params = params![filter.after.map_or(i64::MAX, word), filter.name, word(limit), account, patch::NAME];
+        let params = params![
+            filter.after.map_or(i64::MAX, word),
+            filter.name,
+            word(limit),
+            account,
+            patch::NAME
+        ];
         let found = self.all(&sql, params, |row| Ok((number(row, 0)?, row.get::<String>(1)?)))?;
         let readable = found.into_iter().filter(|(_, content)| self.0.keys.can_read(content));
         self.updates_by_id(readable.map(|(id, _)| id).collect())
@@ -203,9 +242,17 @@ impl Store {
 
         // A standing update that cannot be decrypted is an error. If it were left out, its artifact would seem unused.
         let read = |row: &Row| {
-            if only_standing { self.0.decrypt_json(row, 0).map(Some) } else { self.0.readable_json(row, 0) }
+            if only_standing {
+                self.0.decrypt_json(row, 0).map(Some)
+            } else {
+                self.0.readable_json(row, 0)
+            }
         };
-        Ok(self.all(&sql, params![patch::NAME], read)?.into_iter().flatten().collect())
+        Ok(self
+            .all(&sql, params![patch::NAME], read)?
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     fn updates_by_id(&self, ids: Vec<JobId>) -> Result<Vec<SavedUpdate>> {
@@ -220,19 +267,26 @@ impl Store {
                      WHERE later.rollout_id = rollout.id AND own.rollout_id = ?1)
                    ORDER BY id DESC";
         self.updates_by_id(
-            self.all(sql, params![word(update.id), update.release.name, patch::NAME], |row| number(row, 0))?,
+            self.all(sql, params![word(update.id), update.release.name, patch::NAME], |row| {
+                number(row, 0)
+            })?,
         )
     }
 
     /// Returns the clusters of an update's hosts, as [`clusters_of_job`](Self::clusters_of_job) does for a job.
     pub(crate) fn clusters_of_update(&self, id: JobId) -> Result<Vec<String>> {
-        let sql = format!("SELECT DISTINCT {} FROM rollout_host WHERE rollout_id = ?1", cluster("rollout_host.host"));
+        let sql = format!(
+            "SELECT DISTINCT {} FROM rollout_host WHERE rollout_id = ?1",
+            cluster("rollout_host.host")
+        );
         self.all(&sql, params![word(id)], |row| row.get(0))
     }
 
     /// Returns the name of an update's component.
     pub(crate) fn name_of_update(&self, id: JobId) -> Result<Option<String>> {
-        self.one("SELECT name FROM rollout WHERE id = ?1", params![word(id)], |row| row.get(0))
+        self.one("SELECT name FROM rollout WHERE id = ?1", params![word(id)], |row| {
+            row.get(0)
+        })
     }
 
     /// Counts the updates in each state: only the patches if `of_patches` is true, and otherwise all but the patches.
@@ -243,6 +297,8 @@ impl Store {
     }
 
     pub(crate) fn components(&self) -> Result<Vec<HostComponent>> {
-        self.all("SELECT content FROM component ORDER BY host, name", &[], |row| from_json(row, 0))
+        self.all("SELECT content FROM component ORDER BY host, name", &[], |row| {
+            from_json(row, 0)
+        })
     }
 }

@@ -67,24 +67,32 @@ impl Store {
     }
 
     pub(crate) fn webhook(&self, name: &str) -> Result<Option<Webhook>> {
-        self.one("SELECT content FROM webhook WHERE name = ?1", params![name], |row| self.0.decrypt_json(row, 0))
+        self.one("SELECT content FROM webhook WHERE name = ?1", params![name], |row| {
+            self.0.decrypt_json(row, 0)
+        })
     }
 
     /// Checks a request, and returns the change to write or the reason for refusing it. The outer error is a failure of
     /// the database.
     pub(crate) fn change_webhook(&self, request: Request) -> Result<std::result::Result<Change, Refusal>> {
         let has = |name: &str| self.one("SELECT name FROM webhook WHERE name = ?1", params![name], |_| Ok(()));
-        let count = self.one("SELECT count(*) FROM webhook", &[], |row| number(row, 0))?.unwrap_or(0);
+        let count = self
+            .one("SELECT count(*) FROM webhook", &[], |row| number(row, 0))?
+            .unwrap_or(0);
         let refuse = |problem, detail| Err(Refusal { problem, detail });
 
         Ok(match request {
             Request::Add(new) if has(&new.name)?.is_some() => {
-                let detail = format!("there is a webhook {} already: `hearsay webhook set` changes it", new.name);
+                let detail = format!(
+                    "there is a webhook {} already: `hearsay webhook set` changes it",
+                    new.name
+                );
                 refuse(Problem::Conflict, detail)
             }
-            Request::Add(_) if count >= WEBHOOKS_MAX => {
-                refuse(Problem::Conflict, format!("a server may have {WEBHOOKS_MAX} webhooks: remove one"))
-            }
+            Request::Add(_) if count >= WEBHOOKS_MAX => refuse(
+                Problem::Conflict,
+                format!("a server may have {WEBHOOKS_MAX} webhooks: remove one"),
+            ),
             Request::Add(new) => Ok(Change::Put(new, Some(self.last_event()?))),
             Request::Edit(name, edit) => match self.webhook(&name)?.map(|old| old.edit(*edit)) {
                 Some(Ok(new)) => Ok(Change::Put(Box::new(new), None)),

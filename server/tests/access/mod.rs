@@ -32,7 +32,10 @@ impl World {
         let admin = Client::login(&server, data.path()).await;
 
         for (cluster, host) in [("web", "h1"), ("db", "h2")] {
-            Agent::new(admin.join_token(json!({ "cluster": cluster })).await, host).enrol().await.unwrap();
+            Agent::new(admin.join_token(json!({ "cluster": cluster })).await, host)
+                .enrol()
+                .await
+                .unwrap();
         }
 
         Self { data, server, admin }
@@ -123,10 +126,31 @@ async fn accounts_do_only_what_their_roles_allow() {
         (&adam, "POST", "/api/join-tokens", json!({ "host": "h2" }), 403, join),
         (&adam, "DELETE", "/api/hosts/h2", Value::Null, 404, no_host),
         (&adam, "POST", "/api/accounts", new, 403, all),
-        (&adam, "PATCH", "/api/accounts/adam", json!({ "roles": { "*": "admin" } }), 403, all),
-        (&adam, "PATCH", "/api/accounts/olga", json!({ "password": PASSWORD }), 403, all),
+        (
+            &adam,
+            "PATCH",
+            "/api/accounts/adam",
+            json!({ "roles": { "*": "admin" } }),
+            403,
+            all,
+        ),
+        (
+            &adam,
+            "PATCH",
+            "/api/accounts/olga",
+            json!({ "password": PASSWORD }),
+            403,
+            all,
+        ),
         (&adam, "DELETE", "/api/accounts/olga", Value::Null, 403, all),
-        (&adam, "POST", "/api/tokens", json!({ "valid": "1d", "account": "olga" }), 403, all),
+        (
+            &adam,
+            "POST",
+            "/api/tokens",
+            json!({ "valid": "1d", "account": "olga" }),
+            403,
+            all,
+        ),
         (
             &adam,
             "GET",
@@ -155,7 +179,11 @@ async fn accounts_see_only_their_clusters() {
     for (client, jobs) in [(&vera, &[2][..]), (&olga, &[2, 1]), (&adam, &[2]), (admin, &[2, 1])] {
         assert_eq!(names(&client.get("/api/jobs").await, "id"), jobs);
         let events = client.get("/api/events").await;
-        let submitted = events.as_array().unwrap().iter().filter(|event| event["what"] == "job.submitted");
+        let submitted = events
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|event| event["what"] == "job.submitted");
         assert!(submitted.map(|event| &event["job"]).eq(jobs.iter().rev()), "{events}");
     }
 
@@ -168,8 +196,14 @@ async fn accounts_see_only_their_clusters() {
 
     // A join token for a host's name does not let the admin of another cluster take over that host.
     let token = adam.join_token(json!({ "cluster": "web", "host": "h3" })).await;
-    Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3").enrol().await.unwrap();
-    let thief = Agent { key: "another-key-0123456789abcdef".to_owned(), ..Agent::new(token, "h3") };
+    Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3")
+        .enrol()
+        .await
+        .unwrap();
+    let thief = Agent {
+        key: "another-key-0123456789abcdef".to_owned(),
+        ..Agent::new(token, "h3")
+    };
     let refusal = thief.enrol().await.unwrap_err();
     assert_eq!(
         refusal.message(),
@@ -187,14 +221,24 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
 
     let (status, token) = olga.send("POST", "/api/tokens", &[], &json!({ "valid": "90d" })).await;
     assert_eq!(status, 201, "{token}");
-    let program = Client { token: token["token"].as_str().unwrap().to_owned(), ..olga.clone() };
+    let program = Client {
+        token: token["token"].as_str().unwrap().to_owned(),
+        ..olga.clone()
+    };
     let tokens = program.get("/api/tokens").await;
     assert_eq!(names(&tokens, "purpose"), ["api", "login"]);
 
     let login = "the token of a program cannot do this: log in with a password";
     refuse(&[
         (&program, "POST", "/api/tokens", json!({ "valid": "90d" }), 403, login),
-        (&program, "PATCH", "/api/accounts/olga", json!({ "password": PASSWORD }), 403, login),
+        (
+            &program,
+            "PATCH",
+            "/api/accounts/olga",
+            json!({ "password": PASSWORD }),
+            403,
+            login,
+        ),
         (&program, "POST", "/api/join-tokens", json!({}), 403, login),
     ])
     .await;
@@ -207,9 +251,22 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
         follower.read_buf(&mut seen).await.unwrap();
     }
 
-    assert_eq!(olga.send("PATCH", "/api/accounts/olga", &[], &json!({ "password": "another horse" })).await.0, 200);
+    assert_eq!(
+        olga.send(
+            "PATCH",
+            "/api/accounts/olga",
+            &[],
+            &json!({ "password": "another horse" })
+        )
+        .await
+        .0,
+        200
+    );
     // The read may end with an error. All that matters is that it ends.
-    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the login").ok();
+    timeout(TIMEOUT, follower.read_to_end(&mut seen))
+        .await
+        .expect("the answer ends with the login")
+        .ok();
 
     let ended =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
@@ -240,14 +297,23 @@ async fn who_loses_a_role_reads_no_further() {
     let (_, mut follower) = vera.follow("/api/jobs/1/log?follow=true").await;
     let mut seen = Vec::new();
     while !seen.ends_with(b"public") {
-        timeout(TIMEOUT, follower.read_buf(&mut seen)).await.expect("the log is seen").unwrap();
+        timeout(TIMEOUT, follower.read_buf(&mut seen))
+            .await
+            .expect("the log is seen")
+            .unwrap();
     }
 
     let roles = json!({ "roles": { "web": null } });
-    assert_eq!(world.admin.send("PATCH", "/api/accounts/vera", &[], &roles).await.0, 200);
+    assert_eq!(
+        world.admin.send("PATCH", "/api/accounts/vera", &[], &roles).await.0,
+        200
+    );
     session.log(1, 6, "secret").await;
 
-    timeout(TIMEOUT, follower.read_to_end(&mut seen)).await.expect("the answer ends with the role").ok();
+    timeout(TIMEOUT, follower.read_to_end(&mut seen))
+        .await
+        .expect("the answer ends with the role")
+        .ok();
     assert!(seen.ends_with(b"public"));
 
     world.server.end().await;
@@ -263,11 +329,32 @@ async fn somebody_can_always_change_accounts() {
     let nobody = "there is no account paul: `hearsay account ls` lists the accounts";
     refuse(&[
         (admin, "DELETE", "/api/accounts/admin", Value::Null, 409, last),
-        (admin, "PATCH", "/api/accounts/admin", json!({ "roles": { "*": null } }), 409, last),
-        (admin, "PATCH", "/api/accounts/admin", json!({ "roles": { "*": "operator" } }), 409, last),
+        (
+            admin,
+            "PATCH",
+            "/api/accounts/admin",
+            json!({ "roles": { "*": null } }),
+            409,
+            last,
+        ),
+        (
+            admin,
+            "PATCH",
+            "/api/accounts/admin",
+            json!({ "roles": { "*": "operator" } }),
+            409,
+            last,
+        ),
         (admin, "PATCH", "/api/accounts/paul", json!({}), 404, nobody),
         (admin, "DELETE", "/api/accounts/paul", Value::Null, 404, nobody),
-        (admin, "POST", "/api/tokens", json!({ "valid": "1d", "account": "paul" }), 404, nobody),
+        (
+            admin,
+            "POST",
+            "/api/tokens",
+            json!({ "valid": "1d", "account": "paul" }),
+            404,
+            nobody,
+        ),
         (
             admin,
             "POST",
@@ -296,8 +383,22 @@ async fn somebody_can_always_change_accounts() {
     .await;
 
     // Once olga is an admin of all clusters too, the account `admin` can be removed.
-    assert_eq!(admin.send("PATCH", "/api/accounts/olga", &[], &json!({ "roles": { "*": "admin" } })).await.0, 200);
-    assert_eq!(admin.send("DELETE", "/api/accounts/admin", &[], &Value::Null).await.0, 204);
+    assert_eq!(
+        admin
+            .send(
+                "PATCH",
+                "/api/accounts/olga",
+                &[],
+                &json!({ "roles": { "*": "admin" } })
+            )
+            .await
+            .0,
+        200
+    );
+    assert_eq!(
+        admin.send("DELETE", "/api/accounts/admin", &[], &Value::Null).await.0,
+        204
+    );
     assert_eq!(admin.send("GET", "/api/hosts", &[], &Value::Null).await.0, 401);
     assert_eq!(names(&olga.get("/api/accounts").await, "name"), ["olga"]);
 
@@ -312,7 +413,15 @@ async fn what_is_too_much_is_refused() {
     let wrong = json!({ "name": "admin", "password": "wrong" });
     let password =
         "name or password is wrong. The first password is in the file first-password of the server's data folder";
-    refuse(&[(&world.admin, "POST", "/api/jobs", long, 413, "it may have 1048576 bytes: send less")]).await;
+    refuse(&[(
+        &world.admin,
+        "POST",
+        "/api/jobs",
+        long,
+        413,
+        "it may have 1048576 bytes: send less",
+    )])
+    .await;
 
     // After five wrong passwords within a minute, the server refuses further attempts for that name.
     for _ in 0..5 {
@@ -331,7 +440,10 @@ async fn what_is_too_much_is_refused() {
 
     let ask = world.admin.get("/api/hosts");
     tokio::pin!(ask);
-    assert!(timeout(Duration::from_millis(500), &mut ask).await.is_err(), "there is room for more");
+    assert!(
+        timeout(Duration::from_millis(500), &mut ask).await.is_err(),
+        "there is room for more"
+    );
 
     idle.pop();
     timeout(TIMEOUT, ask).await.expect("the connection gets its turn");
@@ -372,7 +484,10 @@ async fn tasks_are_counted() {
 
     for (by, name) in [("author", "admin"), ("action", "exec")] {
         let rows = admin.get(&format!("/api/statistics?by={by}")).await;
-        assert_eq!((rows.as_array().unwrap().len(), &rows[0]["name"], &rows[0]["count"]), (1, &json!(name), &json!(5)));
+        assert_eq!(
+            (rows.as_array().unwrap().len(), &rows[0]["name"], &rows[0]["count"]),
+            (1, &json!(name), &json!(5))
+        );
     }
 
     let (status, metrics) = admin.text("GET", "/metrics", &[], &Value::Null).await;
@@ -398,7 +513,11 @@ async fn the_document_names_the_methods_that_the_routes_have() {
         // No route has the method TRACE, so the refusal lists the route's methods in its `Allow` header.
         let response = world.admin.call("TRACE", path, b"").await;
         let allowed = response.header("allow").expect("a list of methods");
-        let mut allowed: Vec<String> = allowed.split(',').map(str::to_lowercase).filter(|it| it != "head").collect();
+        let mut allowed: Vec<String> = allowed
+            .split(',')
+            .map(str::to_lowercase)
+            .filter(|it| it != "head")
+            .collect();
         allowed.sort();
         assert_eq!(
             operations.as_object().unwrap().keys().collect::<Vec<_>>(),
@@ -413,12 +532,33 @@ async fn the_document_names_the_methods_that_the_routes_have() {
 #[tokio::test]
 async fn a_repeated_revocation_hits_no_other_token() {
     let world = World::new().await;
-    let add = async || assert_eq!(world.admin.send("POST", "/api/tokens", &[], &json!({ "valid": "1h" })).await.0, 201);
+    let add = async || {
+        assert_eq!(
+            world
+                .admin
+                .send("POST", "/api/tokens", &[], &json!({ "valid": "1h" }))
+                .await
+                .0,
+            201
+        )
+    };
 
     add().await;
     let tokens = world.admin.get("/api/tokens").await;
-    let last = tokens.as_array().unwrap().iter().filter_map(|token| token["id"].as_u64()).max().unwrap();
-    let revoke = async || world.admin.text("DELETE", &format!("/api/tokens/{last}"), &[], &Value::Null).await.0;
+    let last = tokens
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|token| token["id"].as_u64())
+        .max()
+        .unwrap();
+    let revoke = async || {
+        world
+            .admin
+            .text("DELETE", &format!("/api/tokens/{last}"), &[], &Value::Null)
+            .await
+            .0
+    };
 
     assert_eq!(revoke().await, 204);
     add().await;

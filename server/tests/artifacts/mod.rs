@@ -56,7 +56,10 @@ async fn host(admin: &Client, name: &str) -> Agent {
 /// Downloads the artifact with this content from `offset` on, as a host does.
 async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, Status> {
     let request = agent.with_key(FetchRequest { sha256: sha256(content), offset });
-    let mut replies = TransferClient::new(agent.channel().await).fetch(request).await?.into_inner();
+    let mut replies = TransferClient::new(agent.channel().await)
+        .fetch(request)
+        .await?
+        .into_inner();
     let mut bytes = vec![];
 
     while let Some(reply) = replies.message().await? {
@@ -67,9 +70,19 @@ async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, St
 
 /// Uploads a file in a single message, as a host does for the `get` task with this order number.
 async fn upload(agent: &Agent, order: u64, data: &[u8], sha256: String) -> Result<(), Code> {
-    let message = UploadRequest { order, size: 0, mode: 0o4640, data: data.to_vec(), sha256 };
+    let message = UploadRequest {
+        order,
+        size: 0,
+        mode: 0o4640,
+        data: data.to_vec(),
+        sha256,
+    };
     let request = agent.with_key(futures_util::stream::iter([message]));
-    TransferClient::new(agent.channel().await).upload(request).await.map(drop).map_err(|status| status.code())
+    TransferClient::new(agent.channel().await)
+        .upload(request)
+        .await
+        .map(drop)
+        .map_err(|status| status.code())
 }
 
 #[tokio::test]
@@ -92,15 +105,24 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     let mut interrupted = client.connect().await;
     let request = client.request("PUT", &part(1000));
     let request = request.body(&content[1000..]).to_bytes();
-    interrupted.write_all(&request[..request.len() - (size - 1_500_000)]).await.unwrap();
+    interrupted
+        .write_all(&request[..request.len() - (size - 1_500_000)])
+        .await
+        .unwrap();
     until_async("more bytes", async || client.get(&path).await["received"] != 1000).await;
 
     let (code, problem) = put(&client, &path, &content).await;
-    assert!(code == 409 && problem["detail"].as_str().unwrap().contains("another upload"), "{problem}");
+    assert!(
+        code == 409 && problem["detail"].as_str().unwrap().contains("another upload"),
+        "{problem}"
+    );
 
     drop(interrupted);
     // A wrong offset is reported only when the server has noticed that the stalled upload is gone.
-    until_async("the end of that upload", async || put(&client, &part(1), b"").await.1["field"] == "offset").await;
+    until_async("the end of that upload", async || {
+        put(&client, &part(1), b"").await.1["field"] == "offset"
+    })
+    .await;
     server.end().await;
 
     let server = start(data.path()).await;
@@ -139,7 +161,12 @@ async fn bad_uploads_are_refused_and_leave_nothing() {
     // 64 GiB is the largest size that is allowed. On a disk with less room, it must be refused for lack of space.
     let disk = rustix::fs::statvfs(data.path()).unwrap();
     if disk.f_bavail * disk.f_frsize < 60 << 30 {
-        assert_eq!(put(&client, &format!("{path}?offset=0&size={}", 64_u64 << 30), b"r").await.0, 507);
+        assert_eq!(
+            put(&client, &format!("{path}?offset=0&size={}", 64_u64 << 30), b"r")
+                .await
+                .0,
+            507
+        );
     }
 
     assert_eq!(status(&client, "GET", &path).await, 404);
@@ -160,11 +187,20 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
 
     let content = b"\0secret";
     let path = route(b"\0secret");
-    assert_eq!(put(&account(&admin, "vera", "viewer").await, &path, content).await.0, 403);
+    assert_eq!(
+        put(&account(&admin, "vera", "viewer").await, &path, content).await.0,
+        403
+    );
     assert_eq!(put(&olga, &path, content).await.0, 201);
 
-    assert_eq!((status(&paul, "GET", &path).await, status(&paul, "DELETE", &path).await), (404, 404));
-    assert_eq!((paul.get("/api/artifacts").await, status(&admin, "GET", &path).await), (json!([]), 200));
+    assert_eq!(
+        (status(&paul, "GET", &path).await, status(&paul, "DELETE", &path).await),
+        (404, 404)
+    );
+    assert_eq!(
+        (paul.get("/api/artifacts").await, status(&admin, "GET", &path).await),
+        (json!([]), 200)
+    );
     // Knowing an artifact's digest and size must not be enough to gain access to it.
     assert_eq!(put(&paul, &format!("{path}?offset=7&size=7"), b"").await.0, 409);
 
@@ -174,16 +210,27 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
 
     assert_eq!(put(&paul, &path, content).await.0, 201);
     let (code, job) = paul.send("POST", "/api/jobs", &[], &job).await;
-    assert_eq!((code, &job["exclusive"], &job["stages"][0]["step"]), (202, &json!(true), &json!("put /a")), "{job}");
+    assert_eq!(
+        (code, &job["exclusive"], &job["stages"][0]["step"]),
+        (202, &json!(true), &json!("put /a")),
+        "{job}"
+    );
 
-    assert_eq!(fetch(&h1, content, 0).await.unwrap_err().code(), Code::PermissionDenied, "the task has not started");
+    assert_eq!(
+        fetch(&h1, content, 0).await.unwrap_err().code(),
+        Code::PermissionDenied,
+        "the task has not started"
+    );
     let mut session = h1.session(0, &[]).await.unwrap();
     session.order().await;
     assert_eq!(fetch(&h1, content, 1).await.unwrap(), b"secret");
 
     assert_eq!(fetch(&h2, content, 0).await.unwrap_err().code(), Code::PermissionDenied);
     let stranger = Agent::new(h1.token.clone(), "h3");
-    assert_eq!(fetch(&stranger, content, 0).await.unwrap_err().code(), Code::Unauthenticated);
+    assert_eq!(
+        fetch(&stranger, content, 0).await.unwrap_err().code(),
+        Code::Unauthenticated
+    );
     assert_eq!(status(&admin, "DELETE", &path).await, 409);
 
     session.succeed(1, 0).await;
@@ -191,7 +238,10 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
     assert_eq!(fetch(&h1, content, 0).await.unwrap_err().code(), Code::PermissionDenied);
 
     let file = data.path().join("artifacts").join(sha256(content));
-    assert_eq!((status(&olga, "DELETE", &path).await, status(&paul, "GET", &path).await), (204, 200));
+    assert_eq!(
+        (status(&olga, "DELETE", &path).await, status(&paul, "GET", &path).await),
+        (204, 200)
+    );
     assert_eq!((status(&paul, "DELETE", &path).await, file.exists()), (204, false));
     server.end().await;
 }
@@ -205,28 +255,50 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     let h2 = host(&admin, "h2").await;
     let mut session = h1.session(0, &[]).await.unwrap();
 
-    for action in
-        [json!({ "on": "h1", "get": { "path": "/etc/key" } }), json!({ "on": "h1", "exec": { "shell": ":" } })]
-    {
-        assert_eq!(admin.send("POST", "/api/jobs", &[], &json!({ "stage": [action] })).await.0, 202);
+    for action in [
+        json!({ "on": "h1", "get": { "path": "/etc/key" } }),
+        json!({ "on": "h1", "exec": { "shell": ":" } }),
+    ] {
+        assert_eq!(
+            admin
+                .send("POST", "/api/jobs", &[], &json!({ "stage": [action] }))
+                .await
+                .0,
+            202
+        );
         session.order().await;
     }
 
-    assert_eq!(upload(&h2, 1, b"key", sha256(b"key")).await, Err(Code::PermissionDenied));
-    assert_eq!(upload(&h1, 2, b"key", sha256(b"key")).await, Err(Code::PermissionDenied));
+    assert_eq!(
+        upload(&h2, 1, b"key", sha256(b"key")).await,
+        Err(Code::PermissionDenied)
+    );
+    assert_eq!(
+        upload(&h1, 2, b"key", sha256(b"key")).await,
+        Err(Code::PermissionDenied)
+    );
     assert_eq!(upload(&h1, 1, b"key", sha256(b"other")).await, Err(Code::DataLoss));
     assert_eq!(upload(&h1, 1, b"key", String::new()).await, Err(Code::Aborted));
     assert_eq!(upload(&h1, 1, b"key", sha256(b"key")).await, Ok(()));
 
     session.succeed(1, 0).await;
     admin.ended(1).await;
-    assert_eq!(upload(&h1, 1, b"new", sha256(b"new")).await, Err(Code::PermissionDenied));
+    assert_eq!(
+        upload(&h1, 1, b"new", sha256(b"new")).await,
+        Err(Code::PermissionDenied)
+    );
 
     let olga = account(&admin, "olga", "operator").await;
     let vera = account(&admin, "vera", "viewer").await;
-    assert_eq!(olga.text("GET", "/api/jobs/1/file?host=h1&offset=1", &[], NONE).await, (200, "ey".to_owned()));
     assert_eq!(
-        (status(&vera, "GET", "/api/jobs/1/file").await, status(&olga, "GET", "/api/jobs/2/file").await),
+        olga.text("GET", "/api/jobs/1/file?host=h1&offset=1", &[], NONE).await,
+        (200, "ey".to_owned())
+    );
+    assert_eq!(
+        (
+            status(&vera, "GET", "/api/jobs/1/file").await,
+            status(&olga, "GET", "/api/jobs/2/file").await
+        ),
         (403, 404)
     );
 
@@ -241,7 +313,10 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
 fn age_files(folder: &Path) {
     for entry in fs::read_dir(folder).unwrap() {
         let long_ago = SystemTime::now() - Duration::from_secs(40 * 86_400);
-        File::open(entry.unwrap().path()).unwrap().set_modified(long_ago).unwrap();
+        File::open(entry.unwrap().path())
+            .unwrap()
+            .set_modified(long_ago)
+            .unwrap();
     }
 }
 
@@ -257,9 +332,15 @@ async fn unused_files_are_deleted() {
     }
     let job = json!({ "stage": [{ "on": "h1", "wait": "1h", "file": { "to": "/a", "artifact": sha256(b"used") } }] });
     assert_eq!(admin.send("POST", "/api/jobs", &[], &job).await.0, 202);
-    assert_eq!(put(&admin, &format!("{}?size=9", route(b"abandoned")), b"aban").await.0, 202);
+    assert_eq!(
+        put(&admin, &format!("{}?size=9", route(b"abandoned")), b"aban").await.0,
+        202
+    );
     age_files(&data.path().join("artifacts/parts"));
-    assert_eq!(put(&admin, &format!("{}?size=6", route(b"paused")), b"pau").await.0, 202);
+    assert_eq!(
+        put(&admin, &format!("{}?size=6", route(b"paused")), b"pau").await.0,
+        202
+    );
     server.end().await;
 
     // `size > 3` makes the artifacts "unused" and "used" old, and leaves "new" as it is.
@@ -280,8 +361,18 @@ async fn unused_files_are_deleted() {
     })
     .await;
 
-    for (content, code) in [("unused", 404), ("abandoned", 404), ("used", 200), ("new", 200), ("paused", 200)] {
-        assert_eq!(status(&admin, "GET", &route(content.as_bytes())).await, code, "{content}");
+    for (content, code) in [
+        ("unused", 404),
+        ("abandoned", 404),
+        ("used", 200),
+        ("new", 200),
+        ("paused", 200),
+    ] {
+        assert_eq!(
+            status(&admin, "GET", &route(content.as_bytes())).await,
+            code,
+            "{content}"
+        );
     }
     assert!(!data.path().join("fetched/99").exists());
     assert!(foreign.exists());

@@ -16,19 +16,26 @@ use crate::support::{Client, Session, database, sqlite_config, start};
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
     let data = data.to_owned();
     let file = file.to_owned();
-    spawn_blocking(move || server::back_up(&data, url, &file)).await.unwrap()
+    spawn_blocking(move || server::back_up(&data, url, &file))
+        .await
+        .unwrap()
 }
 
 async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup, Error> {
     let data = data.to_owned();
     let file = file.to_owned();
-    spawn_blocking(move || server::restore(&file, &data, url)).await.unwrap()
+    spawn_blocking(move || server::restore(&file, &data, url))
+        .await
+        .unwrap()
 }
 
 /// Returns the sorted names of the entries of a folder.
 fn names(folder: &Path) -> Vec<String> {
-    let mut names: Vec<_> =
-        folder.read_dir().unwrap().map(|it| it.unwrap().file_name().into_string().unwrap()).collect();
+    let mut names: Vec<_> = folder
+        .read_dir()
+        .unwrap()
+        .map(|it| it.unwrap().file_name().into_string().unwrap())
+        .collect();
     names.sort();
     names
 }
@@ -67,7 +74,10 @@ async fn back_up_twice(data: &Path, file: &Path) {
 
     let empty = tempfile::tempdir().unwrap();
     start(empty.path()).await.end().await;
-    assert_refused(back_up(empty.path(), database::url(empty.path()), file).await, "has jobs up to 2");
+    assert_refused(
+        back_up(empty.path(), database::url(empty.path()), file).await,
+        "has jobs up to 2",
+    );
 }
 
 #[tokio::test]
@@ -85,7 +95,12 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
     assert_eq!(client.send("POST", "/api/batches", &[], &batch).await.0, 202);
     let (order, _) = next_item(&mut session).await;
 
-    let paths = ["/api/jobs/1", "/api/jobs/1/log", "/api/events?kinds=all&after=0&limit=215", "/api/artifacts"];
+    let paths = [
+        "/api/jobs/1",
+        "/api/jobs/1/log",
+        "/api/events?kinds=all&after=0&limit=215",
+        "/api/artifacts",
+    ];
     let read = async |client: &Client| {
         futures_util::future::join_all(paths.map(|path| client.text("GET", path, &[], &Value::Null))).await
     };
@@ -104,10 +119,16 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let target = tempfile::tempdir().unwrap();
         let url = database::url(target.path()).filter(|_| !is_sqlite);
         let restored = restore(&file, target.path(), url.clone()).await.unwrap();
-        assert!(restored.warnings[0].starts_with("batch 1 was open and is cancelled"), "{restored:?}");
+        assert!(
+            restored.warnings[0].starts_with("batch 1 was open and is cancelled"),
+            "{restored:?}"
+        );
 
         assert_eq!(target.path().join("hearsay.db").exists(), url.is_none());
-        assert_eq!(fs::read(target.path().join("artifacts").join(&artifact)).unwrap(), b"content");
+        assert_eq!(
+            fs::read(target.path().join("artifacts").join(&artifact)).unwrap(),
+            b"content"
+        );
         assert_refused(restore(&file, target.path(), url.clone()).await, "is not empty");
         if url.is_some() {
             assert_refused(
@@ -117,7 +138,9 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
             assert_refused(back_up(target.path(), None, &file).await, "give its URL");
         }
 
-        let server = Server::start(Config { database: url, ..sqlite_config(target.path()) }).await.unwrap();
+        let server = Server::start(Config { database: url, ..sqlite_config(target.path()) })
+            .await
+            .unwrap();
         let client = Client { http: server.http(), token: client.token.clone() };
         assert_eq!(read(&client).await, before);
 
@@ -132,7 +155,11 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
 
         client.ended(2).await;
         let batch = client.get("/api/batches/1").await;
-        assert_eq!((&batch["state"], &batch["running"]), (&json!("CANCELED"), &json!(0)), "{batch}");
+        assert_eq!(
+            (&batch["state"], &batch["running"]),
+            (&json!("CANCELED"), &json!(0)),
+            "{batch}"
+        );
         assert_eq!(client.exec(&["true"]).await, 4, "no item has started again");
 
         server.end().await;
@@ -149,12 +176,18 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
     assert_refused(back_up(data.path(), None, &file).await, "has no identity.pem");
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    assert_refused(back_up(data.path(), None, &data.path().join("backup")).await, "is in the data folder");
+    assert_refused(
+        back_up(data.path(), None, &data.path().join("backup")).await,
+        "is in the data folder",
+    );
     assert_refused(back_up(data.path(), None, other.path()).await, "is not a regular file");
 
     fs::write(&file, "a letter").unwrap();
     assert_refused(back_up(data.path(), None, &file).await, "is not a backup");
-    assert_refused(restore(&file, &target, None).await, "is not a file that `hearsay server backup` has written");
+    assert_refused(
+        restore(&file, &target, None).await,
+        "is not a file that `hearsay server backup` has written",
+    );
     assert_eq!(fs::read(&file).unwrap(), b"a letter");
 
     fs::remove_file(&file).unwrap();
@@ -166,7 +199,10 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
     let mut wrong_checksum = whole.clone();
     // A gzip file ends with its CRC-32 and its length, of four bytes each.
     wrong_checksum[whole.len() - 8] ^= 1;
-    let truncated = (1..whole.len()).rev().step_by(whole.len() / 20).map(|length| &whole[..length]);
+    let truncated = (1..whole.len())
+        .rev()
+        .step_by(whole.len() / 20)
+        .map(|length| &whole[..length]);
 
     for damaged in truncated.chain([&wrong_checksum[..]]) {
         fs::write(&file, damaged).unwrap();

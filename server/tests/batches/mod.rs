@@ -65,12 +65,18 @@ async fn a_route_without_a_dry_run_refuses_one() {
     host(&client, "h1", "web").await;
 
     let batch = json!({ "on": "all", "command": ["true"], "count": 1 });
-    for (method, path) in [("POST", "/api/batches?dry_run=true"), ("DELETE", "/api/hosts/h1?dry_run")] {
+    for (method, path) in [
+        ("POST", "/api/batches?dry_run=true"),
+        ("DELETE", "/api/hosts/h1?dry_run"),
+    ] {
         let (status, refusal) = client.send(method, path, &[], &batch).await;
         assert_eq!((status, &refusal["field"]), (400, &json!("dry_run")), "{path}");
     }
 
-    assert_eq!(client.send("POST", "/api/batches?dry_run=false", &[], &batch).await.1["id"], 1);
+    assert_eq!(
+        client.send("POST", "/api/batches?dry_run=false", &[], &batch).await.1["id"],
+        1
+    );
     server.end().await;
 }
 
@@ -85,7 +91,10 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let body = json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]});
     let key = ["Idempotency-Key: k"];
     let (status, batch) = client.send("POST", "/api/batches", &key, &body).await;
-    assert_eq!((status, &batch["id"], &batch["pending"], &batch["running"]), (202, &json!(1), &json!(2), &json!(1)));
+    assert_eq!(
+        (status, &batch["id"], &batch["pending"], &batch["running"]),
+        (202, &json!(1), &json!(2), &json!(1))
+    );
 
     assert_eq!(next_item(&mut session).await, (1, "a b".to_owned()));
     session.fail(1, "no luck").await;
@@ -96,35 +105,59 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let client = Client::login(&server, data.path()).await;
     agent.token = client.join_token(json!({})).await;
     let mut session = agent.session(2, &[2]).await.unwrap();
-    assert_eq!(client.send("POST", "/api/batches", &key, &body).await.1["replayed"], true);
+    assert_eq!(
+        client.send("POST", "/api/batches", &key, &body).await.1["replayed"],
+        true
+    );
 
     session.succeed(2, 2).await;
     session.log(2, 0, "C\n").await;
     assert_eq!(next_item(&mut session).await, (3, "d".to_owned()));
     let page = client.get("/api/batches/1/output").await;
-    assert_eq!((column(&page["parts"], "text"), &page["next"]["number"]), (json!(["", "C\n"]), &json!(2)));
+    assert_eq!(
+        (column(&page["parts"], "text"), &page["next"]["number"]),
+        (json!(["", "C\n"]), &json!(2))
+    );
 
     // This log begins at offset 5, so its first five bytes count as lost.
     session.log(3, 5, "D\n").await;
     session.succeed(3, 7).await;
-    until_async("the failure", async || client.get("/api/batches/1").await["state"] == "FAILED").await;
-    assert_eq!(column(&client.get("/api/batches/1/items?state=failed").await, "reason"), json!(["no luck"]));
+    until_async("the failure", async || {
+        client.get("/api/batches/1").await["state"] == "FAILED"
+    })
+    .await;
+    assert_eq!(
+        column(&client.get("/api/batches/1/items?state=failed").await, "reason"),
+        json!(["no luck"])
+    );
     assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], NONE).await.0, 409);
 
     assert_eq!(client.send("POST", "/api/batches/1/retry", &[], NONE).await.0, 202);
     assert_eq!(next_item(&mut session).await, (4, "a b".to_owned()));
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 409);
     session.succeed(4, 0).await;
-    until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    until_async("the success", async || {
+        client.get("/api/batches/1").await["state"] == "SUCCESSFUL"
+    })
+    .await;
 
     let page = client.get("/api/batches/1/output?number=1&offset=1").await;
-    let parts = (column(&page["parts"], "text"), column(&page["parts"], "lost"), &page["next"]);
+    let parts = (
+        column(&page["parts"], "text"),
+        column(&page["parts"], "lost"),
+        &page["next"],
+    );
     assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
-    let page = client.get(&format!("/api/batches/1/output?number=1&offset={}", u64::MAX)).await;
+    let page = client
+        .get(&format!("/api/batches/1/output?number=1&offset={}", u64::MAX))
+        .await;
     assert_eq!(column(&page["parts"], "text"), json!(["", "D\n"]));
 
     assert_eq!(client.get("/api/jobs").await, json!([]));
-    assert_eq!(column(&client.get("/api/jobs?batch=1").await, "id"), json!([4, 3, 2, 1]));
+    assert_eq!(
+        column(&client.get("/api/jobs?batch=1").await, "id"),
+        json!([4, 3, 2, 1])
+    );
 
     assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 204);
     assert_eq!(client.send("GET", "/api/batches/1", &[], NONE).await.0, 404);
@@ -148,8 +181,14 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
     let vera = account(&admin, "vera", json!({"web": "viewer"})).await;
 
     let body = json!({"on": "all", "command": ["true"], "count": 3});
-    assert_eq!(admin.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1", "h2"]));
-    assert_eq!(olga.send("POST", "/api/batches", &[], &body).await.1["hosts"], json!(["h1"]));
+    assert_eq!(
+        admin.send("POST", "/api/batches", &[], &body).await.1["hosts"],
+        json!(["h1", "h2"])
+    );
+    assert_eq!(
+        olga.send("POST", "/api/batches", &[], &body).await.1["hosts"],
+        json!(["h1"])
+    );
     assert_eq!(vera.send("POST", "/api/batches", &[], &body).await.0, 403);
 
     assert_eq!(column(&vera.get("/api/batches").await, "id"), json!([2]));
@@ -167,11 +206,18 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
         (&olga, "DELETE", "2", 403),
         (&olga, "GET", "x", 404),
     ] {
-        assert_eq!(client.send(method, &format!("/api/batches/{path}"), &[], NONE).await.0, status, "{method} {path}");
+        assert_eq!(
+            client.send(method, &format!("/api/batches/{path}"), &[], NONE).await.0,
+            status,
+            "{method} {path}"
+        );
     }
 
     let events = column(&vera.get("/api/events?kinds=all").await, "what");
-    assert_eq!(events, json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"]));
+    assert_eq!(
+        events,
+        json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"])
+    );
     assert!(!admin.get("/api/events").await.to_string().contains("batch."));
 
     server.end().await;
@@ -196,19 +242,28 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
         (b" \r\n", "the list gives no item"),
     ] {
         let (status, problem) = run(content).await;
-        assert!(status == 400 && problem["detail"].as_str().unwrap().starts_with(expected), "{problem}");
+        assert!(
+            status == 400 && problem["detail"].as_str().unwrap().starts_with(expected),
+            "{problem}"
+        );
     }
 
     // These items are so long that the list needs several rows in the database.
     let items: Vec<String> = (0..20).map(|number| format!("{number:<4000}")).collect();
-    assert_eq!(run(format!("\u{feff}{}", items.join("\r\n\r\n")).as_bytes()).await.1["count"], 20);
+    assert_eq!(
+        run(format!("\u{feff}{}", items.join("\r\n\r\n")).as_bytes()).await.1["count"],
+        20
+    );
 
     for expected in items {
         let (order, item) = next_item(&mut session).await;
         assert_eq!(item, expected);
         session.succeed(order, 0).await;
     }
-    until_async("the success", async || client.get("/api/batches/1").await["state"] == "SUCCESSFUL").await;
+    until_async("the success", async || {
+        client.get("/api/batches/1").await["state"] == "SUCCESSFUL"
+    })
+    .await;
 
     server.end().await;
 }

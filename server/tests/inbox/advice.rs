@@ -32,17 +32,33 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
 
     let complete = async move |headers: HeaderMap, Json(request): Json<Value>| {
         assert_eq!(headers["authorization"], "Bearer the-key");
-        let host = request["messages"][1]["content"].as_str().unwrap().rsplit(' ').next().unwrap().to_owned();
+        let host = request["messages"][1]["content"]
+            .as_str()
+            .unwrap()
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .to_owned();
         seen.lock().unwrap().push(request);
 
         if host == "quota" {
-            return (StatusCode::TOO_MANY_REQUESTS, Json(json!({ "error": { "message": "no quota for the-key" } })));
+            return (
+                StatusCode::TOO_MANY_REQUESTS,
+                Json(json!({ "error": { "message": "no quota for the-key" } })),
+            );
         }
 
-        let job = if host == "malformed" { json!({ "stage": [{ "on": 7 }] }) } else { job(&host) };
+        let job = if host == "malformed" {
+            json!({ "stage": [{ "on": 7 }] })
+        } else {
+            job(&host)
+        };
         // The server must remove the escape character, which would otherwise reach the user's terminal.
         let content = json!({ "answer": "look\u{1b}[2J", "job": job }).to_string();
-        (StatusCode::OK, Json(json!({ "choices": [{ "message": { "content": content } }] })))
+        (
+            StatusCode::OK,
+            Json(json!({ "choices": [{ "message": { "content": content } }] })),
+        )
     };
 
     tokio::spawn(axum::serve(listener, Router::new().route("/v1/chat/completions", post(complete))).into_future());
@@ -51,7 +67,9 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
 
 /// Asks the adviser. `query` is the URL's query with its `?`, or is empty.
 async fn ask(client: &Client, query: &str, question: Value) -> (u16, Value) {
-    client.send("POST", &format!("/api/advice{query}"), &[], &question).await
+    client
+        .send("POST", &format!("/api/advice{query}"), &[], &question)
+        .await
 }
 
 #[tokio::test]
@@ -74,23 +92,45 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     let told = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
     let plain = told(&ci, Value::Null).await.1.to_string();
     let with_job = told(&ci, json!(1)).await.1.to_string();
-    assert!(plain.contains("job.ended job 1") && !plain.contains("d1") && !plain.contains("disk full"), "{plain}");
+    assert!(
+        plain.contains("job.ended job 1") && !plain.contains("d1") && !plain.contains("disk full"),
+        "{plain}"
+    );
     assert!(with_job.contains("disk full"), "{with_job}");
-    assert!(told(&site.admin, Value::Null).await.1.to_string().contains("d1: not connected"));
+    assert!(
+        told(&site.admin, Value::Null)
+            .await
+            .1
+            .to_string()
+            .contains("d1: not connected")
+    );
     assert_eq!((told(&ci, json!(2)).await.0, requests.lock().unwrap().len()), (404, 0));
 
     let advice = ask(&ci, "", json!({ "question": "h1" })).await;
     assert_eq!(advice, (200, json!({ "answer": "look[2J", "job": job("h1") })));
 
-    for (host, reason) in [("d1", "it fails a dry run: "), ("nobody", "nobody"), ("malformed", "no valid job: stage")] {
+    for (host, reason) in [
+        ("d1", "it fails a dry run: "),
+        ("nobody", "nobody"),
+        ("malformed", "no valid job: stage"),
+    ] {
         let (status, advice) = ask(&ci, "", json!({ "question": host })).await;
-        assert_eq!((status, &advice["answer"], &advice["job"]), (200, &json!("look[2J"), &Value::Null));
+        assert_eq!(
+            (status, &advice["answer"], &advice["job"]),
+            (200, &json!("look[2J"), &Value::Null)
+        );
         assert!(advice["job_dropped"].as_str().unwrap().contains(reason), "{advice}");
     }
 
     let (status, problem) = ask(&ci, "", json!({ "question": "quota" })).await;
-    assert!(status == 502 && problem["detail"].as_str().unwrap().ends_with("no quota for …"), "{problem}");
-    assert_eq!((ask(&ci, "", json!({ "question": " " })).await.0, site.jobs().await), (400, 2));
+    assert!(
+        status == 502 && problem["detail"].as_str().unwrap().ends_with("no quota for …"),
+        "{problem}"
+    );
+    assert_eq!(
+        (ask(&ci, "", json!({ "question": " " })).await.0, site.jobs().await),
+        (400, 2)
+    );
 
     site.server.end().await;
 }
@@ -105,7 +145,13 @@ async fn a_missing_model_is_told_from_one_that_is_down() {
     // This socket reserves a port but does not listen, so connections to it are refused.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let site = site.restart(data.path(), options(format!("http://{}/v1", socket.local_addr().unwrap())), || ()).await;
+    let site = site
+        .restart(
+            data.path(),
+            options(format!("http://{}/v1", socket.local_addr().unwrap())),
+            || (),
+        )
+        .await;
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 502);
 
     site.server.end().await;
@@ -118,13 +164,19 @@ async fn start_echo() -> String {
     let complete = async |uri: Uri, headers: HeaderMap, Json(request): Json<Value>| {
         let format = request["response_format"]["type"].as_str().unwrap_or("none");
         if format == "json_schema" {
-            return (StatusCode::BAD_REQUEST, Json(json!({ "error": { "message": "no such format." } })));
+            return (
+                StatusCode::BAD_REQUEST,
+                Json(json!({ "error": { "message": "no such format." } })),
+            );
         }
 
         let keys = ["authorization", "api-key"].map(|name| headers.get(name).map_or("-", |it| it.to_str().unwrap()));
         let advice = json!({ "answer": format!("{uri} {format} {}", keys.join(" ")), "job": job("h1") });
         let parts = json!([{ "type": "text", "text": format!("<think>{{}}</think>Here:\n```json\n{advice}\n```") }]);
-        (StatusCode::OK, Json(json!({ "choices": [{ "message": { "content": parts } }] })))
+        (
+            StatusCode::OK,
+            Json(json!({ "choices": [{ "message": { "content": parts } }] })),
+        )
     };
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -147,8 +199,14 @@ async fn options_suit_servers_without_schemas_and_azure() {
     );
 
     for (url, sent) in [
-        ("/v1?format=json_object", "/v1/chat/completions json_object Bearer the-key -"),
-        ("/v1?format=text&key-header=Api-Key", "/v1/chat/completions none - the-key"),
+        (
+            "/v1?format=json_object",
+            "/v1/chat/completions json_object Bearer the-key -",
+        ),
+        (
+            "/v1?format=text&key-header=Api-Key",
+            "/v1/chat/completions none - the-key",
+        ),
         (
             "/d/chat/completions?api-version=2024-10-21&format=text",
             "/d/chat/completions?api-version=2024-10-21 none - the-key",
@@ -158,7 +216,9 @@ async fn options_suit_servers_without_schemas_and_azure() {
             "/d/chat/completions?api-version=1 none Bearer the-key -",
         ),
     ] {
-        site = site.restart(data.path(), options(format!("{address}{url}")), || ()).await;
+        site = site
+            .restart(data.path(), options(format!("{address}{url}")), || ())
+            .await;
         let advice = ask(&site.admin, "", json!({ "question": "?" })).await;
         assert_eq!(advice, (200, json!({ "answer": sent, "job": job("h1") })));
     }

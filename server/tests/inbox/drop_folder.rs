@@ -33,7 +33,10 @@ fn upload(folder: &Path, name: &str, job: &Value) {
 
 /// Waits for the result file of the job `name`, and returns its contents.
 async fn result(folder: &Path, name: &str) -> Value {
-    let text = until_found(name, || fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()).await;
+    let text = until_found(name, || {
+        fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()
+    })
+    .await;
     serde_json::from_str(&text).unwrap()
 }
 
@@ -61,20 +64,43 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     session.succeed(order, 6).await;
 
     let ended = result(folder, "a").await;
-    assert_eq!((&ended["state"], &ended["author"]), (&json!("SUCCESSFUL"), &json!("ci")), "{ended}");
-    assert_eq!(ended["stages"][0]["tasks"].as_array().unwrap().len(), 1, "`all` are the account's hosts");
+    assert_eq!(
+        (&ended["state"], &ended["author"]),
+        (&json!("SUCCESSFUL"), &json!("ci")),
+        "{ended}"
+    );
+    assert_eq!(
+        ended["stages"][0]["tasks"].as_array().unwrap().len(),
+        1,
+        "`all` are the account's hosts"
+    );
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "hello\n");
-    until_async("work/ to be empty", async || fs::read_dir(folder.join("work")).unwrap().next().is_none()).await;
+    until_async("work/ to be empty", async || {
+        fs::read_dir(folder.join("work")).unwrap().next().is_none()
+    })
+    .await;
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
 
     // A marker without a job gets a refusal as its result. The job's real result is kept, under another name.
     let site = site.restart(data, options(folder), || mark(folder, "a")).await;
-    until_async("the repeated marker to go", async || !folder.join("in/a.ready").exists()).await;
+    until_async("the repeated marker to go", async || {
+        !folder.join("in/a.ready").exists()
+    })
+    .await;
     mark(folder, "a");
     until_async("the third marker to go", async || !folder.join("in/a.ready").exists()).await;
-    assert!(result(folder, "a").await["detail"].as_str().unwrap().ends_with("out/a.json.replaced-1"));
+    assert!(
+        result(folder, "a").await["detail"]
+            .as_str()
+            .unwrap()
+            .ends_with("out/a.json.replaced-1")
+    );
     assert!(!folder.join("out/a.json.replaced-2").exists());
-    assert!(fs::read_to_string(folder.join("out/a.json.replaced-1")).unwrap().contains("SUCCESSFUL"));
+    assert!(
+        fs::read_to_string(folder.join("out/a.json.replaced-1"))
+            .unwrap()
+            .contains("SUCCESSFUL")
+    );
 
     assert_eq!(site.jobs().await, 1);
     site.server.end().await;
@@ -101,9 +127,15 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     symlink(&target, folder.join("out/cut.json")).unwrap();
     fs::create_dir_all(folder.join("in/folder.toml/inside")).unwrap();
     fs::write(folder.join("in/cut.toml"), "stage = [{ on = ").unwrap();
-    ["link", "folder", "cut", "alone"].iter().for_each(|name| mark(folder, name));
+    ["link", "folder", "cut", "alone"]
+        .iter()
+        .for_each(|name| mark(folder, name));
     upload(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
-    upload(folder, "from", &json!({ "stage": [{ "on": "h1", "file": { "from": "/a", "to": "/b" } }] }));
+    upload(
+        folder,
+        "from",
+        &json!({ "stage": [{ "on": "h1", "file": { "from": "/a", "to": "/b" } }] }),
+    );
     upload(folder, "foreign", &job("d1"));
 
     upload(folder, "z", &job("h1"));
@@ -121,15 +153,27 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
         ("foreign", "d1"),
     ] {
         let problem = result(folder, name).await;
-        assert!(problem["detail"].as_str().is_some_and(|text| text.contains(detail)), "{name}: {problem}");
+        assert!(
+            problem["detail"].as_str().is_some_and(|text| text.contains(detail)),
+            "{name}: {problem}"
+        );
     }
 
-    assert!(matches!(session.receive().await.unwrap(), control::session::ToHost::Cancel(_)));
-    assert_eq!((site.jobs().await, fs::read_to_string(target).unwrap()), (1, job("h1").to_string()));
+    assert!(matches!(
+        session.receive().await.unwrap(),
+        control::session::ToHost::Cancel(_)
+    ));
+    assert_eq!(
+        (site.jobs().await, fs::read_to_string(target).unwrap()),
+        (1, job("h1").to_string())
+    );
     assert!(folder.join("in/early.json").exists());
     let refusals = async |path| site.admin.get(path).await.to_string().matches("inbox.refused").count();
     // Of the eight refusals, `early` and `alone` cause no event.
-    assert_eq!((refusals("/api/events").await, refusals("/api/events?kinds=all").await), (0, 6));
+    assert_eq!(
+        (refusals("/api/events").await, refusals("/api/events?kinds=all").await),
+        (0, 6)
+    );
     site.server.end().await;
 }
 
@@ -153,7 +197,13 @@ async fn a_folder_that_is_gone_shows_in_the_health() {
 
     fs::remove_dir(&incoming).unwrap();
     let failing = site.until_source_is("drop", "failing").await;
-    assert!(failing["problem"]["detail"].as_str().unwrap().contains("cannot use the drop folder"), "{failing}");
+    assert!(
+        failing["problem"]["detail"]
+            .as_str()
+            .unwrap()
+            .contains("cannot use the drop folder"),
+        "{failing}"
+    );
 
     fs::create_dir(&incoming).unwrap();
     site.until_source_is("drop", "healthy").await;

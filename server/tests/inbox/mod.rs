@@ -36,7 +36,10 @@ impl Site {
 
         let h1 = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
         h1.enrol().await.unwrap();
-        Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1").enrol().await.unwrap();
+        Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1")
+            .enrol()
+            .await
+            .unwrap();
 
         let account = json!({ "name": "ci", "password": "password of ci", "roles": { "web": "operator" } });
         assert_eq!(admin.send("POST", "/api/accounts", &[], &account).await.0, 201);
@@ -59,13 +62,25 @@ impl Site {
     /// Waits until both the API and the metrics show that the server's only source, `name`, is in `state`. Returns the
     /// API's entry for that source.
     async fn until_source_is(&self, name: &str, state: &str) -> Value {
-        let line = format!("\nhearsay_source_healthy{{source=\"{name}\"}} {}\n", u8::from(state == "healthy"));
+        let line = format!(
+            "\nhearsay_source_healthy{{source=\"{name}\"}} {}\n",
+            u8::from(state == "healthy")
+        );
         let look = async || {
-            let has_line = self.admin.text("GET", "/metrics", &[], &Value::Null).await.1.contains(&line);
+            let has_line = self
+                .admin
+                .text("GET", "/metrics", &[], &Value::Null)
+                .await
+                .1
+                .contains(&line);
             (self.admin.get("/api/sources").await[0].take(), has_line)
         };
 
-        until_seen_async(state, look, |(it, has_line)| it["name"] == name && it["state"] == state && *has_line).await.0
+        until_seen_async(state, look, |(it, has_line)| {
+            it["name"] == name && it["state"] == state && *has_line
+        })
+        .await
+        .0
     }
 
     /// Returns the number of jobs that the server has.
@@ -93,6 +108,9 @@ async fn a_wrong_setting_is_named_without_its_password() {
     options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
     assert!(!format!("{options:?}").contains("secret"));
 
-    let error = Server::start_with(config(data.path()), options).await.unwrap_err().to_string();
+    let error = Server::start_with(config(data.path()), options)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("--kafka") && !error.contains("secret"), "{error}");
 }

@@ -61,7 +61,10 @@ impl Redis {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let redis = self.clone();
         let mut options = Options::default();
-        options.redis = Some(Source::new(format!("redis://{}", listener.local_addr().unwrap()), "ci".to_owned()));
+        options.redis = Some(Source::new(
+            format!("redis://{}", listener.local_addr().unwrap()),
+            "ci".to_owned(),
+        ));
 
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -100,9 +103,23 @@ impl Redis {
         tokio::time::sleep(Duration::from_millis(20)).await;
 
         let State { tasks, trimmed, .. } = &*self.0.lock().unwrap();
-        let next = tasks.get(tasks.iter().position(|task| task.0 == id).map_or(0, |index| index + 1).max(*trimmed));
-        let Some((id, job)) = next else { return "*-1\r\n".to_owned() };
-        format!("*1\r\n*2\r\n{}*1\r\n*2\r\n{}*2\r\n{}{}", bulk("hearsay:tasks"), bulk(id), bulk("job"), bulk(job))
+        let next = tasks.get(
+            tasks
+                .iter()
+                .position(|task| task.0 == id)
+                .map_or(0, |index| index + 1)
+                .max(*trimmed),
+        );
+        let Some((id, job)) = next else {
+            return "*-1\r\n".to_owned();
+        };
+        format!(
+            "*1\r\n*2\r\n{}*1\r\n*2\r\n{}*2\r\n{}{}",
+            bulk("hearsay:tasks"),
+            bulk(id),
+            bulk("job"),
+            bulk(job)
+        )
     }
 
     /// Answers `XINFO` about the stream of jobs.
@@ -130,14 +147,28 @@ impl Redis {
 
     /// Returns the commands with this name that the server has sent.
     fn sent(&self, name: &str) -> Vec<Vec<String>> {
-        self.0.lock().unwrap().commands.iter().filter(|words| words[0] == name).cloned().collect()
+        self.0
+            .lock()
+            .unwrap()
+            .commands
+            .iter()
+            .filter(|words| words[0] == name)
+            .cloned()
+            .collect()
     }
 
     /// Waits for the server's status message of the kind `what` about the job with this key, and returns it.
     async fn status(&self, key: &str, what: &str) -> Value {
         // The message is the last word of `XADD KEY MAXLEN ~ N * status JSON`.
-        let all = || self.sent("XADD").into_iter().map(|words| serde_json::from_str::<Value>(&words[7]).unwrap());
-        until_found(what, || all().find(|status| status["key"] == key && status["what"] == what)).await
+        let all = || {
+            self.sent("XADD")
+                .into_iter()
+                .map(|words| serde_json::from_str::<Value>(&words[7]).unwrap())
+        };
+        until_found(what, || {
+            all().find(|status| status["key"] == key && status["what"] == what)
+        })
+        .await
     }
 }
 
@@ -156,18 +187,31 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     redis.add(0, "k", job("h1"));
     let order = session.order().await.number;
     // The queue is a sorted set, in which a job's number is both score and member.
-    until_found("the queue", || redis.sent("ZADD").pop().filter(|words| words[1..] == ["hearsay:queue", "1", "1"]))
-        .await;
+    until_found("the queue", || {
+        redis
+            .sent("ZADD")
+            .pop()
+            .filter(|words| words[1..] == ["hearsay:queue", "1", "1"])
+    })
+    .await;
 
     session.succeed(order, 0).await;
     assert_eq!(redis.status("k", "job.ended").await["state"], "SUCCESSFUL");
-    assert!(redis.status("old", "refused").await["detail"].as_str().unwrap().contains("more than 10m ago"));
+    assert!(
+        redis.status("old", "refused").await["detail"]
+            .as_str()
+            .unwrap()
+            .contains("more than 10m ago")
+    );
     assert_eq!(redis.status("foreign", "refused").await["job"], Value::Null);
 
     redis.add(0, "k", job("h1"));
     let last = redis.add(0, "k", job("all"));
     let repeated = redis.status("k", "repeated").await;
-    assert_eq!((&repeated["job"], &repeated["state"]), (&json!(1), &json!("SUCCESSFUL")));
+    assert_eq!(
+        (&repeated["job"], &repeated["state"]),
+        (&json!(1), &json!("SUCCESSFUL"))
+    );
     let refused = redis.status("k", "refused").await;
     assert!(refused["detail"].as_str().unwrap().contains("belongs to job 1"));
     assert_eq!(refused["message"], format!("redis-{last}"));
@@ -175,8 +219,15 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let written = format!("{:?}", [redis.sent("XADD"), redis.sent("HSET")]);
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 
-    let site = site.restart(data.path(), options, || redis.0.lock().unwrap().commands.clear()).await;
-    assert_eq!(until_found("a read", || redis.sent("XREAD").into_iter().next()).await.last(), Some(&last));
+    let site = site
+        .restart(data.path(), options, || redis.0.lock().unwrap().commands.clear())
+        .await;
+    assert_eq!(
+        until_found("a read", || redis.sent("XREAD").into_iter().next())
+            .await
+            .last(),
+        Some(&last)
+    );
     assert_eq!(site.jobs().await, 1);
 
     site.server.end().await;
@@ -222,8 +273,20 @@ async fn trimmed_entries_and_refused_writes_show_in_the_health() {
 
     until_seen_async("the second job", async || site.jobs().await, |&jobs| jobs == 2).await;
     let failing = site.until_source_is("redis", "failing").await;
-    assert!(failing["problem"]["detail"].as_str().unwrap().contains("cannot write hearsay:status"), "{failing}");
-    assert!(failing["loss"]["detail"].as_str().unwrap().starts_with("2 entries of hearsay:tasks"), "{failing}");
+    assert!(
+        failing["problem"]["detail"]
+            .as_str()
+            .unwrap()
+            .contains("cannot write hearsay:status"),
+        "{failing}"
+    );
+    assert!(
+        failing["loss"]["detail"]
+            .as_str()
+            .unwrap()
+            .starts_with("2 entries of hearsay:tasks"),
+        "{failing}"
+    );
 
     redis.0.lock().unwrap().is_full = false;
     site.until_source_is("redis", "healthy").await;

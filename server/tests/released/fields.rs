@@ -12,12 +12,26 @@ async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("hearsay.db");
     RELEASE_0_1_2.load("server/database.sql", &file);
-    rusqlite::Connection::open(file).unwrap().execute("UPDATE job SET name = 'roll back a (update 5)'", []).unwrap();
+    rusqlite::Connection::open(file)
+        .unwrap()
+        .execute("UPDATE job SET name = 'roll back a (update 5)'", [])
+        .unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = log_in(&server).await;
     // A command, a `put`, two updates, the restore of the second one, and the operation of a service.
-    for (job, update) in [(1, None), (3, None), (4, Some(4)), (6, Some(6)), (7, Some(6)), (8, None)] {
-        assert_eq!(client.get(&format!("/api/jobs/{job}")).await.get("update"), Some(&json!(update)), "job {job}");
+    for (job, update) in [
+        (1, None),
+        (3, None),
+        (4, Some(4)),
+        (6, Some(6)),
+        (7, Some(6)),
+        (8, None),
+    ] {
+        assert_eq!(
+            client.get(&format!("/api/jobs/{job}")).await.get("update"),
+            Some(&json!(update)),
+            "job {job}"
+        );
     }
     server.end().await;
 }
@@ -31,7 +45,14 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
     let stage = json!({ "on": "all", "exec": { "command": ["true"] } });
-    client.send("POST", "/api/jobs", &[], &json!({ "keep_going": true, "stage": [stage, stage] })).await;
+    client
+        .send(
+            "POST",
+            "/api/jobs",
+            &[],
+            &json!({ "keep_going": true, "stage": [stage, stage] }),
+        )
+        .await;
     let order = session.order().await;
     session.fail(order.number, "skipped: by the command").await;
 
@@ -39,11 +60,19 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let tasks = json!([job["stages"][0]["tasks"][0], job["stages"][1]["tasks"][0]]);
     assert_eq!(
         select(&tasks, &["state", "skipped", "common_reason"]),
-        json!([["FAILED", null, "skipped: by the command"], ["CANCELED", true, "the host failed in stage 1"]])
+        json!([
+            ["FAILED", null, "skipped: by the command"],
+            ["CANCELED", true, "the host failed in stage 1"]
+        ])
     );
     let (_, stream) = client.text("GET", "/api/jobs/1/stream", &[], &Value::Null).await;
-    let frames = stream.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    assert_eq!(frames.filter_map(|frame| frame.get("task").cloned()).collect::<Value>(), tasks);
+    let frames = stream
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    assert_eq!(
+        frames.filter_map(|frame| frame.get("task").cloned()).collect::<Value>(),
+        tasks
+    );
 
     let schemas = client.get("/api/openapi.json").await["components"]["schemas"].take();
     let described = |schema: &Value, key: &String| schema["properties"].get(key).is_some();
@@ -51,7 +80,10 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
         assert!(described(&schemas["Task"], key), "{key}");
     }
     for key in job.as_object().unwrap().keys() {
-        assert!(described(&schemas["Job"], key) || described(&schemas["JobWithStages"]["allOf"][1], key), "{key}");
+        assert!(
+            described(&schemas["Job"], key) || described(&schemas["JobWithStages"]["allOf"][1], key),
+            "{key}"
+        );
     }
     server.end().await;
 }

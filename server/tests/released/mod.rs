@@ -22,8 +22,13 @@ use crate::support::{Client, sqlite_config};
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
 
 /// Job, host and content of each task log.
-const LOGS: [(u64, &str, &str); 5] =
-    [(1, "h1", "größe 0\n"), (1, "h2", "größe 1\n"), (1, "h3", "größe 2\n"), (2, "h2", "no\n"), (3, "h1", "")];
+const LOGS: [(u64, &str, &str); 5] = [
+    (1, "h1", "größe 0\n"),
+    (1, "h2", "größe 1\n"),
+    (1, "h3", "größe 2\n"),
+    (2, "h2", "no\n"),
+    (3, "h1", ""),
+];
 
 /// Creates the database from a dump, with all its times moved so that its last event is now.
 ///
@@ -31,9 +36,13 @@ const LOGS: [(u64, &str, &str); 5] =
 pub(crate) fn load(data: &Path, dump: &str) -> Connection {
     let stored = Connection::open_in_memory().unwrap();
     stored.execute_batch(dump).unwrap();
-    let last_event: i64 = stored.query_row("SELECT max(at) FROM event", [], |row| row.get(0)).unwrap();
+    let last_event: i64 = stored
+        .query_row("SELECT max(at) FROM event", [], |row| row.get(0))
+        .unwrap();
     let database = Connection::open(data.join("hearsay.db")).unwrap();
-    database.execute_batch(&Shift::to_present(last_event).apply(dump)).unwrap();
+    database
+        .execute_batch(&Shift::to_present(last_event).apply(dump))
+        .unwrap();
     database
 }
 
@@ -45,7 +54,9 @@ fn restore(data: &Path) -> Value {
         fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
         fs::copy(format!("{SAMPLE}/{log}"), data.join(&log)).unwrap();
     }
-    let mut events = database.prepare("SELECT id, at, who, what, job_id, host, detail FROM event ORDER BY id").unwrap();
+    let mut events = database
+        .prepare("SELECT id, at, who, what, job_id, host, detail FROM event ORDER BY id")
+        .unwrap();
     let events = events.query_map([], |row| {
         let number = |column| row.get_unwrap::<usize, Option<i64>>(column);
         let text = |column| row.get_unwrap::<usize, Option<String>>(column);
@@ -63,7 +74,9 @@ fn select(list: &Value, fields: &[&str]) -> Value {
 
 /// Logs in with the account that the sample of each release has.
 async fn log_in(server: &Server) -> Client {
-    Client { http: server.http(), token: String::new() }.log_in("sample", "sample-password-1").await
+    Client { http: server.http(), token: String::new() }
+        .log_in("sample", "sample-password-1")
+        .await
 }
 
 /// Checks that the server still responds with all that a release's `answers.json` has.
@@ -72,7 +85,11 @@ async fn assert_responses(client: &Client, stored: &Value) {
         let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
         assert_eq!(status, 200, "{path}: {text}");
 
-        let today = if stored.is_string() { text.into() } else { serde_json::from_str(&text).unwrap() };
+        let today = if stored.is_string() {
+            text.into()
+        } else {
+            serde_json::from_str(&text).unwrap()
+        };
         answers::assert_kept(path, &today, stored);
     }
 }
@@ -98,15 +115,26 @@ async fn the_data_of_5318529_opens_whole() {
     assert_eq!(hosts[0]["facts"]["kernel"], "6.1.0");
     let events = client.get("/api/events?after=0&limit=30").await;
     assert_eq!(events.as_array().unwrap().len(), 30);
-    assert_eq!(select(&events, &["id", "at", "who", "what", "job", "host", "detail"]), stored_events);
+    assert_eq!(
+        select(&events, &["id", "at", "who", "what", "job", "host", "detail"]),
+        stored_events
+    );
     check_jobs(&client).await;
     for (job, host, text) in LOGS {
-        let log = client.text("GET", &format!("/api/jobs/{job}/log?host={host}"), &[], &Value::Null).await;
+        let log = client
+            .text("GET", &format!("/api/jobs/{job}/log?host={host}"), &[], &Value::Null)
+            .await;
         assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
     }
     assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
-    assert!(data.path().join("hearsay.db.1").exists(), "the old schema stays as a copy");
-    assert_eq!(fs::read(data.path().join("hearsay.db.1.replaced-1")).unwrap(), b"an earlier copy");
+    assert!(
+        data.path().join("hearsay.db.1").exists(),
+        "the old schema stays as a copy"
+    );
+    assert_eq!(
+        fs::read(data.path().join("hearsay.db.1.replaced-1")).unwrap(),
+        b"an earlier copy"
+    );
     server.end().await;
 }
 
@@ -145,17 +173,35 @@ async fn the_debt_in_schema_3_opens_whole() {
     let client = Client::login(&server, data.path()).await;
     let updates = client.get("/api/updates").await;
     assert_eq!(
-        select(&updates, &["name", "version", "kind", "check", "soak", "state", "reason", "jobs"]),
-        json!([["web", "1.0", "archive", "true", "0s", "ROLLING_BACK", "requested by admin", [1, 2]]])
+        select(
+            &updates,
+            &["name", "version", "kind", "check", "soak", "state", "reason", "jobs"]
+        ),
+        json!([[
+            "web",
+            "1.0",
+            "archive",
+            "true",
+            "0s",
+            "ROLLING_BACK",
+            "requested by admin",
+            [1, 2]
+        ]])
     );
     assert_eq!(
         select(&updates[0]["hosts"], &["host", "state", "canary", "deferred"]),
         json!([["h1", "owed", true, true], ["h2", "restored", false, false]])
     );
     let components = client.get("/api/components").await;
-    assert_eq!(select(&components, &["host", "name", "version", "state"]), json!([["h1", "web", "1.0", "unknown"]]));
+    assert_eq!(
+        select(&components, &["host", "name", "version", "state"]),
+        json!([["h1", "web", "1.0", "unknown"]])
+    );
     let (status, refusal) = client.send("POST", "/api/updates/1/cancel", &[], &Value::Null).await;
-    assert!(status == 409 && refusal["detail"].as_str().unwrap().contains("is rolling back"), "{refusal}");
+    assert!(
+        status == 409 && refusal["detail"].as_str().unwrap().contains("is rolling back"),
+        "{refusal}"
+    );
     server.end().await;
 }
 
@@ -166,18 +212,37 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
     let services = client.get("/api/services").await;
-    assert_eq!(select(&services, &["name", "stack", "settings_version"]), json!([["hello", "greeter", 2]]));
-    assert_eq!(select(&services[0]["members"], &["host", "id", "stale"]), json!([["h1", 1, false], ["h2", 2, false]]));
+    assert_eq!(
+        select(&services, &["name", "stack", "settings_version"]),
+        json!([["hello", "greeter", 2]])
+    );
+    assert_eq!(
+        select(&services[0]["members"], &["host", "id", "stale"]),
+        json!([["h1", 1, false], ["h2", 2, false]])
+    );
     let settings = client.get("/api/services/demo/hello/settings").await;
     assert_eq!(settings["settings"], json!({ "greeting": "Grüße", "port": 38080 }));
     assert_eq!(
-        select(&client.get("/api/services/demo/hello/history").await, &["kind", "state", "settings_version"]),
-        json!([["set", "ROLLED_BACK", 3], ["set", "SUCCESSFUL", 2], ["add", "SUCCESSFUL", 1]])
+        select(
+            &client.get("/api/services/demo/hello/history").await,
+            &["kind", "state", "settings_version"]
+        ),
+        json!([
+            ["set", "ROLLED_BACK", 3],
+            ["set", "SUCCESSFUL", 2],
+            ["add", "SUCCESSFUL", 1]
+        ])
     );
     assert_eq!(client.get("/api/stacks").await[0]["settings"]["greeting"], "Hello");
     let batches = client.get("/api/batches").await;
-    assert_eq!(select(&batches, &["state", "successful", "running", "pending"]), json!([["RUNNING", 2, 2, 1]]));
-    assert_eq!(client.get("/api/events?kinds=all&after=81&limit=1").await[0]["what"], "inbox.refused");
+    assert_eq!(
+        select(&batches, &["state", "successful", "running", "pending"]),
+        json!([["RUNNING", 2, 2, 1]])
+    );
+    assert_eq!(
+        client.get("/api/events?kinds=all&after=81&limit=1").await[0]["what"],
+        "inbox.refused"
+    );
     server.end().await;
 }
 
@@ -189,27 +254,55 @@ async fn a_backup_of_format_1_opens_whole() {
     let restored = server::restore(sample.as_ref(), data.path(), None).unwrap();
     assert_eq!((restored.hosts, restored.last_job, restored.files), (3, 7, 34));
     let renew = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";
-    Connection::open(data.path().join("hearsay.db")).unwrap().execute_batch(renew).unwrap();
+    Connection::open(data.path().join("hearsay.db"))
+        .unwrap()
+        .execute_batch(renew)
+        .unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
 
-    assert_eq!(select(&client.get("/api/jobs").await, &["id"]), json!([[4], [3], [2], [1]]));
+    assert_eq!(
+        select(&client.get("/api/jobs").await, &["id"]),
+        json!([[4], [3], [2], [1]])
+    );
     let options = &client.get("/api/jobs/4").await["stages"][0]["options"];
-    assert_eq!((&options["script"], &options["env_names"]), (&json!("echo \"größe $A\"; exit 3\n"), &json!(["A"])));
-    assert_eq!(client.text("GET", "/api/jobs/4/log", &[], &Value::Null).await.1, "größe ***\n");
+    assert_eq!(
+        (&options["script"], &options["env_names"]),
+        (&json!("echo \"größe $A\"; exit 3\n"), &json!(["A"]))
+    );
+    assert_eq!(
+        client.text("GET", "/api/jobs/4/log", &[], &Value::Null).await.1,
+        "größe ***\n"
+    );
     let job = json!({ "stage": [{ "on": "h1", "exec": { "command": ["false"] } }] });
-    assert_eq!(client.send("POST", "/api/jobs", &["Idempotency-Key: k2"], &job).await.0, 409, "job 5 was removed");
+    assert_eq!(
+        client.send("POST", "/api/jobs", &["Idempotency-Key: k2"], &job).await.0,
+        409,
+        "job 5 was removed"
+    );
     let members = &client.get("/api/services").await[0]["members"];
-    assert_eq!(select(members, &["host", "role"]), json!([["h1", "hand"], ["h2", "head"]]));
+    assert_eq!(
+        select(members, &["host", "role"]),
+        json!([["h1", "hand"], ["h2", "head"]])
+    );
     let history = client.get("/api/services/demo/q/history").await;
     assert_eq!(select(&history, &["kind"]), json!([["shrink"], ["promote"], ["add"]]));
     let batches = client.get("/api/batches").await;
-    assert_eq!(select(&batches, &["state", "expand", "max_failures"]), json!([["SUCCESSFUL", true, 1]]));
+    assert_eq!(
+        select(&batches, &["state", "expand", "max_failures"]),
+        json!([["SUCCESSFUL", true, 1]])
+    );
     assert_eq!(batches[0]["options"]["env_names"], json!(["B"]));
     let schedule = json!([client.get("/api/schedules/nightly").await]);
-    assert_eq!(select(&schedule, &["cron", "zone", "paused"]), json!([["30 2 * * *", "Europe/Berlin", true]]));
     assert_eq!(
-        select(&client.get("/api/webhooks").await, &["name", "origin", "events", "text_only"]),
+        select(&schedule, &["cron", "zone", "paused"]),
+        json!([["30 2 * * *", "Europe/Berlin", true]])
+    );
+    assert_eq!(
+        select(
+            &client.get("/api/webhooks").await,
+            &["name", "origin", "events", "text_only"]
+        ),
         json!([["chat", "http://127.0.0.1:9", ["batch.failed"], true]])
     );
     server.end().await;
@@ -217,22 +310,61 @@ async fn a_backup_of_format_1_opens_whole() {
 
 async fn check_jobs(client: &Client) {
     assert_eq!(
-        select(&client.get("/api/jobs").await, &["id", "name", "state", "reason", "author", "exclusive"]),
+        select(
+            &client.get("/api/jobs").await,
+            &["id", "name", "state", "reason", "author", "exclusive"]
+        ),
         json!([
             [3, "put /tmp/hearsay-sample.conf", "SUCCESSFUL", null, "admin", true],
-            [2, "sh -c echo no >&2; exit 7", "FAILED", "stage 1 failed on 1 of 1 hosts", "admin", false],
-            [1, "sh -c echo \"größe $HEARSAY_INDEX\"", "SUCCESSFUL", null, "admin", false],
+            [
+                2,
+                "sh -c echo no >&2; exit 7",
+                "FAILED",
+                "stage 1 failed on 1 of 1 hosts",
+                "admin",
+                false
+            ],
+            [
+                1,
+                "sh -c echo \"größe $HEARSAY_INDEX\"",
+                "SUCCESSFUL",
+                null,
+                "admin",
+                false
+            ],
         ])
     );
     let exec = |script: &str| json!({ "exec": { "command": ["sh", "-c", script] } });
     let success = |host: &str, log_bytes: u64| json!([host, "SUCCESSFUL", null, 0, log_bytes]);
     for (job, action, tasks) in [
-        (1, exec("echo \"größe $HEARSAY_INDEX\""), json!([success("h1", 10), success("h2", 10), success("h3", 10)])),
-        (2, exec("echo no >&2; exit 7"), json!([["h2", "FAILED", "exit code 7", 7, 3]])),
-        (3, json!({ "file": { "to": "/tmp/hearsay-sample.conf" } }), json!([success("h1", 0)])),
+        (
+            1,
+            exec("echo \"größe $HEARSAY_INDEX\""),
+            json!([success("h1", 10), success("h2", 10), success("h3", 10)]),
+        ),
+        (
+            2,
+            exec("echo no >&2; exit 7"),
+            json!([["h2", "FAILED", "exit code 7", 7, 3]]),
+        ),
+        (
+            3,
+            json!({ "file": { "to": "/tmp/hearsay-sample.conf" } }),
+            json!([success("h1", 0)]),
+        ),
     ] {
         let job = client.get(&format!("/api/jobs/{job}")).await;
-        assert_eq!(select(&job["stages"], &["state", "action"]), json!([[job["state"], action]]), "{job}");
-        assert_eq!(select(&job["stages"][0]["tasks"], &["host", "state", "reason", "exit_code", "log_bytes"]), tasks);
+        assert_eq!(
+            select(&job["stages"], &["state", "action"]),
+            json!([[job["state"], action]]),
+            "{job}"
+        );
+        assert_eq!(
+            select(
+                &job["stages"][0]["tasks"],
+                &["host", "state", "reason", "exit_code", "log_bytes"]
+            ),
+            tasks
+        );
     }
 }

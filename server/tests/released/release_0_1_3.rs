@@ -38,7 +38,10 @@ async fn the_data_folder_and_the_backup_open_whole_and_deliver_their_pending_web
     // The archive has the folder `server`.
     RELEASE_0_1_3.unpack("server/files.tar.gz", folder.path());
     let original = folder.path().join("server");
-    create_database(&shift.apply(&RELEASE_0_1_3.read("server/database.sql")), &original.join("hearsay.db"));
+    create_database(
+        &shift.apply(&RELEASE_0_1_3.read("server/database.sql")),
+        &original.join("hearsay.db"),
+    );
     assert_opens_whole(&original, shift, &mut deliveries).await;
 
     let restored = folder.path().join("restored");
@@ -61,7 +64,11 @@ async fn assert_opens_whole(data: &Path, shift: Shift, deliveries: &mut Unbounde
 
     assert_responses(&client, &stored_responses(shift)).await;
     assert_logs(&client, logs).await;
-    assert_eq!(client.send("GET", "/api/jobs/2", &[], &Value::Null).await.0, 404, "job 2 stays erased");
+    assert_eq!(
+        client.send("GET", "/api/jobs/2", &[], &Value::Null).await.0,
+        404,
+        "job 2 stays erased"
+    );
     assert_failure_of_job_14(&timeout(TIMEOUT, deliveries.recv()).await.unwrap().unwrap());
     assert_eq!(client.exec(&["true"]).await, 15, "job numbers continue");
 
@@ -118,15 +125,24 @@ fn read_pairs<T: rusqlite::types::FromSql>(database: &Connection, select: &str) 
 
 /// Returns the route and the content of each file `logs/JOB/STAGE/HOST.0`.
 fn read_logs(data: &Path) -> Vec<(String, String)> {
-    let entries =
-        |folder: &Path| -> Vec<PathBuf> { fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect() };
+    let entries = |folder: &Path| -> Vec<PathBuf> {
+        fs::read_dir(folder)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+            .collect()
+    };
     let stem = |path: &Path| path.file_stem().unwrap().to_str().unwrap().to_owned();
 
     let mut logs = Vec::new();
     for job in entries(&data.join("logs")) {
         for stage in entries(&job) {
             for log in entries(&stage) {
-                let route = format!("/api/jobs/{}/log?stage={}&host={}", stem(&job), stem(&stage), stem(&log));
+                let route = format!(
+                    "/api/jobs/{}/log?stage={}&host={}",
+                    stem(&job),
+                    stem(&stage),
+                    stem(&log)
+                );
                 logs.push((route, fs::read_to_string(log).unwrap()));
             }
         }
@@ -137,13 +153,19 @@ fn read_logs(data: &Path) -> Vec<(String, String)> {
 async fn assert_logs(client: &Client, logs: Vec<(String, String)>) {
     assert_eq!(logs.len(), 30);
     for (route, stored) in logs {
-        assert_eq!(client.text("GET", &route, &[], &Value::Null).await, (200, stored), "{route}");
+        assert_eq!(
+            client.text("GET", &route, &[], &Value::Null).await,
+            (200, stored),
+            "{route}"
+        );
     }
 }
 
 /// Accepts all requests to the sample's webhook, until the test ends.
 async fn receive_deliveries() -> UnboundedReceiver<Delivery> {
-    let listener = TcpListener::bind(WEBHOOK_ADDRESS).await.expect("no other run of this test has the address");
+    let listener = TcpListener::bind(WEBHOOK_ADDRESS)
+        .await
+        .expect("no other run of this test has the address");
     let (sender, deliveries) = mpsc::unbounded_channel();
     let router = Router::new().fallback(async move |headers: HeaderMap, body: String| {
         let _ = sender.send((headers, body));
@@ -157,7 +179,10 @@ fn assert_failure_of_job_14((headers, body): &Delivery) {
     let header = |name: &str| headers[name].to_str().unwrap();
     let signed = format!("{}.{}.{body}", header("webhook-id"), header("webhook-timestamp"));
     let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, WEBHOOK_SECRET), signed.as_bytes());
-    assert_eq!(header("webhook-signature"), format!("v1,{}", STANDARD.encode(signature)));
+    assert_eq!(
+        header("webhook-signature"),
+        format!("v1,{}", STANDARD.encode(signature))
+    );
 
     let notice: Value = serde_json::from_str(body).unwrap();
     assert_eq!(notice["type"], "job.failed");

@@ -34,20 +34,33 @@ async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Valu
 /// Asserts that a request fails with `status`, and with a message that contains `detail`.
 async fn refused(client: &Client, request: &str, body: &Value, status: u16, detail: &str) {
     let answer = send(client, request, body, status).await;
-    assert!(answer["detail"].as_str().unwrap().contains(detail), "{request}: {answer}");
+    assert!(
+        answer["detail"].as_str().unwrap().contains(detail),
+        "{request}: {answer}"
+    );
 }
 
 /// Returns the events about schedules that the client may see, each as `WHO WHAT DETAIL`.
 async fn events(client: &Client) -> Vec<String> {
     let events = client.get("/api/events?kinds=all&limit=1000").await;
     let line = |it: &Value| ["who", "what", "detail"].map(|key| it[key].as_str().unwrap()).join(" ");
-    events.as_array().unwrap().iter().map(line).filter(|line| line.contains(" schedule.")).collect()
+    events
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(line)
+        .filter(|line| line.contains(" schedule."))
+        .collect()
 }
 
 /// Waits until the server has skipped a run of the schedule `name`, with a message that contains `reason`.
 async fn until_skipped(client: &Client, name: &str, reason: &str) {
     let begin = format!("server schedule.skipped {name}: ");
-    let has = |lines: &Vec<String>| lines.iter().any(|line| line.starts_with(&begin) && line.contains(reason));
+    let has = |lines: &Vec<String>| {
+        lines
+            .iter()
+            .any(|line| line.starts_with(&begin) && line.contains(reason))
+    };
     until_seen_async(reason, async || events(client).await, has).await;
 }
 
@@ -56,7 +69,11 @@ async fn until_skipped(client: &Client, name: &str, reason: &str) {
 async fn run(world: &World, client: &Client, name: &str) -> String {
     let started = send(client, &format!("POST /api/schedules/{name}/run"), NULL, 202).await;
     let job = world.admin.ended(started["job"].as_u64().unwrap()).await;
-    let hosts = job["stages"][0]["tasks"].as_array().unwrap().iter().map(|task| &task["host"]);
+    let hosts = job["stages"][0]["tasks"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|task| &task["host"]);
     Vec::from_iter([&job["author"]].into_iter().chain(hosts).map(|it| it.as_str().unwrap())).join(" ")
 }
 
@@ -67,28 +84,75 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
     let olga = world.account("olga", json!({ "web": "operator" })).await;
     let paul = world.account("paul", json!({ "web": "operator" })).await;
 
-    send(&olga, "POST /api/schedules", &json!({ "name": "a", "job": job("all") }), 201).await;
+    send(
+        &olga,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": job("all") }),
+        201,
+    )
+    .await;
     assert_eq!(run(&world, admin, "a").await, "olga h1");
 
-    Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3").enrol().await.unwrap();
+    Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3")
+        .enrol()
+        .await
+        .unwrap();
     assert_eq!(run(&world, &paul, "a").await, "olga h1 h3");
 
-    send(admin, "PATCH /api/accounts/olga", &json!({ "roles": { "db": "operator" } }), 200).await;
-    refused(&paul, "POST /api/schedules/a/run", NULL, 403, "paul needs the role operator in the cluster db").await;
+    send(
+        admin,
+        "PATCH /api/accounts/olga",
+        &json!({ "roles": { "db": "operator" } }),
+        200,
+    )
+    .await;
+    refused(
+        &paul,
+        "POST /api/schedules/a/run",
+        NULL,
+        403,
+        "paul needs the role operator in the cluster db",
+    )
+    .await;
     assert_eq!(run(&world, &olga, "a").await, "olga h1 h2 h3");
     send(&paul, "GET /api/schedules/a", NULL, 404).await;
 
-    send(&olga, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &job("all")), 200).await;
-    send(admin, "PATCH /api/accounts/olga", &json!({ "roles": { "db": null, "web": "viewer" } }), 200).await;
+    send(
+        &olga,
+        "POST /api/schedules?replace=true",
+        &timed("a", EACH_SECOND, &job("all")),
+        200,
+    )
+    .await;
+    send(
+        admin,
+        "PATCH /api/accounts/olga",
+        &json!({ "roles": { "db": null, "web": "viewer" } }),
+        200,
+    )
+    .await;
     until_skipped(admin, "a", "olga needs the role operator").await;
     send(admin, "DELETE /api/accounts/olga", NULL, 204).await;
     until_skipped(admin, "a", "its owner olga was removed").await;
 
     // A new account with the same name does not become the owner.
     world.account("olga", json!({ "*": "operator" })).await;
-    refused(admin, "POST /api/schedules/a/run", NULL, 409, "its owner olga was removed").await;
+    refused(
+        admin,
+        "POST /api/schedules/a/run",
+        NULL,
+        409,
+        "its owner olga was removed",
+    )
+    .await;
 
-    send(admin, "POST /api/schedules?replace=true", &json!({ "name": "a", "job": job("h2") }), 200).await;
+    send(
+        admin,
+        "POST /api/schedules?replace=true",
+        &json!({ "name": "a", "job": job("h2") }),
+        200,
+    )
+    .await;
     assert_eq!(run(&world, admin, "a").await, "admin h2");
 }
 
@@ -101,10 +165,25 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
 
     let exec = json!({ "script": "echo SCRIPT", "stdin": "SECRET", "env": { "A": "SECRET" } });
     let stages = json!([{ "on": "h1", "exec": exec }, { "on": "h1", "file": { "to": "/a", "content": "SECRET" } }]);
-    let saved = send(admin, "POST /api/schedules", &timed("web", "@yearly", &json!({ "stage": stages })), 201).await;
-    send(admin, "POST /api/schedules", &json!({ "name": "both", "job": job("all") }), 201).await;
+    let saved = send(
+        admin,
+        "POST /api/schedules",
+        &timed("web", "@yearly", &json!({ "stage": stages })),
+        201,
+    )
+    .await;
+    send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "both", "job": job("all") }),
+        201,
+    )
+    .await;
 
-    let [operator, viewer] = [olga.get("/api/schedules/web").await, vera.get("/api/schedules/web").await];
+    let [operator, viewer] = [
+        olga.get("/api/schedules/web").await,
+        vera.get("/api/schedules/web").await,
+    ];
     for (view, has_script) in [(saved, true), (operator, true), (viewer, false)] {
         let text = view.to_string();
         // U0VDUkVU is SECRET in base64.
@@ -118,18 +197,49 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
     for request in ["POST /web/run", "POST /web/pause", "POST /web/resume", "DELETE /web"] {
         let request = request.replace(" /", " /api/schedules/");
         send(&vera, &request, NULL, 403).await;
-        refused(&olga, &request.replace("web", "both"), NULL, 404, "there is no schedule both").await;
+        refused(
+            &olga,
+            &request.replace("web", "both"),
+            NULL,
+            404,
+            "there is no schedule both",
+        )
+        .await;
     }
 
-    send(&vera, "POST /api/schedules", &json!({ "name": "new", "job": job("h1") }), 403).await;
-    refused(&olga, "POST /api/schedules?replace=true", &json!({ "name": "both", "job": job("h1") }), 409, "taken")
-        .await;
+    send(
+        &vera,
+        "POST /api/schedules",
+        &json!({ "name": "new", "job": job("h1") }),
+        403,
+    )
+    .await;
+    refused(
+        &olga,
+        "POST /api/schedules?replace=true",
+        &json!({ "name": "both", "job": job("h1") }),
+        409,
+        "taken",
+    )
+    .await;
 
     for _ in 0..2 {
-        assert_eq!(send(&olga, "POST /api/schedules/web/pause", NULL, 200).await["next"], json!([]));
+        assert_eq!(
+            send(&olga, "POST /api/schedules/web/pause", NULL, 200).await["next"],
+            json!([])
+        );
     }
-    let replaced = send(&olga, "POST /api/schedules?replace=true", &timed("web", "0  3 1 1 *", &job("h1")), 200).await;
-    assert_eq!((&replaced["paused"], replaced["events"].as_array().unwrap().len()), (&json!(true), 3));
+    let replaced = send(
+        &olga,
+        "POST /api/schedules?replace=true",
+        &timed("web", "0  3 1 1 *", &job("h1")),
+        200,
+    )
+    .await;
+    assert_eq!(
+        (&replaced["paused"], replaced["events"].as_array().unwrap().len()),
+        (&json!(true), 3)
+    );
 
     send(&olga, "POST /api/schedules/web/resume", NULL, 200).await;
     send(&olga, "DELETE /api/schedules/web", NULL, 204).await;
@@ -143,7 +253,10 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
         "olga schedule.removed web: removed",
     ];
     // The admin also sees the two events of the schedule `both`.
-    assert_eq!((events(&vera).await, events(admin).await.len()), (expected.map(str::to_owned).to_vec(), 7));
+    assert_eq!(
+        (events(&vera).await, events(admin).await.len()),
+        (expected.map(str::to_owned).to_vec(), 7)
+    );
 }
 
 #[tokio::test]
@@ -151,21 +264,54 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
     let world = World::new().await;
     let admin = &world.admin;
     let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
-    let keyed = async || admin.send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NULL).await.1;
+    let keyed = async || {
+        admin
+            .send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NULL)
+            .await
+            .1
+    };
 
-    send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
+    send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": waiting }),
+        201,
+    )
+    .await;
     assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": false }));
     assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": true }));
-    refused(admin, "POST /api/schedules/a/run", NULL, 409, "job 1 of an earlier run has not ended").await;
+    refused(
+        admin,
+        "POST /api/schedules/a/run",
+        NULL,
+        409,
+        "job 1 of an earlier run has not ended",
+    )
+    .await;
 
-    send(admin, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &waiting), 200).await;
+    send(
+        admin,
+        "POST /api/schedules?replace=true",
+        &timed("a", EACH_SECOND, &waiting),
+        200,
+    )
+    .await;
     until_skipped(admin, "a", "job 1 of an earlier run has not ended").await;
     send(admin, "POST /api/jobs/1/cancel", NULL, 202).await;
     until_skipped(admin, "a", "job 2 of an earlier run has not ended").await;
 
     send(admin, "DELETE /api/schedules/a", NULL, 204).await;
-    let again = send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
-    assert_eq!((&again["last_skip"], again["events"].as_array().unwrap().len()), (NULL, 1));
+    let again = send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": waiting }),
+        201,
+    )
+    .await;
+    assert_eq!(
+        (&again["last_skip"], again["events"].as_array().unwrap().len()),
+        (NULL, 1)
+    );
     assert_eq!(keyed().await, json!({ "kind": "job", "job": 3, "replayed": false }));
     assert_eq!(admin.get("/api/jobs/2").await["state"], "RUNNING");
 }
@@ -174,27 +320,58 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
 async fn mistakes_are_refused_and_change_nothing() {
     let world = World::new().await;
     let admin = &world.admin;
-    send(admin, "POST /api/schedules", &json!({ "name": "a", "job": job("h1") }), 201).await;
+    send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": job("h1") }),
+        201,
+    )
+    .await;
     let before = admin.get("/api/schedules/a").await;
 
     let artifact = json!({ "stage": [{ "on": "h1", "file": { "to": "/a", "artifact": "0".repeat(64) } }] });
     for (body, status, detail) in [
         (json!({ "name": "a b", "job": job("h1") }), 400, "is not a name"),
         (json!({ "name": "a" }), 400, "exactly one of"),
-        (json!({ "name": "a", "cron": "@daily", "job": job("h1") }), 400, "needs `zone`"),
+        (
+            json!({ "name": "a", "cron": "@daily", "job": job("h1") }),
+            400,
+            "needs `zone`",
+        ),
         (timed("a", "0 0 30 2 *", &job("h1")), 400, "is never due"),
         (timed("a", "@daily", &job("h9")), 400, "there is no host h9"),
         (timed("a", "@daily", &json!({ "stage": [] })), 400, "has no stage"),
         (timed("a", "@daily", &artifact), 400, "has no artifact"),
-        (json!({ "name": "a", "patch": { "on": "h1", "packages": ["-o"] } }), 400, "`packages`"),
-        (json!({ "name": "a", "sync": { "on": "h1", "component": "web" } }), 404, "no update of web"),
+        (
+            json!({ "name": "a", "patch": { "on": "h1", "packages": ["-o"] } }),
+            400,
+            "`packages`",
+        ),
+        (
+            json!({ "name": "a", "sync": { "on": "h1", "component": "web" } }),
+            404,
+            "no update of web",
+        ),
     ] {
         refused(admin, "POST /api/schedules?replace=true", &body, status, detail).await;
     }
 
-    refused(admin, "POST /api/schedules", &json!({ "name": "a", "job": job("h2") }), 409, "--replace").await;
+    refused(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": job("h2") }),
+        409,
+        "--replace",
+    )
+    .await;
     refused(admin, "POST /api/schedules/a/pause", NULL, 409, "only on request").await;
-    send(admin, "POST /api/schedules?replace=true&dry_run=true", &timed("a", "@daily", &job("h2")), 200).await;
+    send(
+        admin,
+        "POST /api/schedules?replace=true&dry_run=true",
+        &timed("a", "@daily", &job("h2")),
+        200,
+    )
+    .await;
     assert_eq!(admin.get("/api/schedules/a").await, before);
 
     let patch = json!({ "name": "p", "cron": EACH_SECOND, "zone": "UTC", "patch": { "on": "h1" } });
@@ -208,7 +385,12 @@ async fn a_restart_reports_the_times_that_it_missed() {
     let World { data, server, admin } = World::new().await;
 
     send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job("h1")), 201).await;
-    until_seen_async("a run", async || admin.get("/api/schedules/a").await, |it| it["last_run"]["job"].is_u64()).await;
+    until_seen_async(
+        "a run",
+        async || admin.get("/api/schedules/a").await,
+        |it| it["last_run"]["job"].is_u64(),
+    )
+    .await;
 
     server.end().await;
     // The schedule is due every second, so the server misses at least one run during this pause.
@@ -228,7 +410,12 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
 
     let job = json!({ "stage": [{ "on": "h1", "wait": "0s", "exec": { "script": "echo script-secret" } }] });
     send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job), 201).await;
-    until_seen_async("a run", async || admin.get("/api/schedules/a").await, |it| it["last_run"]["job"].is_u64()).await;
+    until_seen_async(
+        "a run",
+        async || admin.get("/api/schedules/a").await,
+        |it| it["last_run"]["job"].is_u64(),
+    )
+    .await;
 
     let stolen = stolen(data.path(), database::url(data.path()));
     assert!(stolen.contains(EACH_SECOND) && !stolen.contains("script-secret"));
@@ -241,8 +428,17 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     until_skipped(&admin, "a", "database-keys").await;
     assert_eq!(admin.get("/api/schedules").await[0]["name"], "a");
 
-    send(&admin, "POST /api/schedules?replace=true", &json!({ "name": "a", "job": job }), 200).await;
-    assert_eq!(admin.get("/api/schedules/a").await["job"]["stages"][0]["options"]["script"], "echo script-secret");
+    send(
+        &admin,
+        "POST /api/schedules?replace=true",
+        &json!({ "name": "a", "job": job }),
+        200,
+    )
+    .await;
+    assert_eq!(
+        admin.get("/api/schedules/a").await["job"]["stages"][0]["options"]["script"],
+        "echo script-secret"
+    );
 }
 
 #[tokio::test]
@@ -255,17 +451,37 @@ async fn a_retry_is_a_run_of_its_schedule() {
         admin.ended(job).await;
     };
 
-    send(admin, "POST /api/schedules", &json!({ "name": "a", "job": waiting }), 201).await;
+    send(
+        admin,
+        "POST /api/schedules",
+        &json!({ "name": "a", "job": waiting }),
+        201,
+    )
+    .await;
 
     send(admin, "POST /api/schedules/a/run", NULL, 202).await;
     cancel(1).await;
     send(admin, "POST /api/schedules/a/run", NULL, 202).await;
-    refused(admin, "POST /api/jobs/1/retry", NULL, 409, "job 2 of the same schedule has not ended").await;
+    refused(
+        admin,
+        "POST /api/jobs/1/retry",
+        NULL,
+        409,
+        "job 2 of the same schedule has not ended",
+    )
+    .await;
     cancel(2).await;
 
     // Job 3 is a retry of the last run. Job 4 is a retry of an older run, and job 5 is a retry of job 4.
     send(admin, "POST /api/jobs/2/retry", NULL, 202).await;
-    refused(admin, "POST /api/schedules/a/run", NULL, 409, "job 3 of an earlier run has not ended").await;
+    refused(
+        admin,
+        "POST /api/schedules/a/run",
+        NULL,
+        409,
+        "job 3 of an earlier run has not ended",
+    )
+    .await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 3);
     cancel(3).await;
     send(admin, "POST /api/jobs/1/retry", NULL, 202).await;
@@ -273,6 +489,12 @@ async fn a_retry_is_a_run_of_its_schedule() {
     send(admin, "POST /api/jobs/4/retry", NULL, 202).await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 5);
 
-    send(admin, "POST /api/schedules?replace=true", &timed("a", EACH_SECOND, &waiting), 200).await;
+    send(
+        admin,
+        "POST /api/schedules?replace=true",
+        &timed("a", EACH_SECOND, &waiting),
+        200,
+    )
+    .await;
     until_skipped(admin, "a", "job 5 of an earlier run has not ended").await;
 }

@@ -28,7 +28,14 @@ pub(crate) fn stolen(data: &Path, url: Option<String>) -> String {
         Some(url) => Command::new("pg_dump").arg(url).output().unwrap().stdout,
         // Another process reads the files, because closing one in this process would release the locks of the server's
         // connections.
-        None => Command::new("cat").args(["hearsay.db", "hearsay.db-wal"]).current_dir(data).output().unwrap().stdout,
+        None => {
+            Command::new("cat")
+                .args(["hearsay.db", "hearsay.db-wal"])
+                .current_dir(data)
+                .output()
+                .unwrap()
+                .stdout
+        }
     };
 
     let text = String::from_utf8_lossy(&bytes).into_owned();
@@ -103,7 +110,10 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
     }
 
     let by_action = client.get("/api/statistics?by=action").await;
-    assert_eq!((&by_action[1]["name"], &by_action[1]["count"]), (&json!("file"), &json!(1)));
+    assert_eq!(
+        (&by_action[1]["name"], &by_action[1]["count"]),
+        (&json!("file"), &json!(1))
+    );
 
     server.end().await;
 }
@@ -135,7 +145,10 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
     }
 
     let client = Client::login(&server, data.path()).await;
-    assert_eq!(client.get("/api/jobs/600").await["stages"][0]["action"], json!({ "file": { "to": "/a" } }));
+    assert_eq!(
+        client.get("/api/jobs/600").await["stages"][0]["action"],
+        json!({ "file": { "to": "/a" } })
+    );
 
     server.end().await;
 }
@@ -159,7 +172,10 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
 
     for (method, path) in [("GET", "/api/jobs/1"), ("POST", "/api/jobs/1/retry")] {
         let (status, detail) = refusal(&client, method, path).await;
-        assert!(status == 409 && detail.contains(key.to_str().unwrap()), "{status} {detail}");
+        assert!(
+            status == 409 && detail.contains(key.to_str().unwrap()),
+            "{status} {detail}"
+        );
     }
     assert_eq!(submit(&client, &job()).await.0, 409, "it must not run again");
     assert_eq!(client.get(&format!("/api/jobs/{plain}")).await["id"], plain);
@@ -168,7 +184,14 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let url = database::url(data.path());
     let backups = tempfile::tempdir().unwrap();
     let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
-    assert!(backup.await.unwrap().unwrap_err().to_string().contains("a backup would be incomplete"));
+    assert!(
+        backup
+            .await
+            .unwrap()
+            .unwrap_err()
+            .to_string()
+            .contains("a backup would be incomplete")
+    );
 
     let (_, later) = client.send("POST", "/api/jobs", &[], &job()).await;
     server.end().await;
@@ -186,7 +209,10 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     // The later job is still open, so the server does not start without its key.
     fs::rename(&keys, &aside).unwrap();
     let error = Server::start(config(data.path())).await.unwrap_err().to_string();
-    assert!(error.contains("job 1, 3.") && error.contains("--erase-unreadable"), "{error}");
+    assert!(
+        error.contains("job 1, 3.") && error.contains("--erase-unreadable"),
+        "{error}"
+    );
 
     let mut options = Options::default();
     options.erase_unreadable = true;
@@ -194,7 +220,13 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let client = Client { http: server.http(), ..client };
 
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);
-    assert!(client.get("/api/events?kinds=all").await.to_string().contains("for lack of their key: job 1, 3"));
+    assert!(
+        client
+            .get("/api/events?kinds=all")
+            .await
+            .to_string()
+            .contains("for lack of their key: job 1, 3")
+    );
     assert!(!data.path().join("logs/1").exists());
     assert_eq!(client.exec(&["true"]).await, 4);
 
@@ -211,7 +243,12 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
 
     let viewer = json!({ "name": "viewer", "password": "a-password-1", "roles": { "*": "viewer" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &viewer).await.0, 201);
-    assert_eq!(refusal(&client.log_in("viewer", "a-password-1").await, "DELETE", "/api/jobs/1").await.0, 403);
+    assert_eq!(
+        refusal(&client.log_in("viewer", "a-password-1").await, "DELETE", "/api/jobs/1")
+            .await
+            .0,
+        403
+    );
     assert!(data.path().join("logs/1").exists());
 
     assert_eq!(refusal(&client, "DELETE", "/api/jobs/1").await.0, 204);
@@ -226,7 +263,10 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
     let line = |event: &Value| format!("{} {} {}", event["who"], event["what"], event["detail"]).replace('"', "");
     let lines: Vec<String> = events.as_array().unwrap().iter().map(line).collect();
     assert_eq!(lines[0], "admin job.submitted ");
-    assert_eq!(lines[lines.len() - 2..], ["server job.ended FAILED", "admin job.removed "]);
+    assert_eq!(
+        lines[lines.len() - 2..],
+        ["server job.ended FAILED", "admin job.removed "]
+    );
 
     let stolen = stolen(data.path(), database::url(data.path()));
     assert!(!stolen.contains("deploy-name") && !stolen.contains("reason-text"));
@@ -236,7 +276,14 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
     let client = Client { http: server.http(), ..client };
 
     let (status, repeated) = submit(&client, &job()).await;
-    assert!(status == 409 && repeated["detail"].as_str().unwrap().contains("job 1, which was removed"), "{repeated}");
+    assert!(
+        status == 409
+            && repeated["detail"]
+                .as_str()
+                .unwrap()
+                .contains("job 1, which was removed"),
+        "{repeated}"
+    );
 
     assert_eq!(client.exec(&["true"]).await, 2);
     let (status, detail) = refusal(&client, "DELETE", "/api/jobs/2").await;

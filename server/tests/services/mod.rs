@@ -16,7 +16,10 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();
 
-    for _ in client.get(&format!("/api/jobs/{id}")).await["stages"].as_array().unwrap() {
+    for _ in client.get(&format!("/api/jobs/{id}")).await["stages"]
+        .as_array()
+        .unwrap()
+    {
         let order = loop {
             if let ToHost::Order(order) = session.receive().await.unwrap() {
                 break order;
@@ -26,7 +29,10 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
     }
 
     client.ended(id).await;
-    assert_eq!(client.get(&format!("/api/service-operations/{id}")).await["state"], "SUCCESSFUL");
+    assert_eq!(
+        client.get(&format!("/api/service-operations/{id}")).await["state"],
+        "SUCCESSFUL"
+    );
 }
 
 #[tokio::test]
@@ -40,29 +46,59 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
 
     let new = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
     let (status, problem) = client.send("POST", "/api/services", &[], &new).await;
-    assert!(status == 400 && problem["detail"].as_str().unwrap().contains("address of h1 is unknown"), "{problem}");
+    assert!(
+        status == 400 && problem["detail"].as_str().unwrap().contains("address of h1 is unknown"),
+        "{problem}"
+    );
 
-    client.send("PATCH", "/api/hosts/h1", &[], &json!({ "labels": { "address": "db.example.org" } })).await;
+    client
+        .send(
+            "PATCH",
+            "/api/hosts/h1",
+            &[],
+            &json!({ "labels": { "address": "db.example.org" } }),
+        )
+        .await;
     // With the fact `stacks`, the agent says that it supports services.
     session.send(FromHost::Facts(json!({ "stacks": 1 }).to_string())).await;
     while client.get("/api/hosts/h1").await["facts"]["stacks"] != 1 {}
 
     operate(&client, &mut session, "POST", "/api/services", new).await;
     let settings = format!("{PATH}/settings");
-    let (status, problem) = client.send("PUT", &settings, &[], &json!({ "settings": { "port": true } })).await;
+    let (status, problem) = client
+        .send("PUT", &settings, &[], &json!({ "settings": { "port": true } }))
+        .await;
     assert_eq!((status, &problem["field"]), (400, &json!("settings")));
-    operate(&client, &mut session, "PUT", &settings, json!({ "settings": { "port": null } })).await;
-    assert_eq!(client.get(&format!("{settings}?version=1")).await["settings"]["port"], 7000);
+    operate(
+        &client,
+        &mut session,
+        "PUT",
+        &settings,
+        json!({ "settings": { "port": null } }),
+    )
+    .await;
+    assert_eq!(
+        client.get(&format!("{settings}?version=1")).await["settings"]["port"],
+        7000
+    );
     assert_eq!(client.get(&format!("{PATH}/history?after=2")).await[0]["kind"], "add");
 
     let stacks = client.get("/api/stacks").await;
-    let stack = &stacks.as_array().unwrap().iter().rfind(|stack| stack["name"] == "redis").unwrap()["artifact"];
+    let stack = &stacks
+        .as_array()
+        .unwrap()
+        .iter()
+        .rfind(|stack| stack["name"] == "redis")
+        .unwrap()["artifact"];
     let artifact = format!("/api/artifacts/{}", stack.as_str().unwrap());
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 409);
 
     let (_, metrics) = client.text("GET", "/metrics", &[], &Value::Null).await;
     assert!(metrics.contains(r#"_member_healthy{cluster="web",service="cache",role="primary",host="h1"} 0"#));
-    assert!(!client.get("/api/events").await.to_string().contains("service.ended"), "old clients cannot parse it");
+    assert!(
+        !client.get("/api/events").await.to_string().contains("service.ended"),
+        "old clients cannot parse it"
+    );
 
     server.end().await;
 
@@ -71,8 +107,13 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     // The null value has reset the port to the stack's default.
     assert_eq!(client.get(&settings).await["settings"]["port"], 6379);
 
-    let (status, removal) = client.send("POST", &format!("{PATH}/remove"), &[], &json!({ "skip_absent": true })).await;
-    assert_eq!((status, &removal["state"], &removal["skipped"]), (202, &json!("SUCCESSFUL"), &json!(["h1"])));
+    let (status, removal) = client
+        .send("POST", &format!("{PATH}/remove"), &[], &json!({ "skip_absent": true }))
+        .await;
+    assert_eq!(
+        (status, &removal["state"], &removal["skipped"]),
+        (202, &json!("SUCCESSFUL"), &json!(["h1"]))
+    );
     assert_eq!(client.get("/api/services").await, json!([]));
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 204);
 

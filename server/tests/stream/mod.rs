@@ -26,8 +26,13 @@ impl Frames {
     /// summary is the frame's kind and its main fields. Heartbeats and the frames of open jobs and tasks are skipped.
     async fn next(&mut self) -> Option<String> {
         loop {
-            let line = timeout(TIMEOUT, self.0.next_line()).await.expect("a line comes").ok()??;
-            let Ok(Value::Object(frame)) = serde_json::from_str(&line) else { continue };
+            let line = timeout(TIMEOUT, self.0.next_line())
+                .await
+                .expect("a line comes")
+                .ok()??;
+            let Ok(Value::Object(frame)) = serde_json::from_str(&line) else {
+                continue;
+            };
             let (kind, body) = frame.into_iter().next().unwrap();
 
             let keys: &[&str] = match kind.as_str() {
@@ -37,7 +42,11 @@ impl Frames {
             };
 
             let word = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            let words = keys.iter().map(|&key| &body[key]).filter(|value| !value.is_null()).map(word);
+            let words = keys
+                .iter()
+                .map(|&key| &body[key])
+                .filter(|value| !value.is_null())
+                .map(word);
             return Some(std::iter::once(kind).chain(words).collect::<Vec<_>>().join(" "));
         }
     }
@@ -95,18 +104,43 @@ async fn stages_come_in_order_although_a_log_is_late() {
     h2.log(1, 0, "b").await;
     h2.succeed(1, 1).await;
     client.ended(1).await;
-    h1.send(FromHost::Log(Log { order: 1, offset: 10, data: vec![255] })).await;
+    h1.send(FromHost::Log(Log { order: 1, offset: 10, data: vec![255] }))
+        .await;
 
     // The byte 255 is not UTF-8, so the stream sends it in base64.
     let first = ["gap h1 2 8", "output h1 10 /w==", "task h1 SUCCESSFUL"];
-    let second = ["stage 2 second", "output h2 0 b", "task h2 SUCCESSFUL", "job SUCCESSFUL", "end"];
+    let second = [
+        "stage 2 second",
+        "output h2 0 b",
+        "task h2 SUCCESSFUL",
+        "job SUCCESSFUL",
+        "end",
+    ];
     frames.expect(&[&first[..], &second].concat()).await;
     assert_eq!(frames.next().await, None);
 
-    Frames::open(&client, "/api/jobs/1/stream?from_stage=2").await.expect(&second).await;
-    let head = ["stage 1", "output h1 0 a", "task h1 SUCCESSFUL", "job SUCCESSFUL", "end"];
-    Frames::open(&client, "/api/jobs/1/stream?host=h1&max_bytes=1").await.expect(&head).await;
-    assert_eq!(client.send("GET", "/api/jobs/1/stream?stage=3", &[], &Value::Null).await.0, 400);
+    Frames::open(&client, "/api/jobs/1/stream?from_stage=2")
+        .await
+        .expect(&second)
+        .await;
+    let head = [
+        "stage 1",
+        "output h1 0 a",
+        "task h1 SUCCESSFUL",
+        "job SUCCESSFUL",
+        "end",
+    ];
+    Frames::open(&client, "/api/jobs/1/stream?host=h1&max_bytes=1")
+        .await
+        .expect(&head)
+        .await;
+    assert_eq!(
+        client
+            .send("GET", "/api/jobs/1/stream?stage=3", &[], &Value::Null)
+            .await
+            .0,
+        400
+    );
 }
 
 #[tokio::test]
@@ -134,7 +168,10 @@ async fn viewers_see_no_secrets_and_lose_their_stream_with_their_account() {
 
     let log = "/api/jobs/1/log?host=h1";
     assert_eq!(viewer.text("GET", log, &[], &Value::Null).await.0, 403);
-    assert_eq!(client.text("GET", log, &[], &Value::Null).await, (200, "+SECRET1".to_owned()));
+    assert_eq!(
+        client.text("GET", log, &[], &Value::Null).await,
+        (200, "+SECRET1".to_owned())
+    );
 
     let options = json!({ "env_names": ["KEY"], "stdin_bytes": 7, "script_bytes": 7, "script": "SECRET2" });
     assert_eq!(client.get("/api/jobs/1").await["stages"][1]["options"], options);
@@ -142,7 +179,10 @@ async fn viewers_see_no_secrets_and_lose_their_stream_with_their_account() {
     let mut frames = Frames::open(&viewer, "/api/jobs/1/stream?follow=true").await;
     frames.expect(&["stage 1", "task h1 SUCCESSFUL", "stage 2"]).await;
 
-    assert_eq!(client.send("DELETE", "/api/accounts/vera", &[], &Value::Null).await.0, 204);
+    assert_eq!(
+        client.send("DELETE", "/api/accounts/vera", &[], &Value::Null).await.0,
+        204
+    );
     h2.log(1, 0, "later").await;
     assert_eq!(frames.next().await, None);
 }
@@ -195,5 +235,8 @@ async fn hundreds_of_followers_leave_the_api_responsive() {
     h2.fail(1, "no").await;
     client.ended(1).await;
     let jobs = client.get("/api/jobs?host=h1&state=failed").await;
-    assert_eq!((&jobs[0]["state"], &jobs[0]["host_state"]), (&json!("FAILED"), &json!("SUCCESSFUL")));
+    assert_eq!(
+        (&jobs[0]["state"], &jobs[0]["host_state"]),
+        (&json!("FAILED"), &json!("SUCCESSFUL"))
+    );
 }

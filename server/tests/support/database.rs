@@ -12,7 +12,10 @@ pub(crate) fn url(data: &Path) -> Option<String> {
     let name = data.file_name().unwrap().to_str().unwrap();
 
     let sql = format!("CREATE DATABASE \"{name}\"");
-    let made = Command::new("psql").args([&url("postgres"), "-c", &sql]).output().unwrap();
+    let made = Command::new("psql")
+        .args([&url("postgres"), "-c", &sql])
+        .output()
+        .unwrap();
     let error = String::from_utf8_lossy(&made.stderr);
     assert!(made.status.success() || error.contains("already exists"), "{error}");
 

@@ -26,7 +26,10 @@ use tonic::{Request, Status, Streaming};
 /// Returns the configuration of a server on free loopback ports. It uses PostgreSQL under `.ci/postgres`, and SQLite
 /// otherwise.
 pub(crate) fn config(data: &Path) -> Config {
-    Config { database: database::url(data), ..sqlite_config(data) }
+    Config {
+        database: database::url(data),
+        ..sqlite_config(data)
+    }
 }
 
 /// Returns the configuration of a server that uses SQLite even under `.ci/postgres`.
@@ -55,8 +58,20 @@ pub(crate) fn block_writes(data: &Path) -> Box<dyn Any> {
         return Box::new(database);
     };
 
-    let mut psql = Psql(Command::new("psql").arg(url).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-    psql.0.stdin.as_ref().unwrap().write_all(b"BEGIN; LOCK TABLE job IN EXCLUSIVE MODE; SELECT 'locked';\n").unwrap();
+    let mut psql = Psql(
+        Command::new("psql")
+            .arg(url)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap(),
+    );
+    psql.0
+        .stdin
+        .as_ref()
+        .unwrap()
+        .write_all(b"BEGIN; LOCK TABLE job IN EXCLUSIVE MODE; SELECT 'locked';\n")
+        .unwrap();
 
     let lines = BufReader::new(psql.0.stdout.take().unwrap()).lines();
     assert!(lines.map_while(Result::ok).any(|line| line.contains("locked")));
@@ -84,7 +99,9 @@ impl Client {
     /// Logs in as `admin`, with the password that the server has written to its data folder at its first start.
     pub(crate) async fn login(server: &Server, data: &Path) -> Self {
         let password = std::fs::read_to_string(data.join("first-password")).unwrap();
-        Self { http: server.http(), token: String::new() }.log_in("admin", password.trim()).await
+        Self { http: server.http(), token: String::new() }
+            .log_in("admin", password.trim())
+            .await
     }
 
     /// Logs in to another account at the same server, and returns its client.
@@ -92,7 +109,10 @@ impl Client {
         let login = json!({ "name": name, "password": password });
         let (status, answer) = self.send("POST", "/api/login", &[], &login).await;
         assert_eq!(status, 200, "{answer}");
-        Self { http: self.http, token: answer["token"].as_str().unwrap().to_owned() }
+        Self {
+            http: self.http,
+            token: answer["token"].as_str().unwrap().to_owned(),
+        }
     }
 
     pub(crate) async fn connect(&self) -> TcpStream {
@@ -106,7 +126,10 @@ impl Client {
 
     /// Sends a request with a body of any bytes.
     pub(crate) async fn call(&self, method: &str, path: &str, body: &[u8]) -> Response {
-        self.request(method, path).body(body).send_async(self.connect().await).await
+        self.request(method, path)
+            .body(body)
+            .send_async(self.connect().await)
+            .await
     }
 
     /// Sends a `GET` for a streaming response, which must succeed. Returns the head of the response and a reader of its
@@ -120,8 +143,17 @@ impl Client {
     /// Sends a request with a JSON body, or with none if `body` is null. Returns the status and the text of the
     /// response.
     pub(crate) async fn text(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, String) {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let response = self.request(method, path).headers(headers).body(body).send_async(self.connect().await).await;
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let response = self
+            .request(method, path)
+            .headers(headers)
+            .body(body)
+            .send_async(self.connect().await)
+            .await;
         (response.status, response.body)
     }
 
@@ -157,7 +189,12 @@ impl Client {
     /// Waits until a job has ended, and returns it.
     pub(crate) async fn ended(&self, job: u64) -> Value {
         let path = format!("/api/jobs/{job}");
-        until_seen_async("the end of the job", async || self.get(&path).await, |job| !job["ended_at"].is_null()).await
+        until_seen_async(
+            "the end of the job",
+            async || self.get(&path).await,
+            |job| !job["ended_at"].is_null(),
+        )
+        .await
     }
 }
 
@@ -181,7 +218,11 @@ pub(crate) struct Session {
 
 impl Agent {
     pub(crate) fn new(token: JoinToken, name: &str) -> Self {
-        Self { token, name: name.to_owned(), key: format!("key-of-{name}-0123456789abcdef") }
+        Self {
+            token,
+            name: name.to_owned(),
+            key: format!("key-of-{name}-0123456789abcdef"),
+        }
     }
 
     async fn connect(&self) -> ControlClient<Channel> {
@@ -213,14 +254,23 @@ impl Agent {
             key: self.key.clone(),
             last_order: 0,
         };
-        self.connect().await.enrol(request).await.map(|reply| reply.into_inner().gossip_key)
+        self.connect()
+            .await
+            .enrol(request)
+            .await
+            .map(|reply| reply.into_inner().gossip_key)
     }
 
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
     pub(crate) async fn session(&self, last_order: u64, open_orders: &[u64]) -> Result<Session, Status> {
         let (outgoing, mut messages) = mpsc::channel::<proto::FromHost>(16);
-        let hello = Hello { version: VERSION, last_order, open_orders: open_orders.to_vec(), ..Hello::default() };
+        let hello = Hello {
+            version: VERSION,
+            last_order,
+            open_orders: open_orders.to_vec(),
+            ..Hello::default()
+        };
         outgoing.send(FromHost::Hello(hello).into()).await.unwrap();
 
         let stream = futures_util::stream::poll_fn(move |context| messages.poll_recv(context));
@@ -261,20 +311,35 @@ impl Session {
 
     /// Sends a piece of an order's log, which begins at the byte `offset`.
     pub(crate) async fn log(&self, order: u64, offset: u64, text: &str) {
-        self.send(FromHost::Log(Log { order, offset, data: text.as_bytes().to_vec() })).await;
+        self.send(FromHost::Log(Log { order, offset, data: text.as_bytes().to_vec() }))
+            .await;
     }
 
     /// Reports that an order has succeeded, and that its whole log has `log_bytes` bytes.
     pub(crate) async fn succeed(&self, order: u64, log_bytes: u64) {
         let outcome = Outcome::Successful;
         let reason = String::new();
-        self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes })).await;
+        self.send(FromHost::Result(TaskResult {
+            order,
+            outcome,
+            exit_code: 0,
+            reason,
+            log_bytes,
+        }))
+        .await;
     }
 
     /// Reports that an order has failed, with an empty log.
     pub(crate) async fn fail(&self, order: u64, reason: &str) {
         let outcome = Outcome::Failed;
         let reason = reason.to_owned();
-        self.send(FromHost::Result(TaskResult { order, outcome, exit_code: 0, reason, log_bytes: 0 })).await;
+        self.send(FromHost::Result(TaskResult {
+            order,
+            outcome,
+            exit_code: 0,
+            reason,
+            log_bytes: 0,
+        }))
+        .await;
     }
 }

@@ -29,24 +29,39 @@ async fn used_folder() -> TempDir {
     for name in ["first-password", "identity.pem", "keyring"] {
         fs::copy(data.path().join(name), backup.path().join(name)).unwrap();
     }
-    execute(data.path(), &format!("VACUUM INTO '{}'", backup.path().join("hearsay.db").display()));
+    execute(
+        data.path(),
+        &format!("VACUUM INTO '{}'", backup.path().join("hearsay.db").display()),
+    );
     backup
 }
 
 /// Runs SQL on the SQLite database in `data`, which is created if it is missing.
 fn execute(data: &Path, sql: &str) {
-    Connection::open(data.join("hearsay.db")).unwrap().execute_batch(sql).unwrap();
+    Connection::open(data.join("hearsay.db"))
+        .unwrap()
+        .execute_batch(sql)
+        .unwrap();
 }
 
 /// Asserts that the server refuses to start, with an error that contains the path of the file `name` and the text
 /// `problem`. Neither that file nor the first password may change.
 async fn assert_refused(data: &Path, name: &str, problem: &str) {
     let file = data.join(name);
-    let state = || (fs::read(&file).ok(), fs::read_link(&file).ok(), fs::read(data.join("first-password")).ok());
+    let state = || {
+        (
+            fs::read(&file).ok(),
+            fs::read_link(&file).ok(),
+            fs::read(data.join("first-password")).ok(),
+        )
+    };
     let before = state();
 
     let error = Server::start(sqlite_config(data)).await.expect_err(problem).to_string();
-    assert!(error.contains(file.to_str().unwrap()) && error.contains(problem), "{error}");
+    assert!(
+        error.contains(file.to_str().unwrap()) && error.contains(problem),
+        "{error}"
+    );
     assert!(state() == before, "files changed despite: {error}");
 }
 
@@ -114,7 +129,11 @@ async fn a_write_ahead_log_is_never_discarded() {
 #[tokio::test]
 async fn an_interrupted_first_start_is_completed() {
     // Each statement leaves the database as a first start would, if it was interrupted at that point.
-    for sql in ["", "PRAGMA journal_mode = WAL", "CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)"] {
+    for sql in [
+        "",
+        "PRAGMA journal_mode = WAL",
+        "CREATE TABLE meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)",
+    ] {
         let data = TempDir::new().unwrap();
         fs::write(data.path().join("identity.new"), "-----BEGIN").unwrap();
         fs::write(data.path().join("hearsay.db"), "").unwrap();
@@ -152,7 +171,12 @@ async fn a_certificate_or_key_without_its_partner_stays() {
     fs::write(&present, GARBAGE).unwrap();
 
     for files in [(present.clone(), missing.clone()), (missing.clone(), present.clone())] {
-        let error = Server::start(Config { certificate: Some(files), ..sqlite_config(data.path()) }).await.unwrap_err();
+        let error = Server::start(Config {
+            certificate: Some(files),
+            ..sqlite_config(data.path())
+        })
+        .await
+        .unwrap_err();
         assert!(error.to_string().contains("missing.pem"), "{error}");
         assert!(fs::read(&present).unwrap() == GARBAGE && !missing.exists());
     }

@@ -34,7 +34,10 @@ struct Receiver {
 impl Receiver {
     async fn start(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://user:url-secret@{}/hook/url-secret/?a=b", listener.local_addr().unwrap());
+        let url = format!(
+            "http://user:url-secret@{}/hook/url-secret/?a=b",
+            listener.local_addr().unwrap()
+        );
         let status = Arc::new(AtomicU16::new(status));
         let (sender, requests) = mpsc::unbounded_channel();
 
@@ -42,7 +45,10 @@ impl Receiver {
         let router = Router::new().fallback(async move |request: Request| {
             let status = StatusCode::from_u16(current.load(Ordering::SeqCst)).unwrap();
             let (head, body) = request.into_parts();
-            let headers = head.headers.iter().map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()));
+            let headers = head
+                .headers
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.to_str().unwrap().into()));
             let body = String::from_utf8(axum::body::to_bytes(body, 1 << 20).await.unwrap().to_vec()).unwrap();
             let _ = sender.send((head.uri.to_string(), headers.collect(), body));
             (status, [("location", "/elsewhere")])
@@ -66,9 +72,13 @@ impl Receiver {
 
 /// Verifies a request's signature with the webhook's `secret`, and returns the request's JSON body.
 fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
-    let key = STANDARD.decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap()).unwrap();
+    let key = STANDARD
+        .decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap())
+        .unwrap();
     let signed = format!("{}.{}.{body}", headers["webhook-id"], headers["webhook-timestamp"]);
-    let signature = STANDARD.decode(headers["webhook-signature"].strip_prefix("v1,").unwrap()).unwrap();
+    let signature = STANDARD
+        .decode(headers["webhook-signature"].strip_prefix("v1,").unwrap())
+        .unwrap();
     hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, &key), signed.as_bytes(), &signature).unwrap();
     serde_json::from_str(body).unwrap()
 }
@@ -88,7 +98,10 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    Agent::new(client.join_token(json!({})).await, "h1")
+        .enrol()
+        .await
+        .unwrap();
     // This job fails before the webhook exists, so it is never delivered.
     fail(&client, "before").await;
 
@@ -105,38 +118,76 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let first = moved.next("").await;
     let list = async || client.get("/api/webhooks").await;
     let failing = until_seen_async("the failure", list, |list| list[0]["state"] == "failing").await;
-    assert!(failing[0]["problem"]["detail"].as_str().unwrap().contains("307 Temporary Redirect: redirects are not"));
+    assert!(
+        failing[0]["problem"]["detail"]
+            .as_str()
+            .unwrap()
+            .contains("307 Temporary Redirect: redirects are not")
+    );
 
-    let shown = format!("{failing} {}", client.get("/api/events?kinds=all&who=admin&after=0").await);
-    assert!(shown.contains("webhook.added") && !shown.contains("url-secret") && !shown.contains("whsec_"), "{shown}");
+    let shown = format!(
+        "{failing} {}",
+        client.get("/api/events?kinds=all&who=admin&after=0").await
+    );
+    assert!(
+        shown.contains("webhook.added") && !shown.contains("url-secret") && !shown.contains("whsec_"),
+        "{shown}"
+    );
     server.end().await;
 
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
     let mut receiver = Receiver::start(204).await;
-    assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &json!({ "url": receiver.url })).await.0, 200);
+    assert_eq!(
+        client
+            .send("PATCH", "/api/webhooks/chat", &[], &json!({ "url": receiver.url }))
+            .await
+            .0,
+        200
+    );
 
     let again = receiver.next("").await;
     assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
-    assert_eq!(again.1["authorization"], format!("Basic {}", STANDARD.encode("user:url-secret")));
+    assert_eq!(
+        again.1["authorization"],
+        format!("Basic {}", STANDARD.encode("user:url-secret"))
+    );
     let body = verify(&added["secret"], &again);
-    assert_eq!((&body["type"], &body["text"]), (&json!("job.failed"), &json!("Job 2 of admin failed on h1")));
+    assert_eq!(
+        (&body["type"], &body["text"]),
+        (&json!("job.failed"), &json!("Job 2 of admin failed on h1"))
+    );
     assert!(!again.2.contains("secret"), "{}", again.2);
 
     let second = receiver.next(&first.1["webhook-id"]).await;
     let body = verify(&added["secret"], &second);
     assert_eq!(body["text"], "Job 3 (nightly &lt;!here&gt;) of admin failed on h1");
-    assert_eq!((&body["data"]["name"], &body["data"]["hosts"]), (&json!("nightly <!here>"), &json!(["h1"])));
+    assert_eq!(
+        (&body["data"]["name"], &body["data"]["hosts"]),
+        (&json!("nightly <!here>"), &json!(["h1"]))
+    );
 
     let list = async || client.get("/api/webhooks").await;
     until_seen_async("the recovery", list, |list| list[0]["state"] == "healthy").await;
 
     receiver.status.store(500, Ordering::SeqCst);
-    assert_eq!(client.send("POST", "/api/webhooks/chat/test", &[], &Value::Null).await.1["delivered"], false);
-    assert_eq!(verify(&added["secret"], &receiver.next(&second.1["webhook-id"]).await)["type"], "webhook.test");
+    assert_eq!(
+        client
+            .send("POST", "/api/webhooks/chat/test", &[], &Value::Null)
+            .await
+            .1["delivered"],
+        false
+    );
+    assert_eq!(
+        verify(&added["secret"], &receiver.next(&second.1["webhook-id"]).await)["type"],
+        "webhook.test"
+    );
 
     for expected in [204, 404] {
-        assert_eq!(client.send("DELETE", "/api/webhooks/chat", &[], &Value::Null).await.0, expected);
+        assert_eq!(
+            client.send("DELETE", "/api/webhooks/chat", &[], &Value::Null).await.0,
+            expected
+        );
     }
 
     server.end().await;
@@ -163,7 +214,10 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         let mut settings = settings;
         settings["name"] = "a".into();
         let (status, text) = client.text("POST", "/api/webhooks", &[], &settings).await;
-        assert!(status == 400 && text.contains(expected) && !text.contains("url-secret"), "{settings}: {text}");
+        assert!(
+            status == 400 && text.contains(expected) && !text.contains("url-secret"),
+            "{settings}: {text}"
+        );
     }
 
     let new = json!({ "name": "a", "url": url });
@@ -172,10 +226,19 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
     let account = json!({ "name": "ops", "password": "a-password-1", "roles": { "*": "operator", "web": "admin" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &account).await.0, 201);
     let ops = client.log_in("ops", "a-password-1").await;
-    for (method, path) in
-        [("GET", ""), ("POST", ""), ("GET", "/a"), ("PATCH", "/a"), ("DELETE", "/a"), ("POST", "/a/test")]
-    {
-        assert_eq!(ops.send(method, &format!("/api/webhooks{path}"), &[], &new).await.0, 403, "{method} {path}");
+    for (method, path) in [
+        ("GET", ""),
+        ("POST", ""),
+        ("GET", "/a"),
+        ("PATCH", "/a"),
+        ("DELETE", "/a"),
+        ("POST", "/a/test"),
+    ] {
+        assert_eq!(
+            ops.send(method, &format!("/api/webhooks{path}"), &[], &new).await.0,
+            403,
+            "{method} {path}"
+        );
     }
 
     server.end().await;
@@ -186,10 +249,22 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    Agent::new(client.join_token(json!({})).await, "h1")
+        .enrol()
+        .await
+        .unwrap();
 
-    for labels in [json!({ "rack": "r1", "role": "web" }), json!({ "rack": null, "role": "db" })] {
-        assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &json!({ "merge": labels })).await.0, 200);
+    for labels in [
+        json!({ "rack": "r1", "role": "web" }),
+        json!({ "rack": null, "role": "db" }),
+    ] {
+        assert_eq!(
+            client
+                .send("PATCH", "/api/hosts/h1", &[], &json!({ "merge": labels }))
+                .await
+                .0,
+            200
+        );
     }
 
     for name in ["typed-password"].into_iter().chain(["admin"; 29]) {
@@ -204,9 +279,14 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     let events = client.get("/api/events?kinds=all").await;
     let lines = |what: &str| -> Vec<String> {
         let chosen = events.as_array().unwrap().iter().filter(|event| event["what"] == what);
-        chosen.map(|event| format!("{} {}", event["who"], event["detail"]).replace('"', "")).collect()
+        chosen
+            .map(|event| format!("{} {}", event["who"], event["detail"]).replace('"', ""))
+            .collect()
     };
-    assert_eq!(lines("host.labelled"), ["admin rack=r1, role=web", "admin role=db, removed rack"]);
+    assert_eq!(
+        lines("host.labelled"),
+        ["admin rack=r1, role=web", "admin role=db, removed rack"]
+    );
 
     let failed = lines("login.failed");
     assert_eq!(failed[..2], ["(unknown) from 127.0.0.1", "admin from 127.0.0.1"]);
@@ -215,9 +295,15 @@ async fn the_audit_has_wrong_passwords_and_labels() {
 
     let last = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
     assert!(client.get(&format!("/api/events?kinds=all&since={last}")).await[0]["at"] == last);
-    assert_eq!(client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await, json!([]));
+    assert_eq!(
+        client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await,
+        json!([])
+    );
     assert_eq!(client.get("/api/events?kinds=all&since=1h").await, events);
-    assert!(!client.get("/api/events").await.to_string().contains("login.failed"), "old clients cannot parse it");
+    assert!(
+        !client.get("/api/events").await.to_string().contains("login.failed"),
+        "old clients cannot parse it"
+    );
 
     server.end().await;
 }
@@ -227,18 +313,36 @@ async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
     let data = tempfile::tempdir().unwrap();
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1").enrol().await.unwrap();
+    Agent::new(client.join_token(json!({})).await, "h1")
+        .enrol()
+        .await
+        .unwrap();
 
     let mut receiver = Receiver::start(204).await;
     let webhook = json!({ "name": "chat", "url": receiver.url, "events": ["job.failed"] });
     let (_, added) = client.send("POST", "/api/webhooks", &[], &webhook).await;
 
     let job = json!({ "name": "backup", "stage": [{ "on": "h1", "wait": "0s", "exec": { "command": ["backup"] } }] });
-    assert_eq!(client.send("POST", "/api/schedules", &[], &json!({ "name": "nightly", "job": job })).await.0, 201);
-    assert_eq!(client.send("POST", "/api/schedules/nightly/run", &[], &Value::Null).await.0, 202);
+    assert_eq!(
+        client
+            .send("POST", "/api/schedules", &[], &json!({ "name": "nightly", "job": job }))
+            .await
+            .0,
+        201
+    );
+    assert_eq!(
+        client
+            .send("POST", "/api/schedules/nightly/run", &[], &Value::Null)
+            .await
+            .0,
+        202
+    );
 
     let body = verify(&added["secret"], &receiver.next("").await);
-    assert_eq!(body["text"], "Job 1 (backup) of admin in the schedule nightly failed on h1");
+    assert_eq!(
+        body["text"],
+        "Job 1 (backup) of admin in the schedule nightly failed on h1"
+    );
     assert_eq!(body["data"]["schedule"], "nightly");
     assert_eq!(body["data"]["page"], "/#/jobs/1");
     server.end().await;

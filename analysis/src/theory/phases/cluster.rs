@@ -29,7 +29,9 @@ pub(super) fn run(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mu
     let last = starts.iter().map(|(at, _)| *at).fold(0.0, f64::max);
 
     while cluster.left > 0 {
-        let Some(Reverse(entry)) = cluster.queue.pop() else { break };
+        let Some(Reverse(entry)) = cluster.queue.pop() else {
+            break;
+        };
         if entry.at > last + INTERVALS_MAX * model.interval_ms {
             break;
         }
@@ -71,7 +73,12 @@ enum What {
     /// A node repeats the Ping of this protocol period, unless it has been answered.
     Retry { node: usize, period: u32 },
     /// A datagram arrives. `carried` has the indices of the events in it.
-    Datagram { kind: Kind, from: usize, to: usize, carried: Vec<u32> },
+    Datagram {
+        kind: Kind,
+        from: usize,
+        to: usize,
+        carried: Vec<u32>,
+    },
 }
 
 /// A scheduled action. Actions at the same time run in the order in which they were scheduled.
@@ -131,7 +138,12 @@ impl Event {
 
     /// Returns the sorted times at which the nodes received the event, counted from its start.
     fn times(self) -> Vec<f64> {
-        let mut times: Vec<f64> = self.learnt.iter().filter(|at| at.is_finite()).map(|at| at - self.start).collect();
+        let mut times: Vec<f64> = self
+            .learnt
+            .iter()
+            .filter(|at| at.is_finite())
+            .map(|at| at - self.start)
+            .collect();
         times.sort_unstable_by(f64::total_cmp);
         times
     }
@@ -222,7 +234,14 @@ impl<'a> Cluster<'a> {
         for (event, &(start, origin)) in starts.iter().enumerate() {
             let learnt = vec![f64::INFINITY; size];
             let told = vec![0; size];
-            cluster.events.push(Event { start, origin, learnt, told, telling: 0, informed: 0 });
+            cluster.events.push(Event {
+                start,
+                origin,
+                learnt,
+                told,
+                telling: 0,
+                informed: 0,
+            });
             cluster.put(start, What::Start { event });
         }
 
@@ -257,7 +276,10 @@ impl<'a> Cluster<'a> {
     fn round(&mut self, at: f64, node: usize, part: u32, rng: &mut impl Rng) {
         let calls = self.calls[node];
         let parts = calls.div_ceil(CALLS_AT_ONCE).max(1);
-        self.put(at + self.model.interval_ms / f64::from(parts), What::Round { node, part: (part + 1) % parts });
+        self.put(
+            at + self.model.interval_ms / f64::from(parts),
+            What::Round { node, part: (part + 1) % parts },
+        );
 
         if part == 0 {
             self.nodes[node].forwards = self.model.forwards_max;
@@ -290,7 +312,11 @@ impl<'a> Cluster<'a> {
         self.send(at, Kind::Ping, node, target, rng);
 
         let known = self.measured[node].contains(&target);
-        let wait = if known { probes.margin_ms + 2.0 * self.model.latency_ms() } else { probes.retry_ms };
+        let wait = if known {
+            probes.margin_ms + 2.0 * self.model.latency_ms()
+        } else {
+            probes.retry_ms
+        };
         self.put(at + wait.min(probes.retry_ms), What::Retry { node, period });
     }
 
@@ -363,7 +389,14 @@ impl<'a> Cluster<'a> {
             return;
         }
 
-        *own = Node { opened: at, learnt_then: own.learnt, answered: false, fruitless, unanswered, ..*own };
+        *own = Node {
+            opened: at,
+            learnt_then: own.learnt,
+            answered: false,
+            fruitless,
+            unanswered,
+            ..*own
+        };
         self.send(at, Kind::Open, node, peer, rng);
     }
 
@@ -391,7 +424,11 @@ impl<'a> Cluster<'a> {
 
     /// Returns the active events that a node has received.
     fn known(&self, node: usize) -> Vec<u32> {
-        self.active.iter().filter(|event| self.events[**event].knows(node)).map(|event| *event as u32).collect()
+        self.active
+            .iter()
+            .filter(|event| self.events[**event].knows(node))
+            .map(|event| *event as u32)
+            .collect()
     }
 
     /// Returns the events in a node's next datagram, and counts them as sent.
@@ -426,7 +463,8 @@ impl<'a> Cluster<'a> {
         if over {
             let events = &self.events;
             let size = self.nodes.len();
-            self.active.retain(|event| events[*event].telling > 0 || events[*event].informed < size);
+            self.active
+                .retain(|event| events[*event].telling > 0 || events[*event].informed < size);
         }
 
         carried
@@ -483,7 +521,9 @@ impl<'a> Cluster<'a> {
 
     /// Returns true if one of the two nodes knows an active event that the other lacks.
     fn differ(&self, a: usize, b: usize) -> bool {
-        self.active.iter().any(|event| self.events[*event].knows(a) != self.events[*event].knows(b))
+        self.active
+            .iter()
+            .any(|event| self.events[*event].knows(a) != self.events[*event].knows(b))
     }
 
     /// Draws a node other than `node`, uniformly.

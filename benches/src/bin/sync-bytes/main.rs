@@ -41,8 +41,10 @@ fn main() {
     println!("|---:|---:|---:|---:|---:|---:|---:|---:|");
 
     for size in SIZES {
-        let differences: BTreeSet<u32> =
-            [0, 1, 3, 10, 30, 100, 300, 1_000, 3_000, size].into_iter().filter(|&d| d <= size).collect();
+        let differences: BTreeSet<u32> = [0, 1, 3, 10, 30, 100, 300, 1_000, 3_000, size]
+            .into_iter()
+            .filter(|&d| d <= size)
+            .collect();
         let mut points = Vec::new();
         for difference in differences {
             let cost = Cost::of(size, difference);
@@ -106,7 +108,11 @@ impl Cost {
             }
         }
 
-        assert_eq!(one.digest(), other.digest(), "N = {size}, d = {difference}: they do not agree");
+        assert_eq!(
+            one.digest(),
+            other.digest(),
+            "N = {size}, d = {difference}: they do not agree"
+        );
         assert_eq!(one.live_members(), other.live_members());
         cost
     }
@@ -142,8 +148,15 @@ impl Cost {
 fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
     // With these settings the node sends all its updates long before the measurement, and none during it.
-    let config = Config { retransmit_multiplier: 1, probe_interval: Duration::from_secs(86_400), ..Config::lan() };
-    let setup = Setup { seed: u64::from(local), ..Setup::new(address(local)) };
+    let config = Config {
+        retransmit_multiplier: 1,
+        probe_interval: Duration::from_secs(86_400),
+        ..Config::lan()
+    };
+    let setup = Setup {
+        seed: u64::from(local),
+        ..Setup::new(address(local))
+    };
     let mut node = Node::new(start, config, &setup).expect("a valid configuration");
     introduce(&mut node, start, address(peer));
 
@@ -152,7 +165,8 @@ fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<Socke
     loop {
         let sender = Sender { incarnation: 0, digest: 0 };
         let (bytes, count) = datagram(sender, &Message::Members, rest.iter().map(|&index| update(index, 0)));
-        node.handle(start, Input::Datagram { from: address(peer), bytes: &bytes }).expect("a valid datagram");
+        node.handle(start, Input::Datagram { from: address(peer), bytes: &bytes })
+            .expect("a valid datagram");
         rest = &rest[count..];
         if rest.is_empty() {
             break;
@@ -181,7 +195,8 @@ fn deliver(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr, datagram
     let mut buffer = [0; 1400];
     let mut sent = Vec::new();
     for bytes in datagrams {
-        node.handle(now, Input::Datagram { from, bytes }).expect("a valid datagram");
+        node.handle(now, Input::Datagram { from, bytes })
+            .expect("a valid datagram");
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             if transmit.to == from {
                 sent.push(buffer[..transmit.len].to_vec());
@@ -196,12 +211,22 @@ fn deliver(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr, datagram
 /// MessagePack map with the names of its fields (`pushNodeState` in net.go: Name, Addr, Port, Meta, Incarnation,
 /// State, Vsn), a name of ten letters and no metadata, in the smallest possible encoding.
 fn full_state(members: u32) -> usize {
-    let names: usize =
-        ["Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"].iter().map(|name| 1 + name.len()).sum();
+    let names: usize = ["Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"]
+        .iter()
+        .map(|name| 1 + name.len())
+        .sum();
     let values = (1 + 10) + (2 + 4) + 3 + 1 + 1 + 1 + (2 + 6);
 
     // Each node is a map of seven fields. The header comes once: a map of three fields, and the type of the
     // message.
-    let header = 1 + 1 + ["Nodes", "UserStateLen", "Join"].iter().map(|name| 1 + name.len()).sum::<usize>() + 3 + 1 + 1;
+    let header = 1
+        + 1
+        + ["Nodes", "UserStateLen", "Join"]
+            .iter()
+            .map(|name| 1 + name.len())
+            .sum::<usize>()
+        + 3
+        + 1
+        + 1;
     header + members as usize * (1 + names + values)
 }

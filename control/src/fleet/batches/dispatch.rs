@@ -48,7 +48,9 @@ impl Fleet {
             if self.batches.open.is_empty() || load >= self.slots(&host) as usize {
                 continue;
             }
-            let Some((id, choice)) = self.choose(now, &host) else { continue };
+            let Some((id, choice)) = self.choose(now, &host) else {
+                continue;
+            };
 
             if self.batches.running.len() >= RUNNING_MAX || self.engine.check_room(1).is_err() {
                 self.batches.is_full = true;
@@ -57,8 +59,17 @@ impl Fleet {
 
             if self.start_item(now, id, choice, &host) {
                 // The batch may start new items again, so the hosts that were passed over get another chance.
-                let hosts = self.batches.open.get(&id).into_iter().flat_map(|run| run.row.hosts.keys());
-                queue.extend(hosts.filter(|other| **other != host).map(|other| (self.items_on(other), other.clone())));
+                let hosts = self
+                    .batches
+                    .open
+                    .get(&id)
+                    .into_iter()
+                    .flat_map(|run| run.row.hosts.keys());
+                queue.extend(
+                    hosts
+                        .filter(|other| **other != host)
+                        .map(|other| (self.items_on(other), other.clone())),
+                );
             }
             queue.insert((load + 1, host));
         }
@@ -75,9 +86,14 @@ impl Fleet {
 
     /// Returns the number of items that a host may run at once: its label `slots`, or else its number of processors.
     fn slots(&mut self, host: &str) -> u32 {
-        let slots = self.labelled_slots(host).or_else(|| self.batches.processors.get(host).copied());
+        let slots = self
+            .labelled_slots(host)
+            .or_else(|| self.batches.processors.get(host).copied());
         let slots = slots.unwrap_or_else(|| {
-            let facts = self.engine.host_row(host).and_then(|row| serde_json::from_str(&row.facts).ok());
+            let facts = self
+                .engine
+                .host_row(host)
+                .and_then(|row| serde_json::from_str(&row.facts).ok());
             let processors = facts.map_or(1, |facts: Facts| facts.processors.max(1));
             self.batches.processors.insert(host.to_owned(), processors);
             processors
@@ -87,7 +103,9 @@ impl Fleet {
 
     /// Returns whether a host belongs to a batch. A host with the same name in another cluster does not.
     pub(super) fn belongs(&self, run: &Run, host: &str) -> bool {
-        self.engine.host_row(host).is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
+        self.engine
+            .host_row(host)
+            .is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
     }
 
     /// Returns whether a host would take an item of a batch if it had a free slot.
@@ -96,15 +114,24 @@ impl Fleet {
             && self.engine.absent_since(host).is_none()
             && !self.engine.has_exclusive_job(host)
             && self.labelled_slots(host) != Some(0)
-            && run.records.get(host).is_none_or(|record| record.rests_until <= now.steady)
+            && run
+                .records
+                .get(host)
+                .is_none_or(|record| record.rests_until <= now.steady)
     }
 
     /// Chooses the next item for a host. Of the batches that offer one, it takes the batch with the fewest running
     /// items.
     fn choose(&self, now: Now, host: &str) -> Option<(BatchId, Choice)> {
-        let runs = self.batches.open.values().filter(|run| run.progress.pending > 0 && self.serves(now, run, host));
+        let runs = self
+            .batches
+            .open
+            .values()
+            .filter(|run| run.progress.pending > 0 && self.serves(now, run, host));
         let offers = runs.filter_map(|run| Some((run, self.offer(now, run, host)?)));
-        offers.min_by_key(|(run, _)| run.progress.running).map(|(run, choice)| (run.row.id, choice))
+        offers
+            .min_by_key(|(run, _)| run.progress.running)
+            .map(|(run, choice)| (run.row.id, choice))
     }
 
     /// Returns the item that a batch would run on a host, preferring items that wait for another attempt.
@@ -114,8 +141,18 @@ impl Fleet {
         let has_tried = |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|it| it == host);
         let mut serving = None;
         let fits = |item: &Item| {
-            let find = || run.row.hosts.keys().filter(|other| self.serves(now, run, other)).collect::<Vec<_>>();
-            !has_tried(item, host) || serving.get_or_insert_with(find).iter().all(|other| has_tried(item, other))
+            let find = || {
+                run.row
+                    .hosts
+                    .keys()
+                    .filter(|other| self.serves(now, run, other))
+                    .collect::<Vec<_>>()
+            };
+            !has_tried(item, host)
+                || serving
+                    .get_or_insert_with(find)
+                    .iter()
+                    .all(|other| has_tried(item, other))
         };
 
         let has_next = !run.ahead.is_empty() || run.is_dry() && run.counts();
@@ -126,7 +163,9 @@ impl Fleet {
     /// Starts the chosen item on a host. Returns true if this takes the batch below `AGAIN_MAX`, so that it may start
     /// new items again.
     fn start_item(&mut self, now: Now, id: BatchId, choice: Choice, host: &str) -> bool {
-        let Some(run) = self.batches.change(id) else { return false };
+        let Some(run) = self.batches.change(id) else {
+            return false;
+        };
         let was_blocked = run.again.len() == AGAIN_MAX;
 
         let (number, item, earlier_hosts) = run.take(choice);
@@ -148,11 +187,24 @@ impl Fleet {
             wait: None,
             timeout: row.timeout,
         };
-        let job =
-            self.engine.submit_item(now, &row.author, format!("batch {id} item {number}"), (stage, options), host);
+        let job = self.engine.submit_item(
+            now,
+            &row.author,
+            format!("batch {id} item {number}"),
+            (stage, options),
+            host,
+        );
 
-        let item =
-            Item { number, item, state: State::Running, reason: None, job, host: host.into(), earlier_hosts, slot };
+        let item = Item {
+            number,
+            item,
+            state: State::Running,
+            reason: None,
+            job,
+            host: host.into(),
+            earlier_hosts,
+            slot,
+        };
         self.save_batch(Change::Item(id, item.clone()));
         self.batches.add_running(id, item);
 
@@ -165,7 +217,12 @@ impl Run {
     fn free_slot(&self) -> u32 {
         let count = self.slots.len() as u32;
         let has_gap = self.slots.last().is_some_and(|&last| last > count);
-        let gap = || (1..).zip(&self.slots).find(|(free, taken)| free != *taken).map(|(free, _)| free);
+        let gap = || {
+            (1..)
+                .zip(&self.slots)
+                .find(|(free, taken)| free != *taken)
+                .map(|(free, _)| free)
+        };
         has_gap.then(gap).flatten().unwrap_or(count + 1)
     }
 
@@ -179,7 +236,10 @@ impl Run {
         }
 
         // In a batch without a list, the text of an item is its number.
-        let (number, item) = self.ahead.pop_front().unwrap_or_else(|| (self.read, self.read.to_string()));
+        let (number, item) = self
+            .ahead
+            .pop_front()
+            .unwrap_or_else(|| (self.read, self.read.to_string()));
         let next = number + 1;
         (self.read, self.progress.next) = (self.read.max(next), next);
         self.progress.fresh = self.progress.fresh.max(next);

@@ -36,15 +36,24 @@ impl Fleet {
     /// Counts the outcome of an item's attempt, and queues the item again if it failed and may be repeated.
     pub(super) fn on_item_ended(&mut self, now: Now, task: &Task) {
         let batches = &mut self.batches;
-        let Some((id, mut item)) = batches.running.remove(&task.job) else { return };
-        if batches.busy.get_mut(&task.host).is_some_and(|jobs| jobs.remove(&task.job) && jobs.is_empty()) {
+        let Some((id, mut item)) = batches.running.remove(&task.job) else {
+            return;
+        };
+        if batches
+            .busy
+            .get_mut(&task.host)
+            .is_some_and(|jobs| jobs.remove(&task.job) && jobs.is_empty())
+        {
             batches.busy.remove(&task.host);
         }
         batches.freed.insert(task.host.clone());
 
         let Some(run) = batches.change(id) else { return };
         let is_repeated = task.state == State::Failed && run.may_repeat(&item);
-        (item.state, item.reason) = (if is_repeated { State::Pending } else { task.state }, task.reason.clone());
+        (item.state, item.reason) = (
+            if is_repeated { State::Pending } else { task.state },
+            task.reason.clone(),
+        );
 
         run.progress.running -= 1;
         if let Some(slot) = &item.slot {
@@ -78,7 +87,9 @@ impl Fleet {
     /// Notes a host's result, and pauses the host if it keeps failing while another one succeeds. A failing host would
     /// otherwise use up the items fastest.
     fn judge_host(&mut self, now: Now, id: BatchId, host: &str, has_succeeded: bool) {
-        let Some(run) = self.batches.open.get_mut(&id) else { return };
+        let Some(run) = self.batches.open.get_mut(&id) else {
+            return;
+        };
         let record = run.records.entry(host.to_owned()).or_default();
         if record.rests_until > now.steady {
             return;
@@ -92,11 +103,16 @@ impl Fleet {
         }
 
         let until = now.steady + REST;
-        run.records.entry(host.to_owned()).and_modify(|record| (record.failures, record.rests_until) = (0, until));
+        run.records
+            .entry(host.to_owned())
+            .and_modify(|record| (record.failures, record.rests_until) = (0, until));
         self.batches.alarms.insert((until, host.to_owned()));
         self.batches.is_stirred = true;
 
-        let detail = format!("{host} failed {failures} items in a row, and gets none for {} s", REST.as_secs());
+        let detail = format!(
+            "{host} failed {failures} items in a row, and gets none for {} s",
+            REST.as_secs()
+        );
         self.record_batch(now, "server", "batch.host_resting", id, Some(host), &detail);
     }
 
@@ -109,7 +125,11 @@ impl Fleet {
 
     /// Abandons the items that have attempts left on a host that has been absent for too long.
     pub(super) fn give_up_absent(&mut self, now: Now, host: &str) {
-        if self.engine.absent_since(host).is_none_or(|since| since + ABSENCE > now.steady) {
+        if self
+            .engine
+            .absent_since(host)
+            .is_none_or(|since| since + ABSENCE > now.steady)
+        {
             return;
         }
 
@@ -117,9 +137,21 @@ impl Fleet {
             let (id, item) = &self.batches.running[job];
             self.batches.open.get(id).is_some_and(|run| run.may_repeat(item))
         };
-        let jobs: Vec<JobId> = self.batches.busy.get(host).into_iter().flatten().copied().filter(may_repeat).collect();
+        let jobs: Vec<JobId> = self
+            .batches
+            .busy
+            .get(host)
+            .into_iter()
+            .flatten()
+            .copied()
+            .filter(may_repeat)
+            .collect();
         for job in jobs {
-            self.engine.abandon(now, job, &format!("{host} has not been connected for {} s", ABSENCE.as_secs()));
+            self.engine.abandon(
+                now,
+                job,
+                &format!("{host} has not been connected for {} s", ABSENCE.as_secs()),
+            );
         }
     }
 
@@ -167,7 +199,9 @@ impl Fleet {
     }
 
     fn end_batch(&mut self, now: Now, id: BatchId) {
-        let Some(Run { row, mut progress, .. }) = self.batches.open.remove(&id) else { return };
+        let Some(Run { row, mut progress, .. }) = self.batches.open.remove(&id) else {
+            return;
+        };
         self.batches.unsaved.remove(&id);
 
         let missing = row.count - progress.successful;
@@ -175,11 +209,18 @@ impl Fleet {
             _ if missing == 0 => (State::Successful, None),
             reason if progress.cancelled_at.is_some() => (State::Canceled, reason),
             Some(reason) => (State::Failed, Some(reason)),
-            None => (State::Failed, Some(format!("{missing} of {} items did not succeed", row.count))),
+            None => (
+                State::Failed,
+                Some(format!("{missing} of {} items did not succeed", row.count)),
+            ),
         };
         progress.ended_at = Some(now.wall);
 
-        let reason = progress.reason.as_ref().map(|reason| format!(", {reason}")).unwrap_or_default();
+        let reason = progress
+            .reason
+            .as_ref()
+            .map(|reason| format!(", {reason}"))
+            .unwrap_or_default();
         let detail = format!("{}{reason}", progress.state.name());
         self.save_batch(Change::Progress(id, progress));
         self.record_batch(now, "server", "batch.ended", id, None, &detail);

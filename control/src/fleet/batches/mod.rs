@@ -115,7 +115,18 @@ impl Batches {
 
     fn add(&mut self, row: Batch, progress: Progress) {
         let (ahead, again, records, slots) = Default::default();
-        self.open.insert(row.id, Run { read: progress.next, row, progress, ahead, again, records, slots });
+        self.open.insert(
+            row.id,
+            Run {
+                read: progress.next,
+                row,
+                progress,
+                ahead,
+                again,
+                records,
+                slots,
+            },
+        );
         self.is_stirred = true;
     }
 
@@ -164,9 +175,14 @@ impl Fleet {
 
     /// Accepts the items that the driver has fetched from the database.
     pub(super) fn on_items(&mut self, wanted: &Wanted, items: Vec<(u32, String)>) {
-        let Some(run) = self.batches.open.get_mut(&wanted.batch).filter(|run| run.is_dry()) else { return };
+        let Some(run) = self.batches.open.get_mut(&wanted.batch).filter(|run| run.is_dry()) else {
+            return;
+        };
 
-        run.ahead = items.into_iter().filter(|(number, _)| (wanted.from..run.row.count).contains(number)).collect();
+        run.ahead = items
+            .into_iter()
+            .filter(|(number, _)| (wanted.from..run.row.count).contains(number))
+            .collect();
         match run.ahead.back() {
             Some(&(last, _)) => run.read = last + 1,
             // No earlier item is left to retry, so the batch continues with those that have never started.

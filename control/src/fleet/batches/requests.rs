@@ -37,7 +37,11 @@ impl Fleet {
             text::check("the key of the request", key, TEXT_MAX).map_err(invalid)?;
             if let Some((id, known)) = former {
                 let detail = format!("the key {key:?} belongs to batch {id}, which is another one: use a new key");
-                return if known == *hash { Ok(id) } else { Err(refuse(Problem::Conflict, detail)) };
+                return if known == *hash {
+                    Ok(id)
+                } else {
+                    Err(refuse(Problem::Conflict, detail))
+                };
             }
         }
 
@@ -46,7 +50,10 @@ impl Fleet {
         batch::check_count("the batch", count as usize).map_err(invalid)?;
         new.check_command(list.is_some()).map_err(invalid)?;
 
-        let chosen = new.on.choose(self.engine.host_rows()).map_err(|detail| invalid(format!("`on`: {detail}")))?;
+        let chosen = new
+            .on
+            .choose(self.engine.host_rows())
+            .map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         self.engine.check_agents(&chosen, &new.action(), &new.options)?;
@@ -59,7 +66,15 @@ impl Fleet {
         let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
         self.record_batch(now, &author, "batch.started", id, None, &detail);
 
-        let NewBatch { command, options, env_file, placeholder, expand, max_failures, .. } = new;
+        let NewBatch {
+            command,
+            options,
+            env_file,
+            placeholder,
+            expand,
+            max_failures,
+            ..
+        } = new;
         let row = Batch {
             id,
             author,
@@ -78,23 +93,37 @@ impl Fleet {
         };
 
         let progress = round(count, 0, 0);
-        self.save_batch(Change::Add(Box::new(SavedBatch::new(row.clone(), progress.clone())), key));
+        self.save_batch(Change::Add(
+            Box::new(SavedBatch::new(row.clone(), progress.clone())),
+            key,
+        ));
         self.batches.add(row, progress);
         Ok(id)
     }
 
     fn check_batch_room(&self) -> Result<(), Refusal> {
         let detail = || format!("{OPEN_MAX} batches are open already: wait, or cancel one of `hearsay batch ls`");
-        if self.batches.open.len() < OPEN_MAX { Ok(()) } else { Err(refuse(Problem::Full, detail())) }
+        if self.batches.open.len() < OPEN_MAX {
+            Ok(())
+        } else {
+            Err(refuse(Problem::Full, detail()))
+        }
     }
 
     fn check_ended(&self, id: BatchId) -> Result<(), Refusal> {
         let detail = || format!("batch {id} is still open: wait for its end, or cancel it");
-        if self.batches.open.contains_key(&id) { Err(refuse(Problem::Conflict, detail())) } else { Ok(()) }
+        if self.batches.open.contains_key(&id) {
+            Err(refuse(Problem::Conflict, detail()))
+        } else {
+            Ok(())
+        }
     }
 
     fn cancel_batch(&mut self, now: Now, who: &str, id: BatchId, reason: &str) -> Result<BatchId, Refusal> {
-        let run = self.batches.change(id).ok_or_else(|| refuse(Problem::Conflict, format!("batch {id} has ended")))?;
+        let run = self
+            .batches
+            .change(id)
+            .ok_or_else(|| refuse(Problem::Conflict, format!("batch {id} has ended")))?;
         if run.progress.cancelled_at.is_some() {
             return Ok(id);
         }
@@ -126,16 +155,34 @@ impl Fleet {
 
         self.check_ended(id)?;
         if left == 0 {
-            return Err(refuse(Problem::Conflict, format!("batch {id} has nothing to retry: all its items succeeded")));
+            return Err(refuse(
+                Problem::Conflict,
+                format!("batch {id} has nothing to retry: all its items succeeded"),
+            ));
         }
 
         let is_there = |(host, cluster)| self.engine.host_row(host).is_some_and(|row| row.cluster == cluster);
-        if !row.hosts.iter().map(|(host, cluster)| (host.as_str(), cluster.as_str())).any(is_there) {
-            return Err(refuse(Problem::Conflict, format!("all hosts of batch {id} were removed: start a new one")));
+        if !row
+            .hosts
+            .iter()
+            .map(|(host, cluster)| (host.as_str(), cluster.as_str()))
+            .any(is_there)
+        {
+            return Err(refuse(
+                Problem::Conflict,
+                format!("all hosts of batch {id} were removed: start a new one"),
+            ));
         }
         self.check_batch_room()?;
 
-        self.record_batch(now, who, "batch.retried", id, None, &format!("{left} of {} items", row.count));
+        self.record_batch(
+            now,
+            who,
+            "batch.retried",
+            id,
+            None,
+            &format!("{left} of {} items", row.count),
+        );
         self.batches.add(row, round(left, old.successful, old.fresh));
         self.batches.unsaved.insert(id);
         Ok(id)

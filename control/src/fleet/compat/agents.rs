@@ -27,8 +27,16 @@ mod tests {
 
     #[test]
     fn only_an_update_of_hearsay_checks_the_agent() {
-        let check =
-            |name| for_hosts(&Release { check: Some("mine".into()), ..Release::new(name, "2", Kind::Apt) }).check;
-        assert_eq!([check("hearsay"), check("web")], [Some(format!("{AGENT_RUNS}; mine")), Some("mine".into())]);
+        let check = |name| {
+            for_hosts(&Release {
+                check: Some("mine".into()),
+                ..Release::new(name, "2", Kind::Apt)
+            })
+            .check
+        };
+        assert_eq!(
+            [check("hearsay"), check("web")],
+            [Some(format!("{AGENT_RUNS}; mine")), Some("mine".into())]
+        );
     }
 }

@@ -30,7 +30,17 @@ impl Fleet {
         components: Vec<HostComponent>,
         (services, operations): (Vec<Service>, Vec<Operation>),
     ) -> Self {
-        Self::resume(now, engine, Saved { updates, components, services, operations, ..Saved::default() })
+        Self::resume(
+            now,
+            engine,
+            Saved {
+                updates,
+                components,
+                services,
+                operations,
+                ..Saved::default()
+            },
+        )
     }
 
     /// Resumes the open batches that were saved. Call it right after [`load`](Self::load), with rows of the same

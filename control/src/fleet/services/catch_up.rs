@@ -33,18 +33,27 @@ impl Fleet {
     /// Starts a job for each connected host that has to catch up, at most once for each of the host's sessions. Does
     /// nothing while the service has an open operation.
     pub(super) fn catch_up(&mut self, now: Now, key: &Key) {
-        let Some(service) = self.services.rows.get(key).filter(|it| !self.services.open.contains_key(&it.operation))
+        let Some(service) = self
+            .services
+            .rows
+            .get(key)
+            .filter(|it| !self.services.open.contains_key(&it.operation))
         else {
             return;
         };
 
-        let late = service.members.iter().filter(|member| member.behind).chain(&service.departed);
+        let late = service
+            .members
+            .iter()
+            .filter(|member| member.behind)
+            .chain(&service.departed);
         let hosts: Vec<String> = late.map(|member| member.host.clone()).collect();
         for host in hosts {
             let service = &self.services.rows[key];
             let stages = self.catch_up_stages(service, |it, _| it.host == host, service.wanted == Wanted::Running);
             if !stages.is_empty() && self.services.caught_up.insert((host, key.clone())) {
-                self.engine.submit_steps(now, "server", format!("service catch up {}", key.1), None, true, stages);
+                self.engine
+                    .submit_steps(now, "server", format!("service catch up {}", key.1), None, true, stages);
             }
         }
     }
@@ -52,7 +61,9 @@ impl Fleet {
     /// Returns the catch-up stages that must precede an operation's own stages, in case an earlier catch-up job has
     /// failed.
     pub(super) fn catch_up_before(&self, draft: &Draft, row: &Operation) -> Vec<StageHosts> {
-        let Some(service) = draft.based_on.as_ref().filter(|_| row.kind != Kind::Stop) else { return Vec::new() };
+        let Some(service) = draft.based_on.as_ref().filter(|_| row.kind != Kind::Stop) else {
+            return Vec::new();
+        };
 
         let fits = |member: &Member, has_departed: bool| match row.kind {
             Kind::Remove => has_departed,
@@ -61,7 +72,11 @@ impl Fleet {
             _ => super::plan::chosen(draft).any(|it| it.host == member.host),
         };
 
-        self.catch_up_stages(service, fits, service.wanted == Wanted::Running && row.kind.is_rolling())
+        self.catch_up_stages(
+            service,
+            fits,
+            service.wanted == Wanted::Running && row.kind.is_rolling(),
+        )
     }
 
     /// Returns the stages that remove departed members and redirect the members that are behind. Members are left out
@@ -79,9 +94,17 @@ impl Fleet {
             let host = self.host_in(&service.cluster, &member.host);
             self.engine.absent_since(&member.host).is_none() && host.is_some_and(|host| Facts::of(host).membership)
         };
-        let behind = service.members.iter().filter(|member| member.behind && fits(member, false));
+        let behind = service
+            .members
+            .iter()
+            .filter(|member| member.behind && fits(member, false));
         let members: Vec<&Member> = behind.filter(is_ready).collect();
-        let departed: Vec<&Member> = service.departed.iter().filter(|it| fits(it, true)).filter(is_ready).collect();
+        let departed: Vec<&Member> = service
+            .departed
+            .iter()
+            .filter(|it| fits(it, true))
+            .filter(is_ready)
+            .collect();
 
         // This operation is never saved. It only supplies the fields of the steps.
         let mut row = requests::operation(Kind::Promote, service.deployment.clone(), service.operation.into());
@@ -93,7 +116,11 @@ impl Fleet {
 
         let cast = Cast { operation: &row, members, others: Vec::new() };
         stages.extend([vec![cast.prepare()], cast.each(Verb::Follow, &cast.members)].concat());
-        stages.extend(if starts { cast.each(Verb::Start, &cast.members) } else { Vec::new() });
+        stages.extend(if starts {
+            cast.each(Verb::Start, &cast.members)
+        } else {
+            Vec::new()
+        });
 
         stages.retain(|(_, hosts)| !hosts.is_empty());
         stages

@@ -35,7 +35,10 @@ impl Fleet {
         let host = |member: &Member| self.host_in(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
         let compares = |member: &Member| is_present(member) && host(member).is_some_and(|it| Facts::of(it).compares);
-        let primary = draft.members.iter().find(|member| member.role == "primary" && compares(member));
+        let primary = draft
+            .members
+            .iter()
+            .find(|member| member.role == "primary" && compares(member));
         let replicas = members.iter().filter(|member| member.role == "replica");
 
         // An unasked member can neither compare its data nor set it aside, because its host is absent or its agent is
@@ -44,21 +47,49 @@ impl Fleet {
         // After a refused `add`, a member that was never initialised may hold the storage of a removed service.
         let may_have_data = |it: &&Member| it.initialised || row.kind != Kind::Add && !is_present(it);
         let mut survey = row.step(Verb::Survey, "primary");
-        survey.unasked =
-            draft.members.iter().filter(may_have_data).filter(is_unasked).map(|it| it.host.clone()).collect();
+        survey.unasked = draft
+            .members
+            .iter()
+            .filter(may_have_data)
+            .filter(is_unasked)
+            .map(|it| it.host.clone())
+            .collect();
 
         let primary_host = || primary.into_iter().map(|member| &member.host);
-        let compare = work(row, Verb::Compare, "replica", replicas.filter(|it| compares(it)).map(|it| &it.host));
+        let compare = work(
+            row,
+            Verb::Compare,
+            "replica",
+            replicas.filter(|it| compares(it)).map(|it| &it.host),
+        );
 
         // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
         // has such an agent, all replicas run the script.
-        let is_primary_old = members.iter().any(|member| member.role == "primary" && !compares(member));
+        let is_primary_old = members
+            .iter()
+            .any(|member| member.role == "primary" && !compares(member));
         let [old_primary, old_replicas] = ["primary", "replica"].map(|role| {
-            let old = members.iter().filter(|it| it.role == role && (is_primary_old || !compares(it)));
-            script(row, include_str!("compat.sh"), role, &[&row.manner.force.to_string()], old.map(|it| &it.host))
+            let old = members
+                .iter()
+                .filter(|it| it.role == role && (is_primary_old || !compares(it)));
+            script(
+                row,
+                include_str!("compat.sh"),
+                role,
+                &[&row.manner.force.to_string()],
+                old.map(|it| &it.host),
+            )
         });
 
-        stages.splice(1..1, [old_primary, stage_of(row, survey, primary_host()), compare, old_replicas]);
+        stages.splice(
+            1..1,
+            [
+                old_primary,
+                stage_of(row, survey, primary_host()),
+                compare,
+                old_replicas,
+            ],
+        );
         if matches!(row.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
             // The primary begins a new replication stream when its first replica connects. This last check records the
             // stream before the primary can crash.

@@ -26,14 +26,20 @@ impl Services {
             _ => return,
         };
 
-        self.change_member(&key(row), |member| member.host == task.host && member.role == role, change);
+        self.change_member(
+            &key(row),
+            |member| member.host == task.host && member.role == role,
+            change,
+        );
     }
 
     /// Applies `change` to the first member for which `is_it` returns true, and saves the service if that made a
     /// difference.
     pub(super) fn change_member(&mut self, key: &super::Key, is_it: impl Fn(&Member) -> bool, change: fn(&mut Member)) {
         let members = self.rows.get(key).map_or(&[][..], |service| &service.members);
-        let Some((at, before)) = members.iter().enumerate().find(|(_, member)| is_it(member)) else { return };
+        let Some((at, before)) = members.iter().enumerate().find(|(_, member)| is_it(member)) else {
+            return;
+        };
 
         let mut after = before.clone();
         change(&mut after);
@@ -53,17 +59,26 @@ impl Services {
             // The highest id is remembered before any member leaves, so that ids are never reused.
             service.last_member = service.last_member.max(service.members.last().map(|member| member.id));
 
-            let left = service.members.extract_if(.., |member| switch.leaving.contains(&member.id));
+            let left = service
+                .members
+                .extract_if(.., |member| switch.leaving.contains(&member.id));
             for member in left.filter(|member| row.skipped.contains(&member.host)) {
                 let Member { host, role, .. } = &member;
-                notes.push(format!("the {role} on {host} may still run: it is stopped when that host connects"));
+                notes.push(format!(
+                    "the {role} on {host} may still run: it is stopped when that host connects"
+                ));
                 service.departed.push(member);
             }
-            service.departed.drain(..service.departed.len().saturating_sub(DEPARTED_MAX));
+            service
+                .departed
+                .drain(..service.departed.len().saturating_sub(DEPARTED_MAX));
 
             let manifest = &row.target.version.recipe.stack.manifest;
             // After a promotion, all members in the successor role, such as Redis replicas, have yet to learn of it.
-            let successor = switch.moved.iter().find_map(|it| manifest.role(&it.role).ok()?.successor.as_ref());
+            let successor = switch
+                .moved
+                .iter()
+                .find_map(|it| manifest.role(&it.role).ok()?.successor.as_ref());
             for member in &mut service.members {
                 if let Some(moved) = switch.moved.iter().find(|moved| moved.id == member.id) {
                     member.set_role(&moved.role);

@@ -113,7 +113,10 @@ impl Services {
 
     /// Returns the operation to which an open job belongs.
     fn owner(&self, job: JobId) -> Option<JobId> {
-        self.open.iter().find(|(_, open)| open.job == Some(job)).map(|(&id, _)| id)
+        self.open
+            .iter()
+            .find(|(_, open)| open.job == Some(job))
+            .map(|(&id, _)| id)
     }
 
     /// Changes the row of an open operation, and saves it if it differs.
@@ -125,8 +128,10 @@ impl Services {
         if open.row != before {
             // Only the newest version of the row is saved, because a stage changes the row once for each of its hosts,
             // and the row grows with their number.
-            self.changes.retain(|waiting| !matches!(waiting, ServiceChange::Operation(row) if row.id == id));
-            self.changes.push_back(ServiceChange::Operation(Box::new(open.row.clone())));
+            self.changes
+                .retain(|waiting| !matches!(waiting, ServiceChange::Operation(row) if row.id == id));
+            self.changes
+                .push_back(ServiceChange::Operation(Box::new(open.row.clone())));
         }
     }
 
@@ -166,7 +171,12 @@ impl Services {
             _ => matches!(verb, Verb::Hold | Verb::Promote) && row.switch.is_some(),
         };
         if needs_undo && task.order_number.is_some() && is_new(row) {
-            let debt = Debt { host: host.clone(), role: role.to_owned(), failures: 0, reason: None };
+            let debt = Debt {
+                host: host.clone(),
+                role: role.to_owned(),
+                failures: 0,
+                reason: None,
+            };
             self.change_operation(id, |row| row.debts.push(debt));
         }
 
@@ -181,7 +191,14 @@ impl Services {
         if task.state == job::State::Failed {
             let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
-            self.fail(id, if names_host { reason.to_owned() } else { format!("{host}: {reason}") });
+            self.fail(
+                id,
+                if names_host {
+                    reason.to_owned()
+                } else {
+                    format!("{host}: {reason}")
+                },
+            );
         }
     }
 }
@@ -194,11 +211,16 @@ impl Fleet {
     /// Resumes the services and open operations that were saved. The engine must just have been loaded from the same
     /// transaction, and nothing else may have happened to it.
     pub(super) fn add_services(&mut self, services: Vec<Service>, operations: Vec<Operation>) {
-        self.services.rows = services.into_iter().map(|row| ((row.cluster.clone(), row.name.clone()), row)).collect();
+        self.services.rows = services
+            .into_iter()
+            .map(|row| ((row.cluster.clone(), row.name.clone()), row))
+            .collect();
 
         for host in self.engine.host_rows() {
             let reports = Facts::of(host).services.into_iter();
-            self.services.told.extend(reports.map(|it| ((host.name.clone(), it.service, it.role), it.state)));
+            self.services
+                .told
+                .extend(reports.map(|it| ((host.name.clone(), it.service, it.role), it.state)));
         }
 
         for row in operations {
@@ -207,13 +229,24 @@ impl Fleet {
             let latest = row.rollbacks.last().copied().unwrap_or(row.id);
             let job = (row.state == State::Running || self.engine.is_open(latest)).then_some(latest);
             self.services.touched.insert(row.id);
-            self.services.open.insert(row.id, Open { row, job, retry_at: Duration::ZERO, attempts: 0, wake_at: None });
+            self.services.open.insert(
+                row.id,
+                Open {
+                    row,
+                    job,
+                    retry_at: Duration::ZERO,
+                    attempts: 0,
+                    wake_at: None,
+                },
+            );
         }
     }
 
     /// Reacts to the engine's queued effect at `index`, if it saves a row that concerns services.
     pub(super) fn read_for_services(&mut self, now: Now, index: usize) {
-        let Some(engine::Effect::Save(change)) = self.engine.effect(index) else { return };
+        let Some(engine::Effect::Save(change)) = self.engine.effect(index) else {
+            return;
+        };
         match change {
             engine::Change::Job(job) => {
                 let Some(id) = self.services.owner(job.id) else { return };
@@ -224,19 +257,31 @@ impl Fleet {
             }
 
             engine::Change::Stage(stage) if stage.state == job::State::Successful => {
-                let switch = self.services.open.get(&stage.job).and_then(|open| open.row.switch.as_ref());
+                let switch = self
+                    .services
+                    .open
+                    .get(&stage.job)
+                    .and_then(|open| open.row.switch.as_ref());
                 if switch.is_some_and(|switch| switch.stage == stage.number) {
                     self.services.switch(stage.job);
                 }
             }
 
             engine::Change::Task(task) => {
-                let Some(Step::Service(step)) = self.engine.step_of(task) else { return };
-                if let Some(host) = self.engine.host_row(&task.host).filter(|_| task.state == job::State::Successful) {
+                let Some(Step::Service(step)) = self.engine.step_of(task) else {
+                    return;
+                };
+                if let Some(host) = self
+                    .engine
+                    .host_row(&task.host)
+                    .filter(|_| task.state == job::State::Successful)
+                {
                     self.services.on_caught_up(&host.cluster, &host.name, step);
                 }
 
-                let Some(id) = self.services.owner(task.job) else { return };
+                let Some(id) = self.services.owner(task.job) else {
+                    return;
+                };
                 if task.job == id {
                     self.services.on_task(task, step.verb, &step.role);
                 } else if step.verb == Verb::Undo && !task.state.is_open() {
@@ -252,9 +297,18 @@ impl Fleet {
     /// Advances one operation that an input has affected or whose timer is due. Returns false if there is none.
     pub(super) fn advance_services(&mut self, now: Now) -> bool {
         let is_due = |open: &Open| open.wake_at.is_some_and(|at| at <= now.steady);
-        let due = self.services.open.iter().find(|(_, open)| is_due(open)).map(|(&id, _)| id);
-        let Some(id) = self.services.touched.pop_first().or(due) else { return false };
-        let Some(open) = self.services.open.get_mut(&id) else { return true };
+        let due = self
+            .services
+            .open
+            .iter()
+            .find(|(_, open)| is_due(open))
+            .map(|(&id, _)| id);
+        let Some(id) = self.services.touched.pop_first().or(due) else {
+            return false;
+        };
+        let Some(open) = self.services.open.get_mut(&id) else {
+            return true;
+        };
 
         open.wake_at = None;
         match (open.row.reason.clone(), open.job) {
@@ -272,9 +326,15 @@ impl Fleet {
             (row.state, row.ended_at, row.deferred) = (state, Some(now.wall), false);
             row.debts.retain(|_| state != State::Successful);
         });
-        let Some(Open { row, .. }) = self.services.open.remove(&id) else { return };
+        let Some(Open { row, .. }) = self.services.open.remove(&id) else {
+            return;
+        };
 
-        let reason = row.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason = row
+            .reason
+            .as_ref()
+            .map(|reason| format!(": {reason}"))
+            .unwrap_or_default();
         let detail = format!("{} {} {}{reason}", row.kind.name(), row.service, state.name());
         self.record(now, "server", "service.ended", Some(id), None, detail);
 
@@ -303,28 +363,51 @@ impl Fleet {
 
     fn member_report(&self, service: &Service, member: &Member) -> Report {
         let is_connected = self.engine.absent_since(&member.host).is_none();
-        Report::of(self.host_in(&service.cluster, &member.host), is_connected, &service.name, member.folder())
+        Report::of(
+            self.host_in(&service.cluster, &member.host),
+            is_connected,
+            &service.name,
+            member.folder(),
+        )
     }
 
     /// Applies the latest facts of a host: records an event for each member whose state has changed, and lets the host
     /// catch up on a promotion or removal that it has missed.
     pub(super) fn on_service_facts(&mut self, now: Now, host: &str) {
-        let Some(row) = self.engine.host_row(host).filter(|_| !self.services.rows.is_empty()) else { return };
+        let Some(row) = self.engine.host_row(host).filter(|_| !self.services.rows.is_empty()) else {
+            return;
+        };
         let cluster = row.cluster.clone();
 
         for Report { service, role, state, detail, .. } in Facts::of(row).services {
             let key = (cluster.clone(), service.clone());
             let is_it = |it: &Member| it.host == host && it.folder() == role;
-            let Some(known) = self.services.rows.get(&key).filter(|_| state != services::State::Unknown) else {
+            let Some(known) = self
+                .services
+                .rows
+                .get(&key)
+                .filter(|_| state != services::State::Unknown)
+            else {
                 continue;
             };
-            let Some(member) = known.members.iter().find(|member| is_it(member)) else { continue };
+            let Some(member) = known.members.iter().find(|member| is_it(member)) else {
+                continue;
+            };
 
-            let text = format!("{service} {}: {detail}", member.role).trim_end_matches([':', ' ']).to_owned();
-            let has_admission = known.version().recipe.stack.manifest.role(&member.role).is_ok_and(Role::has_admission);
+            let text = format!("{service} {}: {detail}", member.role)
+                .trim_end_matches([':', ' '])
+                .to_owned();
+            let has_admission = known
+                .version()
+                .recipe
+                .stack
+                .manifest
+                .role(&member.role)
+                .is_ok_and(Role::has_admission);
             if state == services::State::Healthy && !has_admission && !self.services.open.contains_key(&known.operation)
             {
-                self.services.change_member(&key, is_it, |member| member.joining = false);
+                self.services
+                    .change_member(&key, is_it, |member| member.joining = false);
             }
 
             let before = self.services.told.insert((host.to_owned(), service, role), state);
@@ -333,10 +416,20 @@ impl Fleet {
             }
         }
 
-        let is_late =
-            |it: &Service| it.members.iter().filter(|it| it.behind).chain(&it.departed).any(|it| it.host == host);
-        let late: Vec<Key> =
-            self.services.rows.iter().filter(|(_, it)| is_late(it)).map(|(key, _)| key.clone()).collect();
+        let is_late = |it: &Service| {
+            it.members
+                .iter()
+                .filter(|it| it.behind)
+                .chain(&it.departed)
+                .any(|it| it.host == host)
+        };
+        let late: Vec<Key> = self
+            .services
+            .rows
+            .iter()
+            .filter(|(_, it)| is_late(it))
+            .map(|(key, _)| key.clone())
+            .collect();
         late.iter().for_each(|key| self.catch_up(now, key));
     }
 }

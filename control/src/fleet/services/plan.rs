@@ -35,14 +35,20 @@ pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
         scripts.iter().any(|script| manifest.has(&member.role, *script))
     };
 
-    draft.members.iter().filter(move |it| !draft.named.contains(&it.id) && is_in(draft, it) && listens(it))
+    draft
+        .members
+        .iter()
+        .filter(move |it| !draft.named.contains(&it.id) && is_in(draft, it) && listens(it))
 }
 
 /// Returns whether a member is a full part of the service. Returns false for a member that a failed `grow` has left
 /// behind, if only a repeated `grow` can start it.
 fn is_in(draft: &Draft, member: &Member) -> bool {
     let role = draft.version.recipe.stack.manifest.role(&member.role);
-    let has_files = draft.kept.as_ref().is_none_or(|kept| kept.fingerprints.contains_key(&member.key()));
+    let has_files = draft
+        .kept
+        .as_ref()
+        .is_none_or(|kept| kept.fingerprints.contains_key(&member.key()));
     has_files && !(member.joining && role.is_ok_and(Role::has_admission))
 }
 
@@ -54,8 +60,17 @@ pub(super) fn deposed(draft: &Draft) -> Option<&Member> {
 
 /// Returns the members whose role a promotion changes, with their new roles.
 fn moved(draft: &Draft) -> impl Iterator<Item = &Member> {
-    let before = draft.based_on.iter().flat_map(|service| &service.members).filter(|_| draft.kind == Kind::Promote);
-    draft.members.iter().zip(before).filter(|(new, old)| new.role != old.role).map(|(new, _)| new)
+    let before = draft
+        .based_on
+        .iter()
+        .flat_map(|service| &service.members)
+        .filter(|_| draft.kind == Kind::Promote);
+    draft
+        .members
+        .iter()
+        .zip(before)
+        .filter(|(new, old)| new.role != old.role)
+        .map(|(new, _)| new)
 }
 
 /// Returns a stage that runs a step on one member. `subject` is another member that the step concerns, such as the
@@ -68,7 +83,11 @@ fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>
         offset: offset.unwrap_or_default(),
         is_present: !row.skipped.contains(host),
     });
-    stage_of(row, ServiceStep { subject, ..row.step(verb, &member.role) }, [&member.host].into_iter())
+    stage_of(
+        row,
+        ServiceStep { subject, ..row.step(verb, &member.role) },
+        [&member.host].into_iter(),
+    )
 }
 
 impl Fleet {
@@ -76,8 +95,15 @@ impl Fleet {
     pub(super) fn plan(&self, draft: &Draft, row: &Operation) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
         let others = informed(draft).filter(is_present).collect();
-        let cast = Cast { operation: row, members: chosen(draft).filter(is_present).collect(), others };
-        let is_stopped = draft.based_on.as_ref().is_some_and(|service| service.wanted == Wanted::Stopped);
+        let cast = Cast {
+            operation: row,
+            members: chosen(draft).filter(is_present).collect(),
+            others,
+        };
+        let is_stopped = draft
+            .based_on
+            .as_ref()
+            .is_some_and(|service| service.wanted == Wanted::Stopped);
 
         // `stages` run before the switch, and `rest` after it.
         let mut stages = vec![cast.prepare()];
@@ -88,7 +114,11 @@ impl Fleet {
             Kind::Stop => stages = cast.each(Verb::Stop, &cast.members).into_iter().rev().collect(),
             Kind::Remove => stages = cast.each(Verb::Remove, &cast.members).into_iter().rev().collect(),
             Kind::Add | Kind::Start => {
-                stages.extend(if is_stopped || row.kind == Kind::Add { Vec::new() } else { cast.rotate() });
+                stages.extend(if is_stopped || row.kind == Kind::Add {
+                    Vec::new()
+                } else {
+                    cast.rotate()
+                });
                 stages.extend(if draft.has_moved { cast.reload() } else { Vec::new() });
                 stages.extend(cast.start(&cast.members));
             }
@@ -117,11 +147,17 @@ impl Fleet {
             moved: moved(draft).cloned().collect(),
         };
         stages.extend(rest);
-        Ok((stages, Some(switch).filter(|_| row.kind.resizes() || row.kind == Kind::Promote)))
+        Ok((
+            stages,
+            Some(switch).filter(|_| row.kind.resizes() || row.kind == Kind::Promote),
+        ))
     }
 
     fn is_healthy(&self, draft: &Draft, member: &Member) -> bool {
-        draft.based_on.as_ref().is_some_and(|service| self.member_report(service, member).state == State::Healthy)
+        draft
+            .based_on
+            .as_ref()
+            .is_some_and(|service| self.member_report(service, member).state == State::Healthy)
     }
 
     /// Returns the stages in which members join and leave.
@@ -133,10 +169,16 @@ impl Fleet {
         let manifest = &draft.version.recipe.stack.manifest;
         let has_admission = |it: &&Member| it.joining && manifest.role(&it.role).is_ok_and(Role::has_admission);
         let (admitted, plain): (Vec<&Member>, Vec<&Member>) = cast.members.iter().copied().partition(has_admission);
-        let (late, early): (Vec<&Member>, Vec<&Member>) =
-            draft.leaving.iter().partition(|it| self.is_healthy(draft, it) || !manifest.has(&it.role, Script::Leave));
+        let (late, early): (Vec<&Member>, Vec<&Member>) = draft
+            .leaving
+            .iter()
+            .partition(|it| self.is_healthy(draft, it) || !manifest.has(&it.role, Script::Leave));
 
-        let mut stages = if cast.members.is_empty() { Vec::new() } else { cast.rotate() };
+        let mut stages = if cast.members.is_empty() {
+            Vec::new()
+        } else {
+            cast.rotate()
+        };
         for member in early {
             stages.extend(self.take_out(draft, row, member, &cast.others)?);
         }
@@ -189,7 +231,12 @@ fn promote(draft: &Draft, cast: &Cast<'_>) -> [Vec<StageHosts>; 2] {
 
     let manifest = &draft.version.recipe.stack.manifest;
     let successor = manifest.role(&new.role).ok().and_then(|role| role.successor.as_ref());
-    let followers: Vec<&Member> = cast.members.iter().copied().filter(|it| Some(&it.role) == successor).collect();
+    let followers: Vec<&Member> = cast
+        .members
+        .iter()
+        .copied()
+        .filter(|it| Some(&it.role) == successor)
+        .collect();
 
     let mut before = Vec::new();
     let mut after = Vec::new();

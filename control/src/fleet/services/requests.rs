@@ -34,7 +34,13 @@ impl Fleet {
     /// Checks a request, starts its job and returns the job's number. A request that repeats an idempotency key returns
     /// the earlier job instead.
     fn begin(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {
-        let Begin { draft, deployment, ticket, key: request_key, former } = begin;
+        let Begin {
+            draft,
+            deployment,
+            ticket,
+            key: request_key,
+            former,
+        } = begin;
         if let Some(id) = self.engine.replay(&draft.author, request_key.as_ref(), former)? {
             return Ok(id);
         }
@@ -59,23 +65,37 @@ impl Fleet {
         check_agents(&draft, &row)?;
         let (stages, switch) = self.plan(&draft, &row).map_err(|detail| conflict(&detail))?;
         row.switch = switch;
-        self.engine.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
+        self.engine
+            .check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
         // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned.
-        superseded.into_iter().for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
+        superseded
+            .into_iter()
+            .for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
 
         let name = format!("service {} {}", draft.kind.name(), draft.name);
-        row.id = self.engine.submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
+        row.id = self
+            .engine
+            .submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
         self.record(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
 
         // A switch, which changes the service's members, takes effect at once if no stage precedes it.
         let id = row.id;
         let has_switched = row.switch.as_ref().is_some_and(|switch| switch.stage == 0);
-        self.services.changes.push_back(ServiceChange::Operation(Box::new(row.clone())));
         self.services
-            .open
-            .insert(id, Open { row, job: Some(id), retry_at: Duration::ZERO, attempts: 0, wake_at: None });
+            .changes
+            .push_back(ServiceChange::Operation(Box::new(row.clone())));
+        self.services.open.insert(
+            id,
+            Open {
+                row,
+                job: Some(id),
+                retry_at: Duration::ZERO,
+                attempts: 0,
+                wake_at: None,
+            },
+        );
         if has_switched {
             self.services.switch(id);
         }
@@ -85,14 +105,27 @@ impl Fleet {
     /// Saves the changes to a service that take effect as soon as its operation begins. Creates the service if it is
     /// new.
     fn save_service(&mut self, draft: Draft, operation: &Operation) {
-        let Draft { kind, cluster, name, mut members, leaving, uses, version, based_on, .. } = draft;
+        let Draft {
+            kind,
+            cluster,
+            name,
+            mut members,
+            leaving,
+            uses,
+            version,
+            based_on,
+            ..
+        } = draft;
 
         // Members leave and change their roles only later, at the operation's switch. Until then the saved list keeps
         // the leaving members and the old roles.
         members.extend(leaving);
         members.sort_by_key(|member| member.id);
         if let Some(before) = based_on.filter(|_| kind == Kind::Promote) {
-            members.iter_mut().zip(&before.members).for_each(|(member, old)| member.set_role(&old.role));
+            members
+                .iter_mut()
+                .zip(&before.members)
+                .for_each(|(member, old)| member.set_role(&old.role));
         }
 
         let key = key(operation);
@@ -130,7 +163,9 @@ impl Fleet {
         });
 
         if is_new_version {
-            self.services.changes.push_back(ServiceChange::Version(key, Box::new(version)));
+            self.services
+                .changes
+                .push_back(ServiceChange::Version(key, Box::new(version)));
         }
     }
 
@@ -155,7 +190,9 @@ impl Fleet {
         }
 
         if self.services.rows.get(&own) != draft.based_on.as_ref() {
-            return Err(conflict(&format!("{name} has just been changed by another request: look at it, and retry")));
+            return Err(conflict(&format!(
+                "{name} has just been changed by another request: look at it, and retry"
+            )));
         }
 
         self.check_dependencies(draft)?;
@@ -170,7 +207,10 @@ impl Fleet {
         let mut users = neighbours.filter(|service| service.uses.values().any(|used| used == name));
         let is_busy = |service: &Service| self.services.open.contains_key(&service.operation);
         let (user, verb) = match draft.kind {
-            Kind::Stop => (users.find(|user| user.wanted == Wanted::Running || is_busy(user)), "stop"),
+            Kind::Stop => (
+                users.find(|user| user.wanted == Wanted::Running || is_busy(user)),
+                "stop",
+            ),
             Kind::Remove => (users.next(), "remove"),
             _ => (None, ""),
         };
@@ -178,18 +218,29 @@ impl Fleet {
             return Err(conflict(&format!("{user} uses {name}: {verb} {user} first")));
         }
 
-        for used in draft.uses.values().filter(|_| matches!(draft.kind, Kind::Add | Kind::Start)) {
+        for used in draft
+            .uses
+            .values()
+            .filter(|_| matches!(draft.kind, Kind::Add | Kind::Start))
+        {
             let other = &used.name;
             let service = self.services.rows.get(&(draft.cluster.clone(), other.clone()));
             let Some(service) = service.filter(|service| service.wanted == Wanted::Running) else {
-                return Err(conflict(&format!("{name} needs {other}, which is stopped: start it first")));
+                return Err(conflict(&format!(
+                    "{name} needs {other}, which is stopped: start it first"
+                )));
             };
 
-            let present = service.members.iter().filter(|it| self.host_in(&draft.cluster, &it.host).is_some());
+            let present = service
+                .members
+                .iter()
+                .filter(|it| self.host_in(&draft.cluster, &it.host).is_some());
             let ill = present.filter(|member| self.member_report(service, member).state != State::Healthy);
             if let Some(hosts) = list_hosts(ill.map(|member| &member.host)).filter(|_| !draft.manner.force) {
                 let remedy = format!("see `hearsay service status {other}`, or use --force");
-                return Err(conflict(&format!("{name} needs {other}, which is not healthy on {hosts}: {remedy}")));
+                return Err(conflict(&format!(
+                    "{name} needs {other}, which is not healthy on {hosts}: {remedy}"
+                )));
             }
         }
 
@@ -215,13 +266,24 @@ impl Fleet {
 
         // The hosts of members that the request adds, promotes or restarts by name must be connected, even with
         // `--skip-absent`.
-        let named = draft.members.iter().filter(|it| draft.kind == Kind::Add || draft.named.contains(&it.id));
+        let named = draft
+            .members
+            .iter()
+            .filter(|it| draft.kind == Kind::Add || draft.named.contains(&it.id));
         let named: BTreeSet<&String> = named.map(|member| &member.host).collect();
         let absent = || skipped.iter().copied().filter(|host| needed.contains(host));
-        refuse_any(absent().filter(|it| named.contains(it)).collect(), "no connection to", "start the agent there")?;
+        refuse_any(
+            absent().filter(|it| named.contains(it)).collect(),
+            "no connection to",
+            "start the agent there",
+        )?;
         if !draft.manner.skip_absent {
             let remedy = "start the agent there, or use --skip-absent";
-            refuse_any(absent().filter(|host| !is_removed(host)).collect(), "no connection to", remedy)?;
+            refuse_any(
+                absent().filter(|host| !is_removed(host)).collect(),
+                "no connection to",
+                remedy,
+            )?;
         }
 
         let is_ending = matches!(draft.kind, Kind::Stop | Kind::Remove | Kind::Shrink);
@@ -231,15 +293,37 @@ impl Fleet {
 
         let rows = present.iter().filter_map(|host| self.engine.host_row(host));
         let new = rows.clone().filter(|host| host.facts.is_empty());
-        refuse_any(new.map(|host| &host.name).collect(), "no facts yet from", "try again in a moment")?;
-        let old = rows.filter(|host| Facts::of(host).stacks < LEVEL).map(|host| &host.name).collect();
-        refuse_any(old, "the agent cannot run services on", "it needs a newer version, on the host itself")?;
+        refuse_any(
+            new.map(|host| &host.name).collect(),
+            "no facts yet from",
+            "try again in a moment",
+        )?;
+        let old = rows
+            .filter(|host| Facts::of(host).stacks < LEVEL)
+            .map(|host| &host.name)
+            .collect();
+        refuse_any(
+            old,
+            "the agent cannot run services on",
+            "it needs a newer version, on the host itself",
+        )?;
 
-        let others = self.services.rows.values().filter(|it| it.cluster == draft.cluster && it.name != draft.name);
-        let all: Vec<&Member> = others.flat_map(|service| &service.members).chain(&draft.members).collect();
+        let others = self
+            .services
+            .rows
+            .values()
+            .filter(|it| it.cluster == draft.cluster && it.name != draft.name);
+        let all: Vec<&Member> = others
+            .flat_map(|service| &service.members)
+            .chain(&draft.members)
+            .collect();
         let is_full = |host: &&String| all.iter().filter(|it| it.host == **host).count() > MEMBERS_PER_HOST_MAX;
         let full = present.into_iter().filter(is_full).collect();
-        refuse_any(full, &format!("more than {MEMBERS_PER_HOST_MAX} members would be on"), "choose other hosts")?;
+        refuse_any(
+            full,
+            &format!("more than {MEMBERS_PER_HOST_MAX} members would be on"),
+            "choose other hosts",
+        )?;
 
         Ok(skipped.into_iter().cloned().collect())
     }
@@ -254,8 +338,13 @@ fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     };
     let runs_leave = |member: &&Member| !draft.leaving.is_empty() && manifest.has(&member.role, Script::Leave);
 
-    let needed = chosen(draft).filter(needs_new).chain(informed(draft).filter(runs_leave)).chain(&draft.leaving);
-    let old = needed.map(|it| &it.host).filter(|host| row.outdated.contains(host) && !row.skipped.contains(host));
+    let needed = chosen(draft)
+        .filter(needs_new)
+        .chain(informed(draft).filter(runs_leave))
+        .chain(&draft.leaving);
+    let old = needed
+        .map(|it| &it.host)
+        .filter(|host| row.outdated.contains(host) && !row.skipped.contains(host));
     let refusal = |hosts| conflict(&format!("the agent on {hosts} is too old for this: upgrade it"));
     list_hosts(old.collect::<BTreeSet<_>>().into_iter()).map_or(Ok(()), |hosts| Err(refusal(hosts)))
 }
@@ -292,7 +381,10 @@ pub(super) fn operation(kind: Kind, target: Deployment, ticket: Ticket) -> Opera
 pub(super) fn folders<'a>(members: impl Iterator<Item = &'a Member>) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut folders = BTreeMap::<_, BTreeMap<_, _>>::new();
     for member in members.filter(|member| member.folder() != member.role) {
-        folders.entry(member.role.clone()).or_default().insert(member.host.clone(), member.folder().to_owned());
+        folders
+            .entry(member.role.clone())
+            .or_default()
+            .insert(member.host.clone(), member.folder().to_owned());
     }
     folders
 }

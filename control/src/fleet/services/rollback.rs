@@ -30,7 +30,11 @@ impl Services {
     /// Records the outcome of a member's restore in operation `id`. A success clears the member's debt.
     pub(super) fn on_undo_ended(&mut self, id: JobId, task: &Task, role: &str) {
         self.change_operation(id, |row| {
-            let Some(at) = row.debts.iter().position(|debt| debt.host == task.host && debt.role == role) else {
+            let Some(at) = row
+                .debts
+                .iter()
+                .position(|debt| debt.host == task.host && debt.role == role)
+            else {
                 return;
             };
 
@@ -62,14 +66,28 @@ impl Services {
             self.caught_up.retain(|(host, _)| Some(host) != event.host.as_ref());
         }
 
-        if !matches!(event.what, What::HostConnected | What::HostDisconnected | What::HostRemoved) {
+        if !matches!(
+            event.what,
+            What::HostConnected | What::HostDisconnected | What::HostRemoved
+        ) {
             return;
         }
 
-        for (&id, open) in self.open.iter_mut().filter(|(_, open)| open.row.state == State::RollingBack) {
-            let members = self.rows.get(&super::key(&open.row)).map_or(&[][..], |service| &service.members);
+        for (&id, open) in self
+            .open
+            .iter_mut()
+            .filter(|(_, open)| open.row.state == State::RollingBack)
+        {
+            let members = self
+                .rows
+                .get(&super::key(&open.row))
+                .map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
-                open.retry_at = if event.what == What::HostConnected { Duration::ZERO } else { open.retry_at };
+                open.retry_at = if event.what == What::HostConnected {
+                    Duration::ZERO
+                } else {
+                    open.retry_at
+                };
                 self.touched.insert(id);
             }
         }
@@ -90,12 +108,15 @@ impl Fleet {
         if row.state == State::Running {
             self.record(now, "server", "service.rolling_back", Some(id), None, reason);
         }
-        self.services.change_operation(id, |row| (row.state, row.debts) = (State::RollingBack, debts));
+        self.services
+            .change_operation(id, |row| (row.state, row.debts) = (State::RollingBack, debts));
 
         let open = &self.services.open[&id];
         let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILURES_MAX);
-        let connected: Vec<&Debt> =
-            owing.clone().filter(|debt| self.engine.absent_since(&debt.host).is_none()).collect();
+        let connected: Vec<&Debt> = owing
+            .clone()
+            .filter(|debt| self.engine.absent_since(&debt.host).is_none())
+            .collect();
 
         // The value matched is the time of the latest disconnection among the hosts that owe a restore.
         let wake_at = match owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max() {
@@ -128,6 +149,9 @@ impl Fleet {
             None => return self.end_operation(now, id, State::Inconsistent),
         };
 
-        self.services.open.entry(id).and_modify(|open| open.wake_at = Some(wake_at));
+        self.services
+            .open
+            .entry(id)
+            .and_modify(|open| open.wake_at = Some(wake_at));
     }
 }

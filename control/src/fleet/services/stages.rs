@@ -39,7 +39,12 @@ impl<'a> Cast<'a> {
 
     /// Returns the stage in which all hosts store the new files and install the software.
     pub(super) fn prepare(&self) -> StageHosts {
-        work(self.operation, Verb::Prepare, "", self.all().into_iter().map(|member| &member.host))
+        work(
+            self.operation,
+            Verb::Prepare,
+            "",
+            self.all().into_iter().map(|member| &member.host),
+        )
     }
 
     /// Returns one stage for each role that occurs among `members`, in the order of the stack's roles.
@@ -50,15 +55,29 @@ impl<'a> Cast<'a> {
     /// Like `each`, but `pass` restricts the step to some of the members, such as the slow ones.
     fn in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
         let of = |role| {
-            let hosts = members.iter().filter(|member| member.role == role).map(|member| &member.host);
-            stage_of(self.operation, ServiceStep { pass, ..self.operation.step(verb, role) }, hosts)
+            let hosts = members
+                .iter()
+                .filter(|member| member.role == role)
+                .map(|member| &member.host);
+            stage_of(
+                self.operation,
+                ServiceStep { pass, ..self.operation.step(verb, role) },
+                hosts,
+            )
         };
-        roles(self.operation).map(of).filter(|(_, hosts)| !hosts.is_empty()).collect()
+        roles(self.operation)
+            .map(of)
+            .filter(|(_, hosts)| !hosts.is_empty())
+            .collect()
     }
 
     /// Returns the members that can run a script.
     fn with(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
-        members.iter().copied().filter(|it| runs(self.operation, script, &it.host, &it.role)).collect()
+        members
+            .iter()
+            .copied()
+            .filter(|it| runs(self.operation, script, &it.host, &it.role))
+            .collect()
     }
 
     /// Returns the stages in which running members accept the secrets that the hosts have now.
@@ -80,7 +99,12 @@ impl<'a> Cast<'a> {
             let is_new = |it: &&Member| !it.initialised || *kind == Kind::Start && manner.force;
             let new: Vec<&Member> = own.iter().copied().filter(is_new).collect();
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
-            [self.each(Verb::Init, &new), self.each(start, &own), self.each(Verb::Await, &own)].concat()
+            [
+                self.each(Verb::Init, &new),
+                self.each(start, &own),
+                self.each(Verb::Await, &own),
+            ]
+            .concat()
         };
 
         roles(self.operation).flat_map(of).collect()
@@ -93,10 +117,15 @@ impl<'a> Cast<'a> {
     pub(super) fn roll(&self) -> Vec<StageHosts> {
         let members = &self.members;
         let leaders = self.with(Script::Leader, &self.members);
-        let (may_lead, rest): (Vec<&Member>, Vec<&Member>) =
-            members.iter().partition(|member| leaders.iter().any(|it| it.id == member.id));
+        let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
+            .iter()
+            .partition(|member| leaders.iter().any(|it| it.id == member.id));
         let is_current = |member: &&Member| !self.operation.outdated.contains(&member.host);
-        let current: Vec<&Member> = members.iter().copied().filter(|it| is_current(it) && members.len() > 1).collect();
+        let current: Vec<&Member> = members
+            .iter()
+            .copied()
+            .filter(|it| is_current(it) && members.len() > 1)
+            .collect();
 
         let mut stages = [self.rotate(), self.each(Verb::Repair, members)].concat();
         stages.extend(self.in_pass(Verb::Repair, Pass::Slow, &current));
@@ -129,7 +158,10 @@ pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts
     let of = |verb: Verb, role: &str| {
         let rotates = |debt: &Debt| operation.kind.is_rolling() && runs(operation, Script::Rotate, &debt.host, role);
         let is_needed = |debt: &Debt| matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates(debt);
-        let hosts = debts.iter().filter(|debt| debt.role == role && is_needed(debt)).map(|debt| &debt.host);
+        let hosts = debts
+            .iter()
+            .filter(|debt| debt.role == role && is_needed(debt))
+            .map(|debt| &debt.host);
 
         let (mut stage, hosts) = work(operation, verb, role, hosts);
         stage.tolerate = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
@@ -137,13 +169,23 @@ pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts
     };
 
     let verbs = [Verb::Rotate, Verb::UndoFailed, Verb::Undo, Verb::Settle];
-    let stages = verbs.into_iter().flat_map(|verb| roles(operation).map(move |it| of(verb, it)));
+    let stages = verbs
+        .into_iter()
+        .flat_map(|verb| roles(operation).map(move |it| of(verb, it)));
     stages.filter(|(_, hosts)| !hosts.is_empty()).collect()
 }
 
 /// Returns the names of the stack's roles, in the order of its manifest.
 fn roles(operation: &Operation) -> impl Iterator<Item = &str> {
-    operation.target.version.recipe.stack.manifest.roles.iter().map(|role| role.name.as_str())
+    operation
+        .target
+        .version
+        .recipe
+        .stack
+        .manifest
+        .roles
+        .iter()
+        .map(|role| role.name.as_str())
 }
 
 /// Returns a stage that runs the step `verb` for one role on `hosts`.
@@ -195,5 +237,10 @@ pub(super) fn stage_of<'a>(
     let checks = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * LATE_CHECKS;
 
     let step = Step::Service(Box::new(step));
-    stage(&step, parallel, time + checks + MARGIN, hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect())
+    stage(
+        &step,
+        parallel,
+        time + checks + MARGIN,
+        hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect(),
+    )
 }

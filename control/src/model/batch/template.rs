@@ -67,7 +67,10 @@ impl<'a> Template<'a> {
             Some(Field::Slot) => &slot,
         };
 
-        self.command.iter().map(|word| self.pieces(word).into_iter().map(value).collect()).collect()
+        self.command
+            .iter()
+            .map(|word| self.pieces(word).into_iter().map(value).collect())
+            .collect()
     }
 
     /// Returns whether some part of the item is put into the command.
@@ -97,7 +100,9 @@ impl<'a> Template<'a> {
 
     /// Returns the replacement strings in one word, each with its meaning.
     pub(super) fn fields(self, word: &'a str) -> impl Iterator<Item = (&'a str, Field)> {
-        self.pieces(word).into_iter().filter_map(|(text, field)| Some((text, field?)))
+        self.pieces(word)
+            .into_iter()
+            .filter_map(|(text, field)| Some((text, field?)))
     }
 
     /// Splits a word into pieces. A piece that is replaced comes with its meaning, and plain text with `None`.
@@ -141,26 +146,45 @@ fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     let digits = inside.strip_prefix('-').unwrap_or(inside);
     let after = digits.trim_start_matches(|character: char| character.is_ascii_digit());
     let column = Some(&digits[..digits.len() - after.len()]).filter(|column| !column.is_empty());
-    let rest = if column.is_some() { after.trim_start_matches([' ', '\t']) } else { inside };
+    let rest = if column.is_some() {
+        after.trim_start_matches([' ', '\t'])
+    } else {
+        inside
+    };
     let start = text.len() - rest.len();
 
     if let Some(code) = rest.strip_prefix('=').filter(|_| may_have_code) {
-        return code.find("=}").map(|length| (start + length + "==}".len(), Field::Unsupported));
+        return code
+            .find("=}")
+            .map(|length| (start + length + "==}".len(), Field::Unsupported));
     }
 
     let (end, field) = ENDS.into_iter().find(|(end, _)| rest.starts_with(end))?;
     // An item has only one column, to which the numbers 0, 1 and -1 all refer.
     let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.is_of_item();
-    Some((start + end.len(), if column.is_none_or(is_item) { field } else { Field::Unsupported }))
+    Some((
+        start + end.len(),
+        if column.is_none_or(is_item) {
+            field
+        } else {
+            Field::Unsupported
+        },
+    ))
 }
 
 fn without_extension(path: &str) -> &str {
-    path.rsplit_once('.').filter(|(_, extension)| !extension.contains('/')).map_or(path, |(stem, _)| stem)
+    path.rsplit_once('.')
+        .filter(|(_, extension)| !extension.contains('/'))
+        .map_or(path, |(stem, _)| stem)
 }
 
 /// Returns the folder part of a path, as `dirname` does.
 fn folder(path: &str) -> &str {
-    match path.trim_end_matches('/').rsplit_once('/').map(|(folder, _)| folder.trim_end_matches('/')) {
+    match path
+        .trim_end_matches('/')
+        .rsplit_once('/')
+        .map(|(folder, _)| folder.trim_end_matches('/'))
+    {
         Some(folder) if !folder.is_empty() => folder,
         _ if path.starts_with('/') => "/",
         _ => ".",
@@ -172,7 +196,9 @@ mod tests {
     use super::*;
 
     fn fill(word: &str, placeholder: &str, expand: bool, item: &str) -> String {
-        Template { command: &[word.to_owned()], placeholder, expand }.fill(item, 6, 2).concat()
+        Template { command: &[word.to_owned()], placeholder, expand }
+            .fill(item, 6, 2)
+            .concat()
     }
 
     #[test]
@@ -191,7 +217,10 @@ mod tests {
             assert_eq!(fill("{1.}|{-1/}|{01 //}|{0/.}", "{}", true, item), expected);
         }
 
-        assert_eq!(fill("{#} {%} {{}} { } {-} {..} {=", "{}", true, "a"), "7 2 {a} { } {-} {..} {=");
+        assert_eq!(
+            fill("{#} {%} {{}} { } {-} {..} {=", "{}", true, "a"),
+            "7 2 {a} { } {-} {..} {="
+        );
     }
 
     #[test]
@@ -200,7 +229,11 @@ mod tests {
         assert_eq!(fill("{} @ {1} {.}", "@", true, "a.b"), "{} a.b {1} a");
 
         let command = ["{} {.} {2} {.}", "{= s/a/b/ =} {a}"].map(str::to_owned);
-        let template = Template { command: &command, placeholder: "{}", expand: false };
+        let template = Template {
+            command: &command,
+            placeholder: "{}",
+            expand: false,
+        };
         assert_eq!(template.unexpanded(), ["{.}", "{2}", "{= s/a/b/ =}"]);
     }
 
@@ -210,7 +243,14 @@ mod tests {
         let template = Template { command: &[], placeholder: "{}", expand: true };
         for code in 0..8_usize.pow(6) {
             let word: String = (0..6).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
-            assert_eq!(template.pieces(&word).into_iter().map(|(text, _)| text).collect::<String>(), word);
+            assert_eq!(
+                template
+                    .pieces(&word)
+                    .into_iter()
+                    .map(|(text, _)| text)
+                    .collect::<String>(),
+                word
+            );
         }
     }
 }

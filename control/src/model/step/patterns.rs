@@ -48,8 +48,12 @@ fn pattern(what: &str, text: &str) -> Result<Pattern, String> {
         ));
     }
 
-    Pattern::new(&text.replace("[^", "[!"))
-        .map_err(|error| format!("{what} has an invalid pattern: {}. For a plain `[`, write `[[]`", error.msg))
+    Pattern::new(&text.replace("[^", "[!")).map_err(|error| {
+        format!(
+            "{what} has an invalid pattern: {}. For a plain `[`, write `[[]`",
+            error.msg
+        )
+    })
 }
 
 /// Returns whether a text has a character that means something in a pattern.
@@ -77,7 +81,10 @@ impl Exclusions {
     /// A pattern is invalid, or there are too many.
     pub fn new(texts: &[String]) -> Result<Self, String> {
         if texts.len() > EXCLUSIONS_MAX {
-            return Err(format!("`exclude` has {} patterns, and may have {EXCLUSIONS_MAX}", texts.len()));
+            return Err(format!(
+                "`exclude` has {} patterns, and may have {EXCLUSIONS_MAX}",
+                texts.len()
+            ));
         }
 
         let read = |text: &String| {
@@ -86,7 +93,9 @@ impl Exclusions {
             let path = text.trim_matches('/');
             // Such a pattern would match nothing, and so would not protect the files that the user meant.
             if path.split('/').any(|name| ["", ".", ".."].contains(&name)) {
-                return Err(format!("{what} is no path in the folder: write NAME, or /NAME for only the top"));
+                return Err(format!(
+                    "{what} is no path in the folder: write NAME, or /NAME for only the top"
+                ));
             }
 
             let anywhere = if text.starts_with('/') { "" } else { "**/" };
@@ -103,9 +112,14 @@ impl Exclusions {
     /// an excluded folder itself.
     #[must_use]
     pub fn has(&self, path: &Path, is_folder: bool) -> bool {
-        let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+        let options = MatchOptions {
+            require_literal_separator: true,
+            ..MatchOptions::new()
+        };
         let path = path.to_string_lossy();
-        self.0.iter().any(|it| (is_folder || !it.is_for_folders) && it.pattern.matches_with(&path, options))
+        self.0
+            .iter()
+            .any(|it| (is_folder || !it.is_for_folders) && it.pattern.matches_with(&path, options))
     }
 }
 
@@ -117,12 +131,20 @@ impl<'a> Selection<'a> {
         let (base, rest) = path.split_at(path[..end].rfind('/').map_or(0, |slash| slash + 1));
 
         let level = |name: &str| match name {
-            "." | ".." => Err(format!("`path` has `{name}` at its end or after a wildcard: write the folder's name")),
+            "." | ".." => Err(format!(
+                "`path` has `{name}` at its end or after a wildcard: write the folder's name"
+            )),
             "**" if is_pattern => Err("`path` has `**`: write `*` for each level, or get the whole folder".to_owned()),
             _ if is_pattern => pattern("`path`", name).map(Level),
-            _ => Pattern::new(&Pattern::escape(name)).map(Level).map_err(|error| error.to_string()),
+            _ => Pattern::new(&Pattern::escape(name))
+                .map(Level)
+                .map_err(|error| error.to_string()),
         };
-        let levels = rest.split('/').filter(|name| !name.is_empty()).map(level).collect::<Result<_, _>>()?;
+        let levels = rest
+            .split('/')
+            .filter(|name| !name.is_empty())
+            .map(level)
+            .collect::<Result<_, _>>()?;
         Ok(Self { base: Path::new(base), levels })
     }
 }
@@ -131,7 +153,10 @@ impl Level {
     /// Returns whether a file name matches the pattern. As in a shell, no wildcard matches a leading dot.
     #[must_use]
     pub fn matches(&self, name: &OsStr) -> bool {
-        let options = MatchOptions { require_literal_leading_dot: true, ..MatchOptions::new() };
+        let options = MatchOptions {
+            require_literal_leading_dot: true,
+            ..MatchOptions::new()
+        };
         self.0.matches_with(&name.to_string_lossy(), options)
     }
 }
@@ -171,6 +196,10 @@ mod tests {
         assert_eq!(split("/var/log/*/a.log", true), Ok(("/var/log".into(), 2)));
         assert_eq!(split("/var/log/*/a[", false), Ok(("/var/log/*".into(), 1)));
         assert_eq!(split("/etc", true), Ok(("/".into(), 1)));
-        assert!(["/a/*/../b", "/a/..", "/a/**/b", "/a/["].iter().all(|path| split(path, true).is_err()));
+        assert!(
+            ["/a/*/../b", "/a/..", "/a/**/b", "/a/["]
+                .iter()
+                .all(|path| split(path, true).is_err())
+        );
     }
 }

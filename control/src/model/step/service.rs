@@ -128,7 +128,13 @@ pub struct Manner {
 impl Default for Manner {
     fn default() -> Self {
         let [ready, soak, timeout] = [60, 10, 600].map(Duration::from_secs);
-        Self { ready, soak, timeout, force: false, skip_absent: false }
+        Self {
+            ready,
+            soak,
+            timeout,
+            force: false,
+            skip_absent: false,
+        }
     }
 }
 
@@ -139,7 +145,11 @@ impl Manner {
                 return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
             }
         }
-        if self.timeout.is_zero() { Err("`timeout` is 0: use 1s or more".to_owned()) } else { Ok(()) }
+        if self.timeout.is_zero() {
+            Err("`timeout` is 0: use 1s or more".to_owned())
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -201,7 +211,11 @@ impl ServiceStep {
         text::check_name("the service", &self.service)?;
         self.manner.check()?;
         self.folders.values().try_for_each(|folder| check_role(folder))?;
-        if self.verb == Verb::Prepare { Ok(()) } else { check_role(&self.role) }
+        if self.verb == Verb::Prepare {
+            Ok(())
+        } else {
+            check_role(&self.role)
+        }
     }
 
     /// Returns the name of the folder of the member on a host.
@@ -258,5 +272,9 @@ impl fmt::Display for ServiceStep {
 /// Checks the name of a role, which is also the name of a folder and part of the name of a systemd unit.
 pub(crate) fn check_role(name: &str) -> Result<(), String> {
     text::check_identifier("the role", name)?;
-    if name == "templates" { Err("`templates` is the name of a folder: rename the role".to_owned()) } else { Ok(()) }
+    if name == "templates" {
+        Err("`templates` is the name of a folder: rename the role".to_owned())
+    } else {
+        Ok(())
+    }
 }

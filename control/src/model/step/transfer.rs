@@ -120,8 +120,13 @@ impl Put {
 
         // The remaining fields are checked as those of an ordinary `file` action with empty content.
         let action = Action::File(File { content: Some(String::new()), ..self.file.clone() });
-        let host = HostOptions { owner: self.owner.clone(), ..HostOptions::default() };
-        action.check().and_then(|()| StageOptions { host, ..StageOptions::default() }.check(&action))
+        let host = HostOptions {
+            owner: self.owner.clone(),
+            ..HostOptions::default()
+        };
+        action
+            .check()
+            .and_then(|()| StageOptions { host, ..StageOptions::default() }.check(&action))
     }
 }
 
@@ -129,7 +134,12 @@ impl Get {
     /// Returns the step for a path.
     #[must_use]
     pub fn new(path: String) -> Self {
-        Self { path, recursive: false, glob: false, exclude: Vec::new() }
+        Self {
+            path,
+            recursive: false,
+            glob: false,
+            exclude: Vec::new(),
+        }
     }
 
     /// Returns whether the hosts send an archive.
@@ -165,21 +175,41 @@ impl fmt::Display for Put {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let slash = if self.folder { "/" } else { "" };
         let Self { file, parents, outside_links, delete, exclude, .. } = self;
-        let flags =
-            [("parents", *parents), ("outside links", *outside_links), ("delete", *delete), ("dry run", file.dry_run)];
+        let flags = [
+            ("parents", *parents),
+            ("outside links", *outside_links),
+            ("delete", *delete),
+            ("dry run", file.dry_run),
+        ];
         write!(f, "put {}{slash}{}", file.to, describe(&flags, exclude))
     }
 }
 
 impl fmt::Display for Get {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "get {}{}", self.path, describe(&[("recursive", self.recursive), ("glob", self.glob)], &self.exclude))
+        write!(
+            f,
+            "get {}{}",
+            self.path,
+            describe(&[("recursive", self.recursive), ("glob", self.glob)], &self.exclude)
+        )
     }
 }
 
 /// Returns the options that are set, in parentheses after a space.
 fn describe(flags: &[(&str, bool)], exclude: &[String]) -> String {
-    let flags = flags.iter().filter(|(_, is_set)| *is_set).map(|&(name, _)| name.to_owned());
-    let all: Vec<String> = exclude.iter().map(|pattern| format!("exclude {pattern}")).chain(flags).collect();
-    if all.is_empty() { String::new() } else { format!(" ({})", all.join(", ")) }
+    let flags = flags
+        .iter()
+        .filter(|(_, is_set)| *is_set)
+        .map(|&(name, _)| name.to_owned());
+    let all: Vec<String> = exclude
+        .iter()
+        .map(|pattern| format!("exclude {pattern}"))
+        .chain(flags)
+        .collect();
+    if all.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", all.join(", "))
+    }
 }

@@ -13,7 +13,10 @@ impl Draft {
     /// Returns the variables that are the same for all members: `service`, `settings`, `conf`, `roles` and `uses`.
     #[must_use]
     pub fn shared_variables(&self) -> Value {
-        let used = self.uses.iter().map(|(stack, it)| (stack, describe(&it.name, &it.version().recipe, &it.members)));
+        let used = self
+            .uses
+            .iter()
+            .map(|(stack, it)| (stack, describe(&it.name, &it.version().recipe, &it.members)));
         let mut variables = describe(&self.name, &self.version.recipe, &self.members);
         variables["service"]["cluster"] = json!(self.cluster);
 
@@ -29,12 +32,19 @@ impl Draft {
 
 /// Describes a service for the templates, as an object with the keys `service`, `settings`, `conf` and `roles`.
 fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
-    let mut roles: BTreeMap<&str, Vec<Value>> =
-        recipe.stack.manifest.roles.iter().map(|role| (role.name.as_str(), Vec::new())).collect();
+    let mut roles: BTreeMap<&str, Vec<Value>> = recipe
+        .stack
+        .manifest
+        .roles
+        .iter()
+        .map(|role| (role.name.as_str(), Vec::new()))
+        .collect();
     with_offsets(members).for_each(|(member, entry)| roles.entry(&member.role).or_default().push(entry));
 
-    let (conf, settings): (BTreeMap<_, _>, BTreeMap<_, _>) =
-        recipe.settings().into_iter().partition(|(name, _)| name.starts_with(CONF));
+    let (conf, settings): (BTreeMap<_, _>, BTreeMap<_, _>) = recipe
+        .settings()
+        .into_iter()
+        .partition(|(name, _)| name.starts_with(CONF));
     let conf: BTreeMap<&str, &Value> = conf.iter().map(|(name, value)| (&name[CONF.len()..], value)).collect();
 
     json!({ "service": { "name": name }, "settings": settings, "conf": conf, "roles": roles })
@@ -46,7 +56,11 @@ fn with_offsets(members: &[Member]) -> impl Iterator<Item = (&Member, Value)> {
     members.iter().map(|member| {
         let offset = member.offset_among(members);
         let Member { host, role, id, address, .. } = member;
-        let uri_host = if address.contains(':') { format!("[{address}]") } else { address.clone() };
+        let uri_host = if address.contains(':') {
+            format!("[{address}]")
+        } else {
+            address.clone()
+        };
 
         let entry = json!({
             "name": host, "role": role, "id": id, "address": address, "uri_host": uri_host, "offset": offset,

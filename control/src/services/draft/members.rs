@@ -32,7 +32,11 @@ impl Placement {
         let mut chosen = self.by_role(manifest, hosts)?;
         if let Some(on) = &self.on {
             let mut rest = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
-            let open: Vec<&Role> = manifest.roles.iter().filter(|role| !chosen.contains_key(&role.name)).collect();
+            let open: Vec<&Role> = manifest
+                .roles
+                .iter()
+                .filter(|role| !chosen.contains_key(&role.name))
+                .collect();
 
             // If only one role is left to fill, it gets all hosts despite its `max`, so that no host is dropped
             // silently.
@@ -54,11 +58,18 @@ impl Placement {
         check_roles(manifest, &members)?;
 
         let is_member = |host: &&Host| members.iter().any(|member| member.host == host.name);
-        let clusters: BTreeSet<&str> = hosts.iter().filter(is_member).map(|host| host.cluster.as_str()).collect();
+        let clusters: BTreeSet<&str> = hosts
+            .iter()
+            .filter(is_member)
+            .map(|host| host.cluster.as_str())
+            .collect();
         match Vec::from_iter(clusters).as_slice() {
             [cluster] => Ok(((*cluster).to_owned(), members)),
             [] => Err("`on` is missing: name the hosts with --on or --role".to_owned()),
-            all => Err(format!("`cluster`: the hosts are in {}: choose one with --cluster", all.join(" and "))),
+            all => Err(format!(
+                "`cluster`: the hosts are in {}: choose one with --cluster",
+                all.join(" and ")
+            )),
         }
     }
 
@@ -67,7 +78,11 @@ impl Placement {
     pub(super) fn by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<Chosen, String> {
         let choose = |(role, on): (&String, &Select)| {
             manifest.role(role).map_err(|detail| format!("`roles`: {detail}"))?;
-            Ok((role.clone(), on.choose(hosts.iter()).map_err(|detail| format!("`roles`: {role}: {detail}"))?))
+            Ok((
+                role.clone(),
+                on.choose(hosts.iter())
+                    .map_err(|detail| format!("`roles`: {role}: {detail}"))?,
+            ))
         };
         self.roles.iter().map(choose).collect()
     }
@@ -90,10 +105,17 @@ impl Roster {
     /// Returns the roster of an existing service. It stores each member's present offset, so that the offset stays the
     /// same when other members come or go.
     pub(super) fn of(service: &Service) -> Self {
-        let pin = |member: &Member| Member { offset: Some(service.offset(member)), ..member.clone() };
+        let pin = |member: &Member| Member {
+            offset: Some(service.offset(member)),
+            ..member.clone()
+        };
         let members: Vec<Member> = service.members.iter().map(pin).collect();
         let last_id = members.last().map(|last| last.id).max(service.last_member).unwrap_or(0);
-        Self { members, departed: service.departed.clone(), last_id }
+        Self {
+            members,
+            departed: service.departed.clone(),
+            last_id,
+        }
     }
 
     /// Adds each chosen member that does not exist yet. Returns the ids of all chosen members, both existing and new.
@@ -110,7 +132,9 @@ impl Roster {
 
                 // A promotion does not rename a member's folder, so the folder for this role may be in use.
                 if let Some(Member { host, role: now, .. }) = own().find(|member| member.folder() == role) {
-                    return Err(format!("`roles`: the {now} on {host} began as {role} there: choose another host"));
+                    return Err(format!(
+                        "`roles`: the {now} on {host} began as {role} there: choose another host"
+                    ));
                 }
                 if self.members.len() == MEMBERS_MAX {
                     return Err(format!("`roles`: a service may have {MEMBERS_MAX} members: split it"));
@@ -143,8 +167,14 @@ impl Roster {
         let mut has_moved = false;
         for at in 0..self.members.len() {
             let member = &self.members[at];
-            let host = hosts.iter().find(|host| host.name == member.host).filter(|host| may_move(member, host));
-            if let Some(new) = host.and_then(|host| address(host).ok()).filter(|new| *new != member.address) {
+            let host = hosts
+                .iter()
+                .find(|host| host.name == member.host)
+                .filter(|host| may_move(member, host));
+            if let Some(new) = host
+                .and_then(|host| address(host).ok())
+                .filter(|new| *new != member.address)
+            {
                 self.members[at].offset = Some(self.free_offset(&new));
                 (self.members[at].address, has_moved) = (new, true);
             }
@@ -155,7 +185,11 @@ impl Roster {
 
     /// Returns the lowest offset that no present or departed member uses at `address`.
     fn free_offset(&self, address: &str) -> u32 {
-        let neighbours = self.members.iter().chain(&self.departed).filter(|member| member.address == address);
+        let neighbours = self
+            .members
+            .iter()
+            .chain(&self.departed)
+            .filter(|member| member.address == address);
         let taken: BTreeSet<u32> = neighbours.filter_map(|member| member.offset).collect();
         (0..u32::MAX).find(|offset| !taken.contains(offset)).unwrap_or_default()
     }
@@ -164,7 +198,9 @@ impl Roster {
 /// Checks that each member's role exists in the stack, and that each role's number of members is within its `min` and
 /// `max`.
 pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(), String> {
-    members.iter().try_for_each(|it| manifest.role(&it.role).map(drop).map_err(|it| format!("`stack`: {it}")))?;
+    members
+        .iter()
+        .try_for_each(|it| manifest.role(&it.role).map(drop).map_err(|it| format!("`stack`: {it}")))?;
 
     for Role { name, min, max, .. } in &manifest.roles {
         let count = members.iter().filter(|member| member.role == *name).count();
@@ -187,13 +223,21 @@ fn address(host: &Host) -> Result<String, String> {
     let remedy = format!("give it an IP address or DNS name with `hearsay host label {name} address=ADDRESS`");
 
     let Some(label) = host.labels.get("address") else {
-        let gossip = host.gossip_address.parse::<SocketAddr>().ok().map(|address| address.ip().to_canonical());
+        let gossip = host
+            .gossip_address
+            .parse::<SocketAddr>()
+            .ok()
+            .map(|address| address.ip().to_canonical());
         let gossip = gossip.filter(|ip| !ip.is_unspecified());
-        return gossip.map(|ip| ip.to_string()).ok_or_else(|| format!("the address of {name} is unknown: {remedy}"));
+        return gossip
+            .map(|ip| ip.to_string())
+            .ok_or_else(|| format!("the address of {name} is unknown: {remedy}"));
     };
 
     let is_name = label.starts_with(char::is_alphanumeric)
-        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+        && label
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     if is_name || label.parse::<IpAddr>().is_ok() {
         return Ok(label.clone());
     }

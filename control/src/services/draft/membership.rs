@@ -51,7 +51,10 @@ impl<'a> Edit<'a> {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
         let later = format!(". A later version may: see `hearsay service set {service} --stack {name} --dry-run`");
-        format!("`{field}`: in {name} {version}, {what}{}", if *format < Some(2) { &later } else { "" })
+        format!(
+            "`{field}`: in {name} {version}, {what}{}",
+            if *format < Some(2) { &later } else { "" }
+        )
     }
 
     /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow.
@@ -60,13 +63,19 @@ impl<'a> Edit<'a> {
         if chosen.is_empty() {
             return Err("`roles` is missing: name the new members with --role ROLE=HOSTS".to_owned());
         }
-        if let Some(role) = manifest.roles.iter().find(|role| chosen.contains_key(&role.name) && !role.grow) {
+        if let Some(role) = manifest
+            .roles
+            .iter()
+            .find(|role| chosen.contains_key(&role.name) && !role.grow)
+        {
             return Err(self.cannot("roles", &format!("the role {} cannot grow", role.name)));
         }
 
         let known = self.roster.members.len();
         self.named = self.roster.extend(manifest, chosen, self.hosts)?;
-        self.roster.members[known..].iter_mut().for_each(|member| member.joining = true);
+        self.roster.members[known..]
+            .iter_mut()
+            .for_each(|member| member.joining = true);
         Ok(())
     }
 
@@ -82,9 +91,15 @@ impl<'a> Edit<'a> {
         let on = placement.on.iter().map(|on| ("on", None, on));
         let mut ids = BTreeSet::new();
         for (field, role, on) in on.chain(placement.roles.iter().map(|(role, on)| ("roles", Some(role), on))) {
-            role.map(|role| self.manifest().role(role)).transpose().map_err(|detail| format!("`roles`: {detail}"))?;
+            role.map(|role| self.manifest().role(role))
+                .transpose()
+                .map_err(|detail| format!("`roles`: {detail}"))?;
 
-            let own = || members.iter().filter(|member| role.is_none_or(|role| member.role == *role));
+            let own = || {
+                members
+                    .iter()
+                    .filter(|member| role.is_none_or(|role| member.role == *role))
+            };
             let names: BTreeSet<&str> = own().map(|member| member.host.as_str()).collect();
             let rows: Vec<Host> = names.iter().map(|name| self.host_or_stand_in(name)).collect();
             let hosts = on.choose(rows.iter()).map_err(|_| {
@@ -93,7 +108,11 @@ impl<'a> Edit<'a> {
                 format!("`{field}`: `{on}` does not fit the members of {name}: see `hearsay service status {name}`")
             })?;
 
-            ids.extend(own().filter(|member| hosts.contains(&member.host)).map(|member| member.id));
+            ids.extend(
+                own()
+                    .filter(|member| hosts.contains(&member.host))
+                    .map(|member| member.id),
+            );
         }
 
         Ok(ids.into_iter().collect())
@@ -102,26 +121,34 @@ impl<'a> Edit<'a> {
     /// Returns the host of this name. For a host that is no longer in the cluster, it returns a placeholder without
     /// labels, so that the member can still be chosen by name.
     fn host_or_stand_in(&self, name: &str) -> Host {
-        self.hosts.iter().find(|host| host.name == name).cloned().unwrap_or_else(|| Host {
-            name: name.to_owned(),
-            cluster: self.service.cluster.clone(),
-            machine: String::new(),
-            key_hash: String::new(),
-            labels: Default::default(),
-            facts: String::new(),
-            next_order: 0,
-            seen_order: 0,
-            gossip_address: String::new(),
-            enrolled_at: Time(0),
-            seen_at: Time(0),
-        })
+        self.hosts
+            .iter()
+            .find(|host| host.name == name)
+            .cloned()
+            .unwrap_or_else(|| Host {
+                name: name.to_owned(),
+                cluster: self.service.cluster.clone(),
+                machine: String::new(),
+                key_hash: String::new(),
+                labels: Default::default(),
+                facts: String::new(),
+                next_order: 0,
+                seen_order: 0,
+                gossip_address: String::new(),
+                enrolled_at: Time(0),
+                seen_at: Time(0),
+            })
     }
 
     /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave.
     fn shrink(&mut self, ids: &[u32]) -> Result<(), String> {
         let manifest = self.manifest();
         let name = &self.service.name;
-        self.leaving = self.roster.members.extract_if(.., |member| ids.contains(&member.id)).collect();
+        self.leaving = self
+            .roster
+            .members
+            .extract_if(.., |member| ids.contains(&member.id))
+            .collect();
 
         for member in &self.leaving {
             let host = &member.host;
@@ -138,15 +165,29 @@ impl<'a> Edit<'a> {
                 return Err(self.cannot("on", &format!("the role {} cannot shrink safely", role.name)));
             }
 
-            let left = self.roster.members.iter().filter(|it| it.role == role.name && !it.joining).count();
-            let coming = self.roster.members.iter().filter(|it| it.role == role.name && self.named.contains(&it.id));
+            let left = self
+                .roster
+                .members
+                .iter()
+                .filter(|it| it.role == role.name && !it.joining)
+                .count();
+            let coming = self
+                .roster
+                .members
+                .iter()
+                .filter(|it| it.role == role.name && self.named.contains(&it.id));
             if left + coming.count() < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
-                return Err(format!("`on`: the role {} needs at least {least}: grow it first, or use rm", role.name));
+                return Err(format!(
+                    "`on`: the role {} needs at least {least}: grow it first, or use rm",
+                    role.name
+                ));
             }
 
             if role.has(Script::Leave) && self.service.wanted == Wanted::Stopped {
-                return Err(format!("the others must agree that {host} leaves: run `hearsay service start {name}`"));
+                return Err(format!(
+                    "the others must agree that {host} leaves: run `hearsay service start {name}`"
+                ));
             }
         }
 
@@ -158,10 +199,18 @@ impl<'a> Edit<'a> {
     fn on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
         let host = host.ok_or_else(|| format!("`{field}` is missing"))?;
         let name = &self.service.name;
-        let own: Vec<Member> = self.roster.members.iter().filter(|member| member.host == *host).cloned().collect();
+        let own: Vec<Member> = self
+            .roster
+            .members
+            .iter()
+            .filter(|member| member.host == *host)
+            .cloned()
+            .collect();
         if own.is_empty() {
             let host = text::clean(host, text::NAME_MAX);
-            return Err(format!("`{field}`: {name} has no member on {host}: see `hearsay service status {name}`"));
+            return Err(format!(
+                "`{field}`: {name} has no member on {host}: see `hearsay service status {name}`"
+            ));
         }
         Ok(own)
     }
@@ -174,7 +223,9 @@ impl<'a> Edit<'a> {
         if !self.hosts.iter().any(|host| host.name == *new) {
             let new = text::clean(new, text::NAME_MAX);
             let cluster = &self.service.cluster;
-            return Err(format!("`new`: {cluster} has no host {new}: `hearsay host ls` lists the hosts"));
+            return Err(format!(
+                "`new`: {cluster} has no host {new}: `hearsay host ls` lists the hosts"
+            ));
         }
         if old[0].host == *new {
             let remedy = format!("for a new machine of the same name, run `hearsay service start {name} --force`");
@@ -182,9 +233,16 @@ impl<'a> Edit<'a> {
         }
 
         // A primary is not added on the new host. `shrink` refuses it below, and tells the user to promote first.
-        let is_primary = |member: &&Member| self.manifest().role(&member.role).is_ok_and(|it| it.successor.is_some());
-        let growing: Chosen =
-            old.iter().filter(|it| !is_primary(it)).map(|it| (it.role.clone(), vec![new.clone()])).collect();
+        let is_primary = |member: &&Member| {
+            self.manifest()
+                .role(&member.role)
+                .is_ok_and(|it| it.successor.is_some())
+        };
+        let growing: Chosen = old
+            .iter()
+            .filter(|it| !is_primary(it))
+            .map(|it| (it.role.clone(), vec![new.clone()]))
+            .collect();
         // The errors of `grow` and `shrink` name fields that this request calls `new` and `old`.
         let as_old = |detail: String| detail.replacen("`on`", "`old`", 1).replacen("`roles`", "`new`", 1);
         if !growing.is_empty() {
@@ -194,11 +252,18 @@ impl<'a> Edit<'a> {
         // The new host must not have the role already, because the service would then only shrink.
         let is_known = |it: &&Member| self.named.contains(&it.id) && !it.joining && !it.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
-            return Err(format!("`new`: {new} is a {role} of {name} already: choose another host, or use shrink"));
+            return Err(format!(
+                "`new`: {new} is a {role} of {name} already: choose another host, or use shrink"
+            ));
         }
 
-        self.roster.members.iter_mut().filter(|it| self.named.contains(&it.id)).for_each(|it| it.replacing = true);
-        self.shrink(&old.iter().map(|member| member.id).collect::<Vec<_>>()).map_err(as_old)
+        self.roster
+            .members
+            .iter_mut()
+            .filter(|it| self.named.contains(&it.id))
+            .for_each(|it| it.replacing = true);
+        self.shrink(&old.iter().map(|member| member.id).collect::<Vec<_>>())
+            .map_err(as_old)
     }
 
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
@@ -208,7 +273,11 @@ impl<'a> Edit<'a> {
         let name = &self.service.name;
 
         // Each pair is the name of a primary's role (`first`) and the name of its successor role (`second`).
-        let mut pairs = self.manifest().roles.iter().filter_map(|role| Some((&role.name, role.successor.as_ref()?)));
+        let mut pairs = self
+            .manifest()
+            .roles
+            .iter()
+            .filter_map(|role| Some((&role.name, role.successor.as_ref()?)));
         let found = pairs.find(|(first, second)| own.iter().any(|it| it.role == **first || it.role == **second));
         let Some((first, second)) = found else {
             return Err(self.cannot("host", &format!("a {} cannot be promoted", own[0].role)));
@@ -223,17 +292,28 @@ impl<'a> Edit<'a> {
         let members = &mut self.roster.members;
         let [old, new] = [
             members.iter().position(|member| member.role == *first),
-            members.iter().position(|member| member.role == *second && member.host == own[0].host),
+            members
+                .iter()
+                .position(|member| member.role == *second && member.host == own[0].host),
         ];
-        let Some((old, new)) = old.zip(new) else { return Err(format!("{name} has no {first}")) };
+        let Some((old, new)) = old.zip(new) else {
+            return Err(format!("{name} has no {first}"));
+        };
 
         let Member { host, joining, behind, id, .. } = members[new].clone();
         if joining || behind {
-            return Err(format!("`host`: {host} has not caught up with {name}: choose another {second}"));
+            return Err(format!(
+                "`host`: {host} has not caught up with {name}: choose another {second}"
+            ));
         }
-        if members.iter().any(|member| member.role == *second && member.host == members[old].host) {
+        if members
+            .iter()
+            .any(|member| member.role == *second && member.host == members[old].host)
+        {
             let host = &members[old].host;
-            return Err(format!("`host`: {host} would have two of {second}: first shrink --role {second}={host}"));
+            return Err(format!(
+                "`host`: {host} would have two of {second}: first shrink --role {second}={host}"
+            ));
         }
 
         members[old].set_role(second);

@@ -99,17 +99,28 @@ impl Draft {
     /// # Errors
     /// The request is not valid, or the name is taken.
     pub fn add(name: &str, request: &Request, hosts: &[Host], services: &[Service]) -> Result<Self, Refusal> {
-        text::check_name("the service", name).and_then(|()| request.manner.check()).map_err(invalid)?;
-        let stack = request.stack.clone().ok_or_else(|| invalid("`stack` is missing".to_owned()))?;
+        text::check_name("the service", name)
+            .and_then(|()| request.manner.check())
+            .map_err(invalid)?;
+        let stack = request
+            .stack
+            .clone()
+            .ok_or_else(|| invalid("`stack` is missing".to_owned()))?;
         let (cluster, mut members) = request.placement.first(&stack.manifest, hosts).map_err(invalid)?;
 
-        let former = services.iter().find(|service| service.cluster == cluster && service.name == name);
+        let former = services
+            .iter()
+            .find(|service| service.cluster == cluster && service.name == name);
         if let Some(former) = former {
             let places = |members: &[Member]| members.iter().map(|it| (it.host.clone(), it.role.clone())).collect();
             let old: Vec<_> = places(&former.members);
             let new: Vec<_> = places(&members);
             if former.established || former.stack() != stack.manifest.name || old != new {
-                let how = if former.established { "" } else { ", with another stack or other hosts" };
+                let how = if former.established {
+                    ""
+                } else {
+                    ", with another stack or other hosts"
+                };
                 let remedy = "change it with `hearsay service set`, remove it, or choose another name";
                 return Err(refuse(
                     Problem::Conflict,
@@ -117,11 +128,22 @@ impl Draft {
                 ));
             }
 
-            members.iter_mut().zip(&former.members).for_each(|(new, old)| new.initialised = old.initialised);
+            members
+                .iter_mut()
+                .zip(&former.members)
+                .for_each(|(new, old)| new.initialised = old.initialised);
         }
 
         let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid)?;
-        let recipe = edit(Recipe { stack, package: None, env_file: None, chosen: Settings::new() }, request)?;
+        let recipe = edit(
+            Recipe {
+                stack,
+                package: None,
+                env_file: None,
+                chosen: Settings::new(),
+            },
+            request,
+        )?;
 
         Ok(Self {
             kind: Kind::Add,
@@ -154,7 +176,11 @@ impl Draft {
         request.manner.check().map_err(invalid)?;
         check_state(kind, service)?;
 
-        let hosts: Vec<Host> = hosts.iter().filter(|host| host.cluster == service.cluster).cloned().collect();
+        let hosts: Vec<Host> = hosts
+            .iter()
+            .filter(|host| host.cluster == service.cluster)
+            .cloned()
+            .collect();
         let current = &service.version().recipe;
         let recipe = match kind {
             Kind::Set | Kind::Revert => edit(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
@@ -175,7 +201,14 @@ impl Draft {
         // member again does not leave the running members with outdated files.
         let is_kept = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
 
-        let mut change = Edit { service, request, hosts: &hosts, roster, named: Vec::new(), leaving: Vec::new() };
+        let mut change = Edit {
+            service,
+            request,
+            hosts: &hosts,
+            roster,
+            named: Vec::new(),
+            leaving: Vec::new(),
+        };
         change.apply(kind).map_err(invalid)?;
         let Edit { roster: Roster { members, .. }, named, leaving, .. } = change;
         members::check_roles(manifest, &members).map_err(invalid)?;
@@ -204,24 +237,45 @@ impl Draft {
     /// whose roles change.
     #[must_use]
     pub fn changes(&self) -> Changes {
-        let Some(old) = &self.based_on else { return Changes::new() };
+        let Some(old) = &self.based_on else {
+            return Changes::new();
+        };
 
         let mut roles = BTreeMap::<&str, [Vec<&str>; 2]>::new();
         for (side, members) in [&old.members, &self.members].into_iter().enumerate() {
-            members.iter().for_each(|member| roles.entry(&member.host).or_default()[side].push(&member.role));
+            members
+                .iter()
+                .for_each(|member| roles.entry(&member.host).or_default()[side].push(&member.role));
         }
 
-        let show = |roles: Vec<&str>| if roles.is_empty() { Value::Null } else { roles.join(", ").into() };
+        let show = |roles: Vec<&str>| {
+            if roles.is_empty() {
+                Value::Null
+            } else {
+                roles.join(", ").into()
+            }
+        };
         let changed = roles.into_iter().filter(|(_, [old, new])| old != new);
         let members = changed.map(|(host, sides)| (format!("member.{host}"), sides.map(show)));
-        members.chain(old.version().recipe.changes(&self.version.recipe)).collect()
+        members
+            .chain(old.version().recipe.changes(&self.version.recipe))
+            .collect()
     }
 
     /// Returns the deployment with the rendered files in the artifact `config`.
     #[must_use]
     pub fn deployment(&self, config: Digest, fingerprints: BTreeMap<String, String>) -> Deployment {
-        let revisions = self.uses.values().map(|used| (used.name.clone(), used.revision)).collect();
-        Deployment { version: self.version.clone(), config, fingerprints, revisions }
+        let revisions = self
+            .uses
+            .values()
+            .map(|used| (used.name.clone(), used.revision))
+            .collect();
+        Deployment {
+            version: self.version.clone(),
+            config,
+            fingerprints,
+            revisions,
+        }
     }
 }
 
@@ -248,7 +302,9 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
         let old = &recipe.stack.manifest.name;
         let new = &stack.manifest.name;
         if old != new {
-            return Err(invalid(format!("`stack`: a service of {old} cannot become one of {new}: add a new service")));
+            return Err(invalid(format!(
+                "`stack`: a service of {old} cannot become one of {new}: add a new service"
+            )));
         }
         recipe.stack = stack.clone();
     }
@@ -256,21 +312,32 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     let manifest = &recipe.stack.manifest;
     recipe.package = request.package.clone().or(recipe.package);
     if manifest.package && recipe.package.is_none() {
-        return Err(invalid(format!("`package`: {} needs the software's archive: use --package FILE", manifest.name)));
+        return Err(invalid(format!(
+            "`package`: {} needs the software's archive: use --package FILE",
+            manifest.name
+        )));
     }
 
-    recipe.env_file = request.env_file.clone().or(recipe.env_file).filter(|path| !path.is_empty());
+    recipe.env_file = request
+        .env_file
+        .clone()
+        .or(recipe.env_file)
+        .filter(|path| !path.is_empty());
     if let Some(path) = &recipe.env_file {
         text::check("`env_file`", path, PATH_MAX).map_err(invalid)?;
         if !path.starts_with('/') {
-            return Err(invalid("`env_file` is a file on each host: write its absolute path".to_owned()));
+            return Err(invalid(
+                "`env_file` is a file on each host: write its absolute path".to_owned(),
+            ));
         }
     }
 
     for (name, value) in &request.settings {
         let at = |detail| invalid(format!("`settings`: {detail}"));
         if !value.is_null() {
-            recipe.chosen.insert(name.clone(), manifest.setting(name, value).map_err(at)?);
+            recipe
+                .chosen
+                .insert(name.clone(), manifest.setting(name, value).map_err(at)?);
         } else if recipe.chosen.remove(name).is_none() && !manifest.settings.contains_key(name) {
             // Unsetting a name that was never set changes nothing, but an unknown name is still reported.
             manifest.setting(name, &"".into()).map_err(at)?;
@@ -278,7 +345,9 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     }
 
     if recipe.chosen.keys().filter(|name| name.starts_with(CONF)).count() > SETTINGS_MAX {
-        return Err(invalid(format!("`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some")));
+        return Err(invalid(format!(
+            "`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some"
+        )));
     }
 
     // Settings that were chosen earlier must also be valid for the stack's new version.
@@ -297,7 +366,12 @@ fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Versi
         Some(service) if service.version().recipe == recipe => service.version().clone(),
         _ => {
             let number = service.map_or(0, |service| service.last_version) + 1;
-            Version { number, recipe, author: request.author.clone(), created_at: request.at }
+            Version {
+                number,
+                recipe,
+                author: request.author.clone(),
+                created_at: request.at,
+            }
         }
     }
 }
@@ -316,20 +390,30 @@ fn find_uses(
     let needs = &stack.manifest.needs;
     let mut uses = BTreeMap::new();
     for name in names {
-        let found = services.iter().find(|it| it.cluster == cluster && it.name == *name && it.established);
+        let found = services
+            .iter()
+            .find(|it| it.cluster == cluster && it.name == *name && it.established);
         let shown = text::clean(name, text::NAME_MAX);
         let used = found.ok_or_else(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
 
         if !needs.iter().any(|needed| needed == used.stack()) {
-            return Err(format!("`uses`: {name} has the stack {}, which {own} does not need", used.stack()));
+            return Err(format!(
+                "`uses`: {name} has the stack {}, which {own} does not need",
+                used.stack()
+            ));
         }
         if uses.insert(used.stack().to_owned(), used.clone()).is_some() {
-            return Err(format!("`uses` names two services of the stack {}: choose one", used.stack()));
+            return Err(format!(
+                "`uses` names two services of the stack {}: choose one",
+                used.stack()
+            ));
         }
     }
 
     match needs.iter().find(|needed| !uses.contains_key(*needed)) {
-        Some(needed) => Err(format!("`uses`: {own} needs a service of the stack {needed}: name it with --use")),
+        Some(needed) => Err(format!(
+            "`uses`: {own} needs a service of the stack {needed}: name it with --use"
+        )),
         None => Ok(uses),
     }
 }

@@ -140,14 +140,22 @@ impl Note {
     /// unless the server has stayed stopped.
     fn is_about(&self, look: &Look) -> bool {
         let is_still = self.since == Since::Stopped && !look.is_running;
-        if is_still { look.files.log == self.log } else { look.files.log >= self.log }
+        if is_still {
+            look.files.log == self.log
+        } else {
+            look.files.log >= self.log
+        }
     }
 
     /// Returns whether the primary has a snapshot that its log does not cover. Redis would ignore and overwrite it.
     #[must_use]
     pub fn has_foreign_snapshot(&self, look: &Look) -> bool {
         let is_ignored = look.is_primary && look.files.log.is_some() && self.is_about(look);
-        let Some(found) = look.files.snapshot.filter(|found| is_ignored && Some(*found) != self.snapshot) else {
+        let Some(found) = look
+            .files
+            .snapshot
+            .filter(|found| is_ignored && Some(*found) != self.snapshot)
+        else {
             return false;
         };
         self.snapshot.is_some_and(|known| found.made_at < known.made_at)
@@ -172,7 +180,11 @@ impl Note {
         if let (Some((_, offset)), Some(old), Some(new)) = (note.history.last_mut(), self.log, files.log)
             && (self.since == Since::Streaming || !is_primary)
         {
-            let growth = if old.generation == new.generation { new.length - old.length } else { files.appended };
+            let growth = if old.generation == new.generation {
+                new.length - old.length
+            } else {
+                files.appended
+            };
             *offset = offset.saturating_add(growth);
         }
 
@@ -186,7 +198,9 @@ impl Note {
             return note;
         }
 
-        let saved = files.snapshot.filter(|it| Some(*it) != note.snapshot && !self.has_foreign_snapshot(look));
+        let saved = files
+            .snapshot
+            .filter(|it| Some(*it) != note.snapshot && !self.has_foreign_snapshot(look));
         note.snapshot = saved.or(note.snapshot);
 
         // The offset of a replica with an unchanged log stays at its last write, because pings and published messages
@@ -210,18 +224,27 @@ impl Note {
     pub fn extent(&self, look: &Look, mark: &Mark) -> Extent {
         let is_rewound = mark.is_rewound(look);
         // If the files are rewound, the running server is ignored, because the next start will have only the files.
-        let Self { mut history, since, .. } =
-            self.after(&Look { live: look.live.clone().filter(|_| !is_rewound), ..look.clone() });
+        let Self { mut history, since, .. } = self.after(&Look {
+            live: look.live.clone().filter(|_| !is_rewound),
+            ..look.clone()
+        });
 
         // A running primary is the source of its stream, so no replica can be ahead of it in that stream.
         let is_source = look.is_primary && look.is_running && look.live.as_ref().is_none_or(|live| live.is_master);
-        if let Some(last) = history.last_mut().filter(|_| is_source && since == Since::Streaming && !is_rewound) {
+        if let Some(last) = history
+            .last_mut()
+            .filter(|_| is_source && since == Since::Streaming && !is_rewound)
+        {
             last.1 = u64::MAX;
         }
 
         // Equal last writes are weaker evidence than offsets, so they are reported only if the offsets may be inexact.
         let is_certain = is_rewound || mark.after(look).is_promoted || look.is_primary && since == Since::Stopped;
-        let writes = if is_certain { Vec::new() } else { look.files.writes.clone() };
+        let writes = if is_certain {
+            Vec::new()
+        } else {
+            look.files.writes.clone()
+        };
         Extent { has_data: look.files.has_data, history, writes }
     }
 }
@@ -232,13 +255,19 @@ impl Extent {
     #[must_use]
     pub fn covers(&self, replica: &Self) -> bool {
         let has_reached = |(stream, offset): &Position| {
-            self.history.iter().any(|(id, reached)| id == stream && reached.saturating_add(PING) >= *offset)
+            self.history
+                .iter()
+                .any(|(id, reached)| id == stream && reached.saturating_add(PING) >= *offset)
         };
 
         // After a crash an offset is only an estimate, so it is also enough that both logs end with the same commands.
         // The last command must differ from those before it, because a repeated command, such as the increment of a
         // counter, does not identify a place in the log.
-        let marks_end = |it: &Self| it.writes.split_first().is_some_and(|(last, earlier)| !earlier.contains(last));
+        let marks_end = |it: &Self| {
+            it.writes
+                .split_first()
+                .is_some_and(|(last, earlier)| !earlier.contains(last))
+        };
         let ends_alike = self.writes.iter().zip(&replica.writes).all(|(own, other)| own == other);
 
         !replica.has_data
@@ -259,6 +288,9 @@ impl Mark {
     #[must_use]
     pub fn after(&self, look: &Look) -> Self {
         let is_promoted = !look.is_primary && look.live.as_ref().map_or(self.is_promoted, |live| live.is_master);
-        Self { log: self.log.max(look.files.log).filter(|_| look.is_primary), is_promoted }
+        Self {
+            log: self.log.max(look.files.log).filter(|_| look.is_primary),
+            is_promoted,
+        }
     }
 }

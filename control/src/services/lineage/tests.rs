@@ -5,17 +5,32 @@ use super::*;
 /// Returns an observation of a Redis member whose append-only file has `length` bytes. The member's server runs if it
 /// has a `position`, which is the id of a replication stream and an offset in it.
 fn look(is_primary: bool, length: u64, position: Option<Position>) -> Look {
-    let files = Files { has_data: true, log: Some(Log { generation: 1, length }), ..Files::default() };
+    let files = Files {
+        has_data: true,
+        log: Some(Log { generation: 1, length }),
+        ..Files::default()
+    };
     let live = position.map(|_| Live { is_master: is_primary, is_logging: true, position });
-    Look { is_primary, is_running: live.is_some(), files, live }
+    Look {
+        is_primary,
+        is_running: live.is_some(),
+        files,
+        live,
+    }
 }
 
 /// Returns how far a member's data goes after these observations, each given as the `length` and the `position` for
 /// `look`.
 fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
-    let mut looks: Vec<Look> = looks.iter().map(|&(length, position)| look(is_primary, length, position)).collect();
+    let mut looks: Vec<Look> = looks
+        .iter()
+        .map(|&(length, position)| look(is_primary, length, position))
+        .collect();
     let last = looks.pop().unwrap();
-    looks.iter().fold(Note::default(), |note, look| note.after(look)).extent(&last, &Mark::default())
+    looks
+        .iter()
+        .fold(Note::default(), |note, look| note.after(look))
+        .extent(&last, &Mark::default())
 }
 
 #[test]
@@ -30,7 +45,11 @@ fn a_primary_covers_only_what_it_has_written() {
         ("crashed after further writes", &[start, (600, None)], true),
         ("restarted since", &[start, (600, Some((8, 0)))], true),
         ("one write behind", &[start, (580, None)], false),
-        ("an older log beside the note", &[(600, Some((7, 900))), (100, None)], false),
+        (
+            "an older log beside the note",
+            &[(600, Some((7, 900))), (100, None)],
+            false,
+        ),
         ("of another stream", &[(9000, Some((8, 9000)))], false),
         ("without a note", &[(9000, None)], false),
     ] {
@@ -42,7 +61,11 @@ fn a_primary_covers_only_what_it_has_written() {
 
 #[test]
 fn equal_last_writes_count_unless_they_repeat() {
-    let ending = |writes: &[u32]| Extent { has_data: true, history: Vec::new(), writes: writes.to_vec() };
+    let ending = |writes: &[u32]| Extent {
+        has_data: true,
+        history: Vec::new(),
+        writes: writes.to_vec(),
+    };
     assert!(ending(&[3, 2, 1]).covers(&ending(&[3, 2])));
     assert!(!ending(&[3, 2]).covers(&ending(&[3, 4])) && !ending(&[3, 3]).covers(&ending(&[3, 3])));
 }
@@ -50,12 +73,23 @@ fn equal_last_writes_count_unless_they_repeat() {
 #[test]
 fn a_mark_outlasts_a_restore_and_a_crash() {
     let mark = Mark::default().after(&look(true, 600, Some((7, 900))));
-    assert_eq!([100, 600, 700].map(|length| mark.is_rewound(&look(true, length, None))), [true, false, false]);
+    assert_eq!(
+        [100, 600, 700].map(|length| mark.is_rewound(&look(true, length, None))),
+        [true, false, false]
+    );
 
-    let mut promoted = Look { is_primary: false, ..look(true, 600, Some((8, 900))) };
+    let mut promoted = Look {
+        is_primary: false,
+        ..look(true, 600, Some((8, 900)))
+    };
     promoted.files.writes = vec![1];
     assert!(Note::default().extent(&promoted, &Mark::default()).writes.is_empty());
-    assert!(Mark::default().after(&promoted).after(&look(false, 600, None)).is_promoted);
+    assert!(
+        Mark::default()
+            .after(&promoted)
+            .after(&look(false, 600, None))
+            .is_promoted
+    );
 }
 
 #[test]
@@ -63,7 +97,10 @@ fn the_longest_extent_fits_into_a_result() {
     let history = vec![(u32::MAX, u64::MAX); STREAMS_MAX];
     let writes = vec![u32::MAX; WRITES_MAX];
     let json = serde_json::to_string(&Extent { has_data: false, history, writes }).unwrap();
-    assert_eq!(crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason, json);
+    assert_eq!(
+        crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason,
+        json
+    );
 }
 
 /// The sample `note-1.json` was written by an agent for Redis 7.0. Never regenerate it, because it stands for notes

@@ -14,7 +14,11 @@ impl<S: Site> Member<'_, S> {
     /// Runs an optional script, and returns its last line. Returns an empty string if the release lacks the script.
     fn script(&mut self, script: Script, release: &Release) -> Result<String, String> {
         let limit = self.step.manner.timeout;
-        if release.has(script) { self.site.script(script, release, limit) } else { Ok(String::new()) }
+        if release.has(script) {
+            self.site.script(script, release, limit)
+        } else {
+            Ok(String::new())
+        }
     }
 
     /// Returns the prepared release, but with the secrets of the member's current release, if there is one.
@@ -27,7 +31,12 @@ impl<S: Site> Member<'_, S> {
     /// Returns whether the member can take `release` without a restart. This is so if it differs from the current
     /// release only in the list of other members and in this member's role.
     fn can_adopt(&self, release: &Release) -> bool {
-        release.basis.is_some() && self.record.current.as_ref().is_some_and(|current| current.basis == release.basis)
+        release.basis.is_some()
+            && self
+                .record
+                .current
+                .as_ref()
+                .is_some_and(|current| current.basis == release.basis)
     }
 
     /// Makes a release the current one without a restart.
@@ -70,7 +79,9 @@ impl<S: Site> Member<'_, S> {
         let release = self.prepared_in_place()?;
         let end = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.script(Script::Admit, &release) {
-            self.site.process().inspect_err(|reason| self.conclude(&Err(reason.clone())))?;
+            self.site
+                .process()
+                .inspect_err(|reason| self.conclude(&Err(reason.clone())))?;
             if self.site.now() >= end {
                 return Err(format!("not admitted: {reason}"));
             }
@@ -81,7 +92,11 @@ impl<S: Site> Member<'_, S> {
 
     /// Waits until the service can spare this member. Returns at once with `--force`, or if the member is unhealthy.
     pub(super) fn spare(&mut self) -> Result<(), String> {
-        if self.step.manner.force || self.health() == Health::Unhealthy { Ok(()) } else { self.await_safety(None) }
+        if self.step.manner.force || self.health() == Health::Unhealthy {
+            Ok(())
+        } else {
+            self.await_safety(None)
+        }
     }
 
     /// Runs `leave.sh` on this member, which stays, to take another member out of the service.
@@ -109,7 +124,10 @@ impl<S: Site> Member<'_, S> {
     /// Records that a promotion is under way, so that only an operation may start the member until its role is certain.
     pub(super) fn hold(&mut self) -> Result<(), String> {
         self.check_not_undone()?;
-        let hold = Hold { ticket: self.step.ticket.clone(), was_healthy: self.check().is_ok() };
+        let hold = Hold {
+            ticket: self.step.ticket.clone(),
+            was_healthy: self.check().is_ok(),
+        };
         self.save(|record| record.hold = Some(hold))
     }
 
@@ -117,7 +135,9 @@ impl<S: Site> Member<'_, S> {
     pub(super) fn promote(&mut self) -> Result<(), String> {
         let release = self.prepared_in_place()?;
         self.pause(Duration::ZERO)?;
-        self.site.process().map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
+        self.site
+            .process()
+            .map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
 
         self.hold()?;
         self.script(Script::Promote, &release)?;
@@ -127,7 +147,11 @@ impl<S: Site> Member<'_, S> {
     /// Gives a running member a release. The member restarts only if the release differs in more than the other members
     /// and its own role.
     fn take(&mut self, release: Release) -> Result<(), String> {
-        if self.can_adopt(&release) { self.adopt(release) } else { self.switch(&self.prepared()?) }
+        if self.can_adopt(&release) {
+            self.adopt(release)
+        } else {
+            self.switch(&self.prepared()?)
+        }
     }
 
     /// Makes the member follow a newly promoted primary with `reload.sh`. If that is not possible, the member stops and
@@ -165,6 +189,10 @@ impl<S: Site> Member<'_, S> {
             return Err("its role has changed already: repeat the promotion".to_owned());
         }
 
-        if hold.is_some() { self.save(|record| record.hold = None) } else { Ok(()) }
+        if hold.is_some() {
+            self.save(|record| record.hold = None)
+        } else {
+            Ok(())
+        }
     }
 }

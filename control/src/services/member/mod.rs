@@ -69,10 +69,16 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
 #[doc(hidden)]
 pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: &str) -> Result<(), String> {
     if record.hold.is_some() {
-        return Err(format!("a promotion may have changed its role: see `hearsay service status {service}`"));
+        return Err(format!(
+            "a promotion may have changed its role: see `hearsay service status {service}`"
+        ));
     }
 
-    if record.has_data && site.storage(release)?.1 { Err(lost(service)) } else { site.guard(release) }
+    if record.has_data && site.storage(release)?.1 {
+        Err(lost(service))
+    } else {
+        site.guard(release)
+    }
 }
 
 /// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
@@ -119,18 +125,32 @@ impl<S: Site> Member<'_, S> {
     /// Returns the release that was prepared for this step's operation. Fails if the operation's files are not on this
     /// host.
     fn prepared(&self) -> Result<Release, String> {
-        let prepared = self.record.prepared.clone().filter(|(config, _)| *config == self.step.config);
-        prepared.map(|(_, release)| release).ok_or_else(|| "this operation was not prepared here: repeat it".to_owned())
+        let prepared = self
+            .record
+            .prepared
+            .clone()
+            .filter(|(config, _)| *config == self.step.config);
+        prepared
+            .map(|(_, release)| release)
+            .ok_or_else(|| "this operation was not prepared here: repeat it".to_owned())
     }
 
     /// Returns whether the member's current release has the same files and software as `release`, whatever its secrets.
     fn has_files(&self, release: &Release) -> bool {
-        self.record.current.as_ref().is_some_and(|current| current.fingerprint == release.fingerprint)
+        self.record
+            .current
+            .as_ref()
+            .is_some_and(|current| current.fingerprint == release.fingerprint)
     }
 
     /// Returns whether the member's current release has the same files, software and secrets as `release`.
     fn has(&self, release: &Release) -> bool {
-        self.has_files(release) && self.record.current.as_ref().is_some_and(|it| it.secrets == release.secrets)
+        self.has_files(release)
+            && self
+                .record
+                .current
+                .as_ref()
+                .is_some_and(|it| it.secrets == release.secrets)
     }
 
     fn is_running(&mut self) -> bool {
@@ -139,7 +159,10 @@ impl<S: Site> Member<'_, S> {
 
     /// Returns the change that this step's operation has begun on the member, if any.
     fn own_change(&self) -> Option<Change> {
-        self.record.change.clone().filter(|change| change.ticket == self.step.ticket)
+        self.record
+            .change
+            .clone()
+            .filter(|change| change.ticket == self.step.ticket)
     }
 
     /// Marks the storage as initialised. If it is empty and the member is not running, the role's `init.sh` runs first.
@@ -168,7 +191,11 @@ impl<S: Site> Member<'_, S> {
     /// Records whether the storage has data, so that a later loss of the data is noticed.
     fn note_data(&mut self, release: &Release) -> Result<(), String> {
         let has_data = !self.site.storage(release)?.1;
-        if has_data == self.record.has_data { Ok(()) } else { self.save(|record| record.has_data = has_data) }
+        if has_data == self.record.has_data {
+            Ok(())
+        } else {
+            self.save(|record| record.has_data = has_data)
+        }
     }
 
     /// Like `note_data`, but only if no data was recorded so far, so that a loss is never forgotten.
@@ -185,7 +212,9 @@ impl<S: Site> Member<'_, S> {
 
         if self.record.is_initialising {
             let folder = format!("services/{service}/{role}/storage");
-            return Err(format!("init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"));
+            return Err(format!(
+                "init.sh did not finish: inspect {folder} in the agent's folder, empty it, and retry"
+            ));
         }
         if is_empty && (self.record.has_data || !self.record.is_initialised) {
             return Err(lost(service));
@@ -225,8 +254,11 @@ impl<S: Site> Member<'_, S> {
             record.starts += 1;
         })?;
 
-        self.site.say(&format!("starting with settings version {}", release.settings_version));
-        self.site.start(release).inspect_err(|reason| self.conclude(&Err(reason.clone())))
+        self.site
+            .say(&format!("starting with settings version {}", release.settings_version));
+        self.site
+            .start(release)
+            .inspect_err(|reason| self.conclude(&Err(reason.clone())))
     }
 
     /// Saves the result of a check as the member's verdict, without waiting for a second check to confirm it.
@@ -236,7 +268,12 @@ impl<S: Site> Member<'_, S> {
 
     /// Checks once that the member is running and healthy. Returns the first line that `check.sh` printed.
     fn check(&mut self) -> Result<String, String> {
-        let release = self.record.current.as_ref().filter(|_| self.record.is_started).ok_or("it is stopped")?;
+        let release = self
+            .record
+            .current
+            .as_ref()
+            .filter(|_| self.record.is_started)
+            .ok_or("it is stopped")?;
         self.site.process().and_then(|()| self.site.check(release))
     }
 

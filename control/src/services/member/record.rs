@@ -206,7 +206,12 @@ impl Rendered {
             secrets: None,
         };
 
-        Self { host: host.to_owned(), role: role.to_owned(), release, files }
+        Self {
+            host: host.to_owned(),
+            role: role.to_owned(),
+            release,
+            files,
+        }
     }
 
     /// Like [`new`](Self::new), but also sets the fields that a member needs to reload its files or to change its role.
@@ -248,13 +253,22 @@ impl Record {
     /// Returns the releases that are still in use, so the host must keep their files.
     pub fn releases(&self) -> impl Iterator<Item = &Release> {
         let from = self.change.iter().flat_map(|change| &change.from);
-        self.prepared.iter().map(|(_, release)| release).chain(&self.current).chain(from).chain(&self.launched)
+        self.prepared
+            .iter()
+            .map(|(_, release)| release)
+            .chain(&self.current)
+            .chain(from)
+            .chain(&self.launched)
     }
 
     /// Records that the files of `release` are stored on the host. `config` is the artifact that they came from.
     #[doc(hidden)]
     pub fn prepare(&mut self, config: &Digest, release: Release) {
-        if let Some(current) = self.current.as_mut().filter(|current| current.fingerprint == release.fingerprint) {
+        if let Some(current) = self
+            .current
+            .as_mut()
+            .filter(|current| current.fingerprint == release.fingerprint)
+        {
             current.basis.clone_from(&release.basis);
         }
         self.prepared = Some((config.clone(), release));
@@ -273,7 +287,11 @@ impl Record {
 
         Report {
             settings_version: self.current.as_ref().map(|release| release.settings_version),
-            fingerprint: self.current.as_ref().map(|release| release.fingerprint.to_string()).unwrap_or_default(),
+            fingerprint: self
+                .current
+                .as_ref()
+                .map(|release| release.fingerprint.to_string())
+                .unwrap_or_default(),
             ..Report::new(service, role, state, detail)
         }
     }
@@ -286,24 +304,44 @@ impl Verdict {
     pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
         let (Ok(detail) | Err(detail)) = health;
         let failures = if health.is_ok() { 0 } else { FAILURES };
-        Self { start: record.starts, is_starting: false, failures, detail: text::clean(detail, DETAIL_MAX) }
+        Self {
+            start: record.starts,
+            is_starting: false,
+            failures,
+            detail: text::clean(detail, DETAIL_MAX),
+        }
     }
 
     /// Returns the time until the next check, given that the last one took `check`. While checks pass, the pause is ten
     /// times as long as a check, between `PAUSE_MIN` and `PAUSE_MAX`. After a failure it is `PAUSE_MIN`.
     #[must_use]
     pub fn pause_after(&self, check: Duration) -> Duration {
-        if self.failures > 0 { PAUSE_MIN } else { (check * 10).clamp(PAUSE_MIN, PAUSE_MAX) }
+        if self.failures > 0 {
+            PAUSE_MIN
+        } else {
+            (check * 10).clamp(PAUSE_MIN, PAUSE_MAX)
+        }
     }
 
     /// Returns the verdict after one more check. A member becomes unhealthy only after `FAILURES` failed checks in a
     /// row, or `FAILURES_AT_START` while it is starting.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
-        let new = Self { start: record.starts, is_starting: true, ..Self::default() };
+        let new = Self {
+            start: record.starts,
+            is_starting: true,
+            ..Self::default()
+        };
         let before = if self.start == record.starts { self } else { &new };
 
-        if health.is_err() && before.failures + 1 < if before.is_starting { FAILURES_AT_START } else { FAILURES } {
+        if health.is_err()
+            && before.failures + 1
+                < if before.is_starting {
+                    FAILURES_AT_START
+                } else {
+                    FAILURES
+                }
+        {
             return Self { failures: before.failures + 1, ..before.clone() };
         }
 
@@ -320,7 +358,14 @@ mod tests {
         let record = Record { is_started: true, starts: 1, ..Record::default() };
         let mut verdict = Verdict::default();
         let mut check = |passes| {
-            verdict = verdict.after(&record, &if passes { Ok("up".to_owned()) } else { Err("down".to_owned()) });
+            verdict = verdict.after(
+                &record,
+                &if passes {
+                    Ok("up".to_owned())
+                } else {
+                    Err("down".to_owned())
+                },
+            );
             record.report("zk", "server", &verdict).state
         };
 
@@ -328,9 +373,15 @@ mod tests {
 
         let healthy = State::Healthy;
         let unhealthy = State::Unhealthy;
-        assert_eq!([true, false, true, false, false].map(check), [healthy, healthy, healthy, healthy, unhealthy]);
+        assert_eq!(
+            [true, false, true, false, false].map(check),
+            [healthy, healthy, healthy, healthy, unhealthy]
+        );
 
         let slow = Duration::from_secs(10);
-        assert_eq!([&verdict, &Verdict::default()].map(|it| it.pause_after(slow)), [PAUSE_MIN, PAUSE_MAX]);
+        assert_eq!(
+            [&verdict, &Verdict::default()].map(|it| it.pause_after(slow)),
+            [PAUSE_MIN, PAUSE_MAX]
+        );
     }
 }

@@ -59,7 +59,9 @@ impl<S: Site> Member<'_, S> {
     /// Returns whether the member is running and `leader.sh` says that it leads. The script comes from the current
     /// release, or from `next` if the current release lacks it.
     fn leads(&mut self, next: &Release) -> bool {
-        let Some(current) = self.record.current.clone().filter(|_| self.is_running()) else { return false };
+        let Some(current) = self.record.current.clone().filter(|_| self.is_running()) else {
+            return false;
+        };
         let next = Release { secrets: current.secrets.clone(), ..next.clone() };
         let release = [current, next].into_iter().find(|release| release.has(Script::Leader));
         release.is_some_and(|release| self.site.script(Script::Leader, &release, LEADER_TIMEOUT).is_ok())
@@ -68,22 +70,31 @@ impl<S: Site> Member<'_, S> {
     /// Makes the member accept both its old secrets and the operation's new secrets, if they differ and the role has
     /// `rotate.sh`.
     pub(super) fn rotate(&mut self) -> Result<(), String> {
-        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else { return Ok(()) };
-        let old = self.own_change().and_then(|change| change.from).unwrap_or_else(|| current.clone());
+        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else {
+            return Ok(());
+        };
+        let old = self
+            .own_change()
+            .and_then(|change| change.from)
+            .unwrap_or_else(|| current.clone());
         if old.secrets == new.secrets || !new.has(Script::Rotate) {
             return Ok(());
         }
 
         self.save(|record| record.is_rotating = true)?;
-        self.site.rotate(&Release { secrets: current.secrets, ..new.clone() }, Some([&old, &new]))?;
-        self.site.say("accepts the old and the new secrets until all members have restarted");
+        self.site
+            .rotate(&Release { secrets: current.secrets, ..new.clone() }, Some([&old, &new]))?;
+        self.site
+            .say("accepts the old and the new secrets until all members have restarted");
         Ok(())
     }
 
     /// Ends a rotation of secrets, so that the member accepts only its own. Does nothing while the member has yet to be
     /// rolled back.
     pub(super) fn settle(&mut self) -> Result<(), String> {
-        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else { return Ok(()) };
+        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else {
+            return Ok(());
+        };
         let from = self.own_change().and_then(|change| change.from);
         let owes = self.is_undone() && from.is_some_and(|from| !self.has(&from));
         if !self.record.is_rotating || owes || !new.has(Script::Rotate) {
@@ -98,13 +109,17 @@ impl<S: Site> Member<'_, S> {
     /// Waits until `safe.sh` passes, for up to the operation's `ready` time. `next` is the release that the member is
     /// about to get. With `--force`, it returns at once.
     pub(super) fn await_safety(&mut self, next: Option<&Release>) -> Result<(), String> {
-        let Some(release) = self.record.current.clone().filter(|_| !self.step.manner.force) else { return Ok(()) };
+        let Some(release) = self.record.current.clone().filter(|_| !self.step.manner.force) else {
+            return Ok(());
+        };
 
         let end = self.site.now() + self.step.manner.ready;
         let mut is_first = true;
         while let Err(reason) = self.site.safe(&release, next.unwrap_or(&release)) {
             if self.site.now() >= end {
-                return Err(format!("not safe to stop: {reason}. Repair the other members, or use --force"));
+                return Err(format!(
+                    "not safe to stop: {reason}. Repair the other members, or use --force"
+                ));
             }
             if std::mem::take(&mut is_first) {
                 self.site.say(&format!("waiting until it is safe to stop: {reason}"));
@@ -164,7 +179,9 @@ impl<S: Site> Member<'_, S> {
             return Ok(());
         }
 
-        let Some(health) = self.turn(&release)? else { return Ok(()) };
+        let Some(health) = self.turn(&release)? else {
+            return Ok(());
+        };
         self.check_storage(&release)?;
         if health != Health::Unhealthy {
             self.await_safety(Some(&release))?;
@@ -174,10 +191,18 @@ impl<S: Site> Member<'_, S> {
         self.pause(Duration::ZERO)?;
         let ticket = self.step.ticket.clone();
         let from = self.record.current.clone();
-        let change = Change { ticket, from, was_healthy: health == Health::Healthy, has_passed: false };
+        let change = Change {
+            ticket,
+            from,
+            was_healthy: health == Health::Healthy,
+            has_passed: false,
+        };
         self.save(|record| record.change = Some(change.clone()))?;
 
-        let changed = self.switch(&release).and_then(|()| self.await_health()).and_then(|()| self.soak());
+        let changed = self
+            .switch(&release)
+            .and_then(|()| self.await_health())
+            .and_then(|()| self.soak());
         let passed = Some(Change { has_passed: true, ..change });
         let changed = changed.and_then(|()| self.save(|record| record.change = passed));
 
@@ -239,7 +264,8 @@ impl<S: Site> Member<'_, S> {
                 }
             }
 
-            from.iter().try_for_each(|from| guard(self.site, &self.record, from, &self.step.service))?;
+            from.iter()
+                .try_for_each(|from| guard(self.site, &self.record, from, &self.step.service))?;
             self.site.say("rolling back");
             match &from {
                 Some(from) => self.switch(from)?,
@@ -247,6 +273,10 @@ impl<S: Site> Member<'_, S> {
             }
         }
 
-        Ok(if was_healthy && is_last_pass { self.await_health() } else { Ok(()) }?)
+        Ok(if was_healthy && is_last_pass {
+            self.await_health()
+        } else {
+            Ok(())
+        }?)
     }
 }

@@ -65,14 +65,17 @@ const PLACEHOLDER: Delay = Delay {
 impl FaultOptions {
     /// Returns the start times of all occurrences of a fault that first starts at `at`.
     pub fn beginnings(&self, at: Duration) -> impl DoubleEndedIterator<Item = Duration> + use<> {
-        let (every, count) = self.repeat.map_or((Duration::ZERO, 1), |repeat| (repeat.every.get(), repeat.count));
+        let (every, count) = self
+            .repeat
+            .map_or((Duration::ZERO, 1), |repeat| (repeat.every.get(), repeat.count));
         (0..count).map(move |number| at + every * number)
     }
 
     /// Returns the share as a number of nodes in a cluster of `size`, rounded to the nearest but at least one. Returns
     /// `None` if the fault has no share.
     pub(super) fn share_of(&self, size: u32) -> Option<u32> {
-        self.share.map(|share| ((share * f64::from(size)).round() as u32).max(1))
+        self.share
+            .map(|share| ((share * f64::from(size)).round() as u32).max(1))
     }
 
     /// Describes a fault with these options: `loss 10 % for 3s at 25 % of the nodes after 1s`.
@@ -82,7 +85,12 @@ impl FaultOptions {
         }
 
         // Describe only the action here. The nodes and the start time are added below, between the options.
-        let whole = Fault { nodes: Nodes::All, at: Span::default(), ..fault.clone() }.to_string();
+        let whole = Fault {
+            nodes: Nodes::All,
+            at: Span::default(),
+            ..fault.clone()
+        }
+        .to_string();
         let mut text = match self.bandwidth {
             Some(it) => format!("bandwidth {} with a queue of {}", it.rate, it.queue),
             None => whole.trim_end_matches(" at all nodes").to_owned(),
@@ -95,19 +103,30 @@ impl FaultOptions {
             None => format!(" at {}", describe_nodes(&fault.nodes)),
         }));
 
-        let direction = [fault.loss.map(|it| it.direction), fault.delay.map(|it| it.direction), self.direction];
-        let more = [fault.drop_next.map(|it| it.direction), self.bandwidth.map(|it| it.direction)];
-        add(match (direction.into_iter().chain(more).flatten().next(), &self.peers) {
-            (Some(Direction::Out), Some(peers)) => Some(format!(" to {}", describe_nodes(peers))),
-            (Some(Direction::In), Some(peers)) => Some(format!(" from {}", describe_nodes(peers))),
-            (None, Some(peers)) => Some(format!(" to and from {}", describe_nodes(peers))),
-            (Some(Direction::In), None) => Some(", incoming".to_owned()),
-            (Some(Direction::Out), None) => self.direction.map(|_| ", outgoing".to_owned()),
-            (None, None) => None,
-        });
+        let direction = [
+            fault.loss.map(|it| it.direction),
+            fault.delay.map(|it| it.direction),
+            self.direction,
+        ];
+        let more = [
+            fault.drop_next.map(|it| it.direction),
+            self.bandwidth.map(|it| it.direction),
+        ];
+        add(
+            match (direction.into_iter().chain(more).flatten().next(), &self.peers) {
+                (Some(Direction::Out), Some(peers)) => Some(format!(" to {}", describe_nodes(peers))),
+                (Some(Direction::In), Some(peers)) => Some(format!(" from {}", describe_nodes(peers))),
+                (None, Some(peers)) => Some(format!(" to and from {}", describe_nodes(peers))),
+                (Some(Direction::In), None) => Some(", incoming".to_owned()),
+                (Some(Direction::Out), None) => self.direction.map(|_| ", outgoing".to_owned()),
+                (None, None) => None,
+            },
+        );
 
         add((!fault.at.get().is_zero()).then(|| format!(" after {}", fault.at)));
-        add(self.repeat.map(|repeat| format!(", {} times, every {}", repeat.count, repeat.every)));
+        add(self
+            .repeat
+            .map(|repeat| format!(", {} times, every {}", repeat.count, repeat.every)));
         text
     }
 }
@@ -126,9 +145,17 @@ impl ExtendedPlan {
     /// does not describe the fault correctly.
     #[must_use]
     pub fn fault_options(&self, setting: &str, index: u32) -> &FaultOptions {
-        static NONE: FaultOptions =
-            FaultOptions { bandwidth: None, duration: None, direction: None, peers: None, share: None, repeat: None };
-        self.setting(setting).and_then(|setting| setting.options.get(index as usize)).unwrap_or(&NONE)
+        static NONE: FaultOptions = FaultOptions {
+            bandwidth: None,
+            duration: None,
+            direction: None,
+            peers: None,
+            share: None,
+            repeat: None,
+        };
+        self.setting(setting)
+            .and_then(|setting| setting.options.get(index as usize))
+            .unwrap_or(&NONE)
     }
 
     /// Returns the bandwidth limit of fault `index` of the setting called `setting`, or `None` for another kind of
@@ -141,11 +168,25 @@ impl ExtendedPlan {
     /// Describes the faults of the setting called `setting`, as in reports: `loss 10 % at all nodes, in bursts of 5`.
     #[must_use]
     pub fn describe_faults(&self, setting: &str) -> Vec<String> {
-        let faults = self.plan.setting(setting).into_iter().flat_map(|setting| &setting.faults);
+        let faults = self
+            .plan
+            .setting(setting)
+            .into_iter()
+            .flat_map(|setting| &setting.faults);
         let describe = |(index, fault): (u32, &Fault)| {
-            let burst = self.burst(setting, index).map(|burst| format!(", in bursts of {}", burst.length()));
-            let place = if self.place(setting, index) == Place::Network { ", in the network" } else { "" };
-            format!("{}{}{place}", self.fault_options(setting, index).describe(fault), burst.unwrap_or_default())
+            let burst = self
+                .burst(setting, index)
+                .map(|burst| format!(", in bursts of {}", burst.length()));
+            let place = if self.place(setting, index) == Place::Network {
+                ", in the network"
+            } else {
+                ""
+            };
+            format!(
+                "{}{}{place}",
+                self.fault_options(setting, index).describe(fault),
+                burst.unwrap_or_default()
+            )
         };
         (0..).zip(faults).map(describe).collect()
     }
@@ -163,7 +204,11 @@ impl ExtendedPlan {
             fault
         };
 
-        Setting { name: setting.name.clone(), faults: (0..).zip(&setting.faults).map(convert).collect(), network: None }
+        Setting {
+            name: setting.name.clone(),
+            faults: (0..).zip(&setting.faults).map(convert).collect(),
+            network: None,
+        }
     }
 
     /// Draws the strikes of a run as [`schedule::draw`] does, but with the texts of [`Self::describe_faults`], and with
@@ -207,7 +252,10 @@ impl ExtendedPlan {
         let name = &run.key.setting;
         let options = self.fault_options(name, strike.fault);
         // The action of the strike may be `PLACEHOLDER`, so prefer the action that the plan states.
-        let written = self.plan.setting(name).and_then(|setting| setting.faults.get(strike.fault as usize));
+        let written = self
+            .plan
+            .setting(name)
+            .and_then(|setting| setting.faults.get(strike.fault as usize));
         let action = written.and_then(|fault| fault.action().ok()).unwrap_or(strike.action);
 
         let (effect, duration) = match (options.bandwidth, action) {
@@ -234,9 +282,16 @@ impl ExtendedPlan {
                 let count = *count as usize;
                 let size = run.key.size;
                 // Peers are drawn from the nodes that are not victims, or from all nodes if too few of those exist.
-                let pool = Some(others(size)).filter(|pool| pool.len() >= count).unwrap_or_else(|| (0..size).collect());
+                let pool = Some(others(size))
+                    .filter(|pool| pool.len() >= count)
+                    .unwrap_or_else(|| (0..size).collect());
                 let mut rng = schedule::stream(run.seed, &run.key, &format!("peers/{}", strike.fault));
-                Some(schedule::sample(&mut rng, pool.len(), count.min(pool.len())).iter().map(|&at| pool[at]).collect())
+                Some(
+                    schedule::sample(&mut rng, pool.len(), count.min(pool.len()))
+                        .iter()
+                        .map(|&at| pool[at])
+                        .collect(),
+                )
             }
             Some(Nodes::All) => None,
             None => matches!(effect, Effect::Block(_)).then(|| others(hosts)),

@@ -11,10 +11,16 @@ use crate::protocol::Protocol;
 /// Completes the parser's lists of valid keys, which lack the keys that this module removes. Each pair holds the end of
 /// the list in an error message, and the text to append to that message.
 const FURTHER_KEYS: [(&str, &str); 9] = [
-    ("`record`, `setting`", ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`"),
+    (
+        "`record`, `setting`",
+        ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`",
+    ),
     ("`limit`, `every`", ", `idle`, `origin`"),
     ("`mtu`, `drift_ppm`", ", `time_per_byte`"),
-    ("`fault`, `network`", ", `sizes`, `protocol`, `program`, `topology`, `traffic`, `origin`"),
+    (
+        "`fault`, `network`",
+        ", `sizes`, `protocol`, `program`, `topology`, `traffic`, `origin`",
+    ),
     ("`nodes`, `at`", ", `bandwidth`, `peers`, `repeat`, `place`"),
     ("`probability` or `direction`", " or `burst` or `duration`"),
     ("`distribution`, `direction`", ", `duration`"),
@@ -28,7 +34,10 @@ pub(in crate::plan) fn further(message: &str) -> &'static str {
     if message.starts_with("unknown field `duration`") && message.ends_with("`nodes`, `at`") {
         return "; a duration stands in the action: loss = { probability = 0.1, duration = \"3s\" }";
     }
-    FURTHER_KEYS.iter().find(|(last, _)| message.ends_with(last)).map_or("", |(_, further)| further)
+    FURTHER_KEYS
+        .iter()
+        .find(|(last, _)| message.ends_with(last))
+        .map_or("", |(_, further)| further)
 }
 
 /// The keys that were taken out of a document.
@@ -45,14 +54,25 @@ impl Taken {
     /// Combines the removed keys with `plan`, which was read from the rest of the document. The sweep is not applied.
     pub(in crate::plan) fn join(self, mut plan: Plan) -> ExtendedPlan {
         let mut extensions = self.extensions;
-        for ((setting, own), has_preset) in plan.settings.iter_mut().zip(&mut extensions.settings).zip(self.has_preset)
+        for ((setting, own), has_preset) in plan
+            .settings
+            .iter_mut()
+            .zip(&mut extensions.settings)
+            .zip(self.has_preset)
         {
             if let Some(protocol) = &mut own.protocol {
                 *protocol = sweep::overlay(&plan.protocol, protocol, has_preset);
             }
 
             // `Fault::nodes` cannot hold a share, so it gets the number of nodes for the smallest cluster.
-            let smallest = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes).iter().copied().min().unwrap_or(0);
+            let smallest = own
+                .sizes
+                .as_ref()
+                .unwrap_or(&plan.cluster.sizes)
+                .iter()
+                .copied()
+                .min()
+                .unwrap_or(0);
             for (fault, options) in setting.faults.iter_mut().zip(&own.options) {
                 if let Some(count) = options.share_of(smallest) {
                     fault.nodes = Nodes::Random(count);
@@ -69,8 +89,12 @@ pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> 
     let defaults = Extensions::default();
 
     // A deserialised `Protocol` always has a preset, so note beforehand which settings state one.
-    let has_preset = tables(document, "setting").map(|setting| has_below(setting, "protocol", "preset")).collect();
-    let mut settings = tables(document, "setting").map(take_setting).collect::<Result<Vec<_>, _>>()?;
+    let has_preset = tables(document, "setting")
+        .map(|setting| has_below(setting, "protocol", "preset"))
+        .collect();
+    let mut settings = tables(document, "setting")
+        .map(take_setting)
+        .collect::<Result<Vec<_>, _>>()?;
     trim(&mut settings);
 
     let extensions = Extensions {
@@ -88,13 +112,20 @@ pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> 
         ..defaults
     };
 
-    Ok(Taken { extensions, has_preset, sweep: remove(document, "sweep")? })
+    Ok(Taken {
+        extensions,
+        has_preset,
+        sweep: remove(document, "sweep")?,
+    })
 }
 
 /// Removes the additional keys from the table of one setting and from the tables of its faults.
 fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let take_fault = |fault: &mut DeTable<'_>| {
-        let more = FaultExtensions { place: remove(fault, "place")?, burst: remove_below(fault, "loss", "burst")? };
+        let more = FaultExtensions {
+            place: remove(fault, "place")?,
+            burst: remove_below(fault, "loss", "burst")?,
+        };
         Ok((more, take_options(fault)?))
     };
     let (mut faults, mut options) = tables(setting, "fault").map(take_fault).collect::<Result<_, Error>>()?;
@@ -128,7 +159,11 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
         duration = duration.or(remove_below(fault, action, "duration")?);
     }
 
-    let share = if has_below(fault, "nodes", "share") { remove::<Share>(fault, "nodes")? } else { None };
+    let share = if has_below(fault, "nodes", "share") {
+        remove::<Share>(fault, "nodes")?
+    } else {
+        None
+    };
     Ok(FaultOptions {
         bandwidth: remove(fault, "bandwidth")?,
         duration,
@@ -163,7 +198,9 @@ fn tables<'a, 'i>(table: &'a mut DeTable<'i>, key: &str) -> impl Iterator<Item =
 
 /// Removes `key` from `table` and deserialises its value. Returns `None` if the key is absent.
 fn remove<T: DeserializeOwned>(table: &mut DeTable<'_>, key: &str) -> Result<Option<T>, Error> {
-    let Some(value) = table.remove(key) else { return Ok(None) };
+    let Some(value) = table.remove(key) else {
+        return Ok(None);
+    };
 
     // The value is wrapped in a table, because only the deserialiser of a table adds a value's position to errors.
     let mut single = DeTable::new();

@@ -173,7 +173,9 @@ impl std::str::FromStr for Place {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let found = [Self::Node, Self::Network].into_iter().find(|place| place.to_string().eq_ignore_ascii_case(text));
+        let found = [Self::Node, Self::Network]
+            .into_iter()
+            .find(|place| place.to_string().eq_ignore_ascii_case(text));
         found.ok_or_else(|| format!("{text:?} is not a place of faults: expected node or network"))
     }
 }
@@ -246,7 +248,11 @@ impl ExtendedPlan {
     /// Returns the seed of a repetition.
     #[must_use]
     pub fn seed(&self, repetition: u32) -> u64 {
-        if repetition == 0 { self.plan.seed } else { child(self.plan.seed, &format!("repetition/{repetition}")) }
+        if repetition == 0 {
+            self.plan.seed
+        } else {
+            child(self.plan.seed, &format!("repetition/{repetition}"))
+        }
     }
 
     /// Returns the place of fault `index` of the setting called `setting`.
@@ -264,8 +270,14 @@ impl ExtendedPlan {
     /// Returns the time per byte in the network of the setting called `setting`.
     #[must_use]
     pub fn time_per_byte(&self, setting: &str) -> Duration {
-        if self.plan.setting(setting).is_some_and(|setting| setting.network.is_some()) {
-            return self.setting(setting).map_or(Duration::ZERO, |setting| setting.time_per_byte.get());
+        if self
+            .plan
+            .setting(setting)
+            .is_some_and(|setting| setting.network.is_some())
+        {
+            return self
+                .setting(setting)
+                .map_or(Duration::ZERO, |setting| setting.time_per_byte.get());
         }
         self.extensions.time_per_byte.get()
     }
@@ -283,7 +295,9 @@ impl ExtendedPlan {
     /// protocol's strategy is overridden.
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
-        self.setting(setting).and_then(|own| own.protocol.as_ref()).unwrap_or(&self.plan.protocol)
+        self.setting(setting)
+            .and_then(|own| own.protocol.as_ref())
+            .unwrap_or(&self.plan.protocol)
     }
 
     /// Returns the command line of the program that the setting called `setting` runs, or `None` if it runs Hearsay.
@@ -299,7 +313,10 @@ impl ExtendedPlan {
     /// Returns true if any setting runs a program.
     #[must_use]
     pub fn has_programs(&self) -> bool {
-        self.plan.settings.iter().any(|setting| self.program(&setting.name).is_some())
+        self.plan
+            .settings
+            .iter()
+            .any(|setting| self.program(&setting.name).is_some())
     }
 
     /// Returns the topology for the program of the setting called `setting`.
@@ -313,14 +330,19 @@ impl ExtendedPlan {
     /// 0, or if the setting runs a program.
     #[must_use]
     pub fn traffic(&self, setting: &str) -> Option<Traffic> {
-        let traffic = self.setting(setting).and_then(|own| own.traffic).or(self.extensions.traffic);
+        let traffic = self
+            .setting(setting)
+            .and_then(|own| own.traffic)
+            .or(self.extensions.traffic);
         traffic.filter(|traffic| traffic.rate > 0.0 && self.program(setting).is_none())
     }
 
     /// Returns the node that starts all events of the setting called `setting`, if the plan chooses one.
     #[must_use]
     pub fn origin(&self, setting: &str) -> Option<&str> {
-        self.setting(setting).and_then(|own| own.origin.as_deref()).or(self.extensions.origin.as_deref())
+        self.setting(setting)
+            .and_then(|own| own.origin.as_deref())
+            .or(self.extensions.origin.as_deref())
     }
 
     /// Returns the point of the [sweep](Extensions::sweep) that the setting called `setting` represents. Returns `None`
@@ -339,11 +361,16 @@ impl ExtendedPlan {
 
     /// Returns the additional keys of the setting called `name`, if any are stored.
     fn setting(&self, name: &str) -> Option<&SettingExtensions> {
-        self.extensions.settings.get(self.plan.settings.iter().position(|setting| setting.name == name)?)
+        self.extensions
+            .settings
+            .get(self.plan.settings.iter().position(|setting| setting.name == name)?)
     }
 
     /// Returns the additional keys of fault `index` of the setting called `setting`, or their defaults.
     fn fault(&self, setting: &str, index: u32) -> FaultExtensions {
-        self.setting(setting).and_then(|setting| setting.faults.get(index as usize)).copied().unwrap_or_default()
+        self.setting(setting)
+            .and_then(|setting| setting.faults.get(index as usize))
+            .copied()
+            .unwrap_or_default()
     }
 }

@@ -21,13 +21,23 @@ pub(in crate::plan) fn check_fault(
     smallest: u32,
 ) -> Result<(), (&'static str, String)> {
     let refuse = |key, message: &str| Err((key, message.to_owned()));
-    let is_bare = Fault { nodes: Nodes::All, at: Default::default(), ..fault.clone() } == Fault::default();
+    let is_bare = Fault {
+        nodes: Nodes::All,
+        at: Default::default(),
+        ..fault.clone()
+    } == Fault::default();
     if options.bandwidth.is_some() && !is_bare {
-        return refuse("bandwidth", "a fault can do only one thing: give bandwidth a fault of its own");
+        return refuse(
+            "bandwidth",
+            "a fault can do only one thing: give bandwidth a fault of its own",
+        );
     }
 
     let action = fault.action().ok();
-    let length = options.duration.map(Span::get).or_else(|| action.as_ref().and_then(outages::length));
+    let length = options
+        .duration
+        .map(Span::get)
+        .or_else(|| action.as_ref().and_then(outages::length));
     if length == Some(Duration::ZERO) && (options.duration.is_some() || options.peers.is_some()) {
         return refuse("", "duration = \"0s\" does nothing");
     }
@@ -46,7 +56,10 @@ pub(in crate::plan) fn check_fault(
         }
         (Some(Nodes::Named(names)), _) => check::named(names, smallest).map_err(|message| ("peers", message))?,
         (Some(Nodes::Random(count)), _) if !(1..smallest).contains(count) => {
-            return Err(("peers", format!("a node of the smallest cluster has 1 to {} peers", smallest - 1)));
+            return Err((
+                "peers",
+                format!("a node of the smallest cluster has 1 to {} peers", smallest - 1),
+            ));
         }
         _ => {}
     }
@@ -78,20 +91,31 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
         return fail(path!["program"], "program = [] names nothing: remove it to run Hearsay");
     }
     if extensions.topology.is_some() && !extended.has_programs() {
-        return fail(path!["topology"], "topology is for a program: Hearsay's nodes can all call each other");
+        return fail(
+            path!["topology"],
+            "topology is for a program: Hearsay's nodes can all call each other",
+        );
     }
 
     for (index, setting) in plan.settings.iter().enumerate() {
         let own = extended.setting(&setting.name).cloned().unwrap_or_default();
         let sizes = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
         if let Some(origin) = extended.origin(&setting.name) {
-            let path = if own.origin.is_some() { path!["setting", index, "origin"] } else { path!["events", "origin"] };
+            let path = if own.origin.is_some() {
+                path!["setting", index, "origin"]
+            } else {
+                path!["events", "origin"]
+            };
             let smallest = sizes.iter().copied().min().unwrap_or(2);
             check::named(&[origin.to_owned()], smallest).or_else(|error| fail(path, format!("origin: {error}")))?;
         }
 
-        let refuse =
-            |key: &str, why: &str| fail(path!["setting", index, key], format!("setting {:?}: {why}", setting.name));
+        let refuse = |key: &str, why: &str| {
+            fail(
+                path!["setting", index, key],
+                format!("setting {:?}: {why}", setting.name),
+            )
+        };
         if extended.program(&setting.name).is_none() {
             if own.topology.is_some() {
                 return refuse("topology", "topology is for a program, and this setting runs Hearsay");
@@ -101,17 +125,26 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
         }
 
         if own.protocol.is_some() || own.traffic.is_some() {
-            return refuse("program", "protocol and traffic are for Hearsay, and this setting runs a program");
+            return refuse(
+                "program",
+                "protocol and traffic are for Hearsay, and this setting runs a program",
+            );
         }
         if !plan.application.is_empty() {
-            return fail(path!["application"], "an application needs Hearsay's agent, and a program replaces that");
+            return fail(
+                path!["application"],
+                "an application needs Hearsay's agent, and a program replaces that",
+            );
         }
 
         let topology = extended.topology(&setting.name).check(sizes);
         topology.or_else(|error| fail(path_of(index, own.topology.is_some(), &["topology"]), error))?;
 
         if let Some(number) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
-            let message = format!("setting {:?}: a program cannot be told to leave: use crash = {{}}", setting.name);
+            let message = format!(
+                "setting {:?}: a program cannot be told to leave: use crash = {{}}",
+                setting.name
+            );
             return fail(path!["setting", index, "fault", number, "leave"], message);
         }
     }
@@ -122,13 +155,25 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
 /// Checks the protocol and the application traffic of a setting whose nodes run Hearsay.
 fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Fail> {
     let own = extended.setting(&setting.name).cloned().unwrap_or_default();
-    let largest = own.sizes.as_ref().unwrap_or(&extended.plan.cluster.sizes).iter().copied().max().unwrap_or(0);
+    let largest = own
+        .sizes
+        .as_ref()
+        .unwrap_or(&extended.plan.cluster.sizes)
+        .iter()
+        .copied()
+        .max()
+        .unwrap_or(0);
     let section = path_of(index, own.protocol.is_some(), &["protocol"]);
     let config = check::protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
 
-    let Some(traffic) = own.traffic.or(extended.extensions.traffic) else { return Ok(()) };
+    let Some(traffic) = own.traffic.or(extended.extensions.traffic) else {
+        return Ok(());
+    };
     traffic.check(&config).or_else(|(key, message)| {
-        fail(path_of(index, own.traffic.is_some(), &["traffic", key]), format!("traffic: {message}"))
+        fail(
+            path_of(index, own.traffic.is_some(), &["traffic", key]),
+            format!("traffic: {message}"),
+        )
     })?;
 
     for (number, fault) in setting.faults.iter().enumerate() {
@@ -139,7 +184,10 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
         } else {
             continue;
         };
-        return fail(path!["setting", index, "fault", number], format!("setting {:?}: {why}", setting.name));
+        return fail(
+            path!["setting", index, "fault", number],
+            format!("setting {:?}: {why}", setting.name),
+        );
     }
 
     Ok(())
@@ -151,10 +199,17 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
     let plan = &extended.plan;
     let extensions = &extended.extensions;
     if extensions.judge == Judge::Ip && backend != Backend::Sim && !extended.uses_reflector() {
-        return fail(path!["judge"], "judge = \"ip\" is done by the reflector: add place = \"network\"");
+        return fail(
+            path!["judge"],
+            "judge = \"ip\" is done by the reflector: add place = \"network\"",
+        );
     }
 
-    let Some(index) = plan.settings.iter().position(|setting| extended.program(&setting.name).is_some()) else {
+    let Some(index) = plan
+        .settings
+        .iter()
+        .position(|setting| extended.program(&setting.name).is_some())
+    else {
         return Ok(());
     };
     let reason = match backend {
@@ -166,5 +221,8 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
     };
 
     let is_own = extensions.settings.get(index).is_some_and(|own| own.program.is_some());
-    fail(path_of(index, is_own, &["program"]), format!("program: {reason}: choose --backend local or netns"))
+    fail(
+        path_of(index, is_own, &["program"]),
+        format!("program: {reason}: choose --backend local or netns"),
+    )
 }

@@ -23,7 +23,10 @@ pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> 
     for (index, setting) in extended.extensions.settings.iter().enumerate() {
         let Some(sizes) = &setting.sizes else { continue };
         if sizes.is_empty() {
-            return fail(path!["setting", index, "sizes"], "sizes = [] never runs this setting: name a size");
+            return fail(
+                path!["setting", index, "sizes"],
+                "sizes = [] never runs this setting: name a size",
+            );
         }
         if let Some(size) = sizes.iter().find(|size| !all.contains(size)) {
             let message = format!("sizes: {size} is not among the sizes of [cluster], which are {all:?}");
@@ -42,13 +45,19 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     }
     let runs = (plan.cluster.sizes.len() * plan.settings.len()).saturating_mul(repeat as usize);
     if repeat > 1 && runs > RUNS_MAX {
-        return fail(path!["repeat"], format!("repeat = {repeat} makes {runs} runs; a plan has at most {RUNS_MAX}"));
+        return fail(
+            path!["repeat"],
+            format!("repeat = {repeat} makes {runs} runs; a plan has at most {RUNS_MAX}"),
+        );
     }
 
     if let Some(image) = &extensions.image {
         let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
         if !image.starts_with(|c: char| c.is_ascii_alphanumeric()) || !image.chars().all(valid) {
-            return fail(path!["image"], format!("image = {image:?} is not the name of an image, such as \"app:1.0\""));
+            return fail(
+                path!["image"],
+                format!("image = {image:?} is not the name of an image, such as \"app:1.0\""),
+            );
         }
     }
 
@@ -72,7 +81,12 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     }
 
     let runs = extended.runs();
-    match plan.cluster.sizes.iter().position(|size| runs.iter().all(|run| run.key.size != *size)) {
+    match plan
+        .cluster
+        .sizes
+        .iter()
+        .position(|size| runs.iter().all(|run| run.key.size != *size))
+    {
         Some(index) => {
             let message = format!("sizes: no setting is run with {} nodes", plan.cluster.sizes[index]);
             fail(path!["cluster", "sizes", index], message)
@@ -88,10 +102,19 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         return Ok(());
     }
 
-    let mut faults = extended.extensions.settings.iter().enumerate().flat_map(|(index, setting)| {
-        let in_network = setting.faults.iter().enumerate().filter(|(_, fault)| fault.place == Some(Place::Network));
-        in_network.map(move |(number, _)| path!["setting", index, "fault", number, "place"])
-    });
+    let mut faults = extended
+        .extensions
+        .settings
+        .iter()
+        .enumerate()
+        .flat_map(|(index, setting)| {
+            let in_network = setting
+                .faults
+                .iter()
+                .enumerate()
+                .filter(|(_, fault)| fault.place == Some(Place::Network));
+            in_network.map(move |(number, _)| path!["setting", index, "fault", number, "place"])
+        });
     let message = "place = \"network\": the processes of the backend local share the loopback interface, so no \
                    reflector can stand between them: choose --backend docker, netns or sim";
     fail(faults.next().unwrap_or_else(|| path!["place"]), message)

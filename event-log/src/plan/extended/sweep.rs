@@ -82,7 +82,11 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
             let point = apply(&key, value, extended.protocol(&setting.name), &mut setting, &mut more);
             let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
 
-            let series = if is_unnamed { String::new() } else { format!("{}, ", setting.name) };
+            let series = if is_unnamed {
+                String::new()
+            } else {
+                format!("{}, ", setting.name)
+            };
             setting.name = format!("{series}{key} {}", point.value);
             if all.iter().any(|(earlier, _)| earlier.name == setting.name) {
                 return Err(format!("{key} = {value} appears twice"));
@@ -94,7 +98,9 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
     }
 
     if all.iter().all(|(_, more)| more.point.is_none()) {
-        return Err(format!("no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"));
+        return Err(format!(
+            "no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"
+        ));
     }
 
     (extended.plan.settings, extended.extensions.settings) = all.into_iter().unzip();
@@ -120,16 +126,30 @@ fn apply(
     match key {
         "loss" => {
             let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
-            let loss = Loss { probability: Probability::new(probability).map_err(|it| it.to_string())?, direction };
-            setting.faults.extend((probability > 0.0).then(|| Fault { loss: Some(loss), ..Fault::default() }));
+            let loss = Loss {
+                probability: Probability::new(probability).map_err(|it| it.to_string())?,
+                direction,
+            };
+            setting
+                .faults
+                .extend((probability > 0.0).then(|| Fault { loss: Some(loss), ..Fault::default() }));
             let percent = round(probability * 100.0);
             Ok(point(format!("{percent} %"), Some(percent), "%"))
         }
 
         "delay" => {
-            let mean = time.ok_or("expected a time in quotes such as \"20ms\"")?.map_err(|it| it.to_string())?;
-            let delay = Delay { mean, jitter: Span::default(), distribution: Distribution::Fixed, direction };
-            setting.faults.extend((!mean.get().is_zero()).then(|| Fault { delay: Some(delay), ..Fault::default() }));
+            let mean = time
+                .ok_or("expected a time in quotes such as \"20ms\"")?
+                .map_err(|it| it.to_string())?;
+            let delay = Delay {
+                mean,
+                jitter: Span::default(),
+                distribution: Distribution::Fixed,
+                direction,
+            };
+            setting
+                .faults
+                .extend((!mean.get().is_zero()).then(|| Fault { delay: Some(delay), ..Fault::default() }));
             Ok(point(mean.to_string(), millis(mean), "ms"))
         }
 
@@ -142,7 +162,11 @@ fn apply(
 
             Ok(match time {
                 Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),
-                _ => point(value.to_string().replace(['"', '{', '}'], "").replace(':', " "), value.as_f64(), ""),
+                _ => point(
+                    value.to_string().replace(['"', '{', '}'], "").replace(':', " "),
+                    value.as_f64(),
+                    "",
+                ),
             })
         }
     }

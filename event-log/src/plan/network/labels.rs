@@ -25,7 +25,14 @@ fn counts_from_zero<'a>(cells: impl Iterator<Item = &'a String>) -> bool {
 /// Counts the rows whose cell on the diagonal has no positive time, or has the shortest time of its row. Most rows of a
 /// real matrix do, because the diagonal holds the latency within a site. The matrix begins in column `first`.
 pub(super) fn diagonal(rows: &[Row], first: usize) -> usize {
-    let value = |cell: &String| split_unit(cell).0.replace(',', ".").parse::<f64>().ok().filter(|&time| time > 0.0);
+    let value = |cell: &String| {
+        split_unit(cell)
+            .0
+            .replace(',', ".")
+            .parse::<f64>()
+            .ok()
+            .filter(|&time| time > 0.0)
+    };
     let is_least = |(at, row): &(usize, &Row)| {
         let own = row.cells.get(first + at).and_then(value);
         own.is_none_or(|own| row.cells[first..].iter().filter_map(value).all(|other| own <= other))
@@ -36,10 +43,17 @@ pub(super) fn diagonal(rows: &[Row], first: usize) -> usize {
 /// Adds the missing row or column names to `all`, the rows of the file. If the file names no sites at all, they are
 /// numbered from 0, as in NumPy and pandas. Fails if unnamed numbers do not form a latency matrix.
 pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
-    let Some(start) = all.iter().position(has_several_cells) else { return Ok(()) };
+    let Some(start) = all.iter().position(has_several_cells) else {
+        return Ok(());
+    };
     // The matrix occupies the rows `start..end`. Titles may precede it, and notes may follow it.
-    let end = all.iter().rposition(|row| has_several_cells(row) || is_numeric(&row.cells[0])).map_or(0, |at| at + 1);
-    let [header, body @ ..] = &all[start..end] else { return Ok(()) };
+    let end = all
+        .iter()
+        .rposition(|row| has_several_cells(row) || is_numeric(&row.cells[0]))
+        .map_or(0, |at| at + 1);
+    let [header, body @ ..] = &all[start..end] else {
+        return Ok(());
+    };
     let line = header.line;
     let width = header.cells.len();
     let height = end - start;
@@ -69,12 +83,21 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
         // Only the columns have names. They replace the index at the start of each row.
         check(body, 1)?;
         let names = header.cells[1..].to_vec();
-        all[start + 1..].iter_mut().zip(names).for_each(|(row, name)| row.cells[0] = name);
+        all[start + 1..]
+            .iter_mut()
+            .zip(names)
+            .for_each(|(row, name)| row.cells[0] = name);
     } else if has_numbers_above && !has_numbers_left && height + 1 == width && !header.cells[0].is_empty() {
         // Only the rows have names, and there is no header. Build one from the row names.
         check(&all[start..end], 1)?;
         let names = all[start..end].iter().map(|row| row.cells[0].clone());
-        all.insert(start, Row { line, cells: [String::new()].into_iter().chain(names).collect() });
+        all.insert(
+            start,
+            Row {
+                line,
+                cells: [String::new()].into_iter().chain(names).collect(),
+            },
+        );
     } else if has_numbers_above && !has_numbers_left && height == width && counts_from_zero(header.cells[1..].iter()) {
         // The rows have names, and the header only numbers the columns. Replace it with the row names.
         check(body, 1)?;
@@ -90,14 +113,23 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
         // `start`.
         let start = start - usize::from(start > 0 && is_numeric(&all[start - 1].cells[0]));
         if end - start != width {
-            let fault = format!("{} rows of {width} numbers are no square, so they are no matrix", end - start);
+            let fault = format!(
+                "{} rows of {width} numbers are no square, so they are no matrix",
+                end - start
+            );
             return Err((Some(line), format!("{fault}. If they are a list, {NAME_THE_COLUMN}")));
         }
 
         check(&all[start..end], 0)?;
         let names: Vec<String> = (0..width).map(|site| site.to_string()).collect();
         add_names(all, start, &names);
-        all.insert(start, Row { line, cells: [String::new()].into_iter().chain(names).collect() });
+        all.insert(
+            start,
+            Row {
+                line,
+                cells: [String::new()].into_iter().chain(names).collect(),
+            },
+        );
     }
     Ok(())
 }
@@ -111,9 +143,14 @@ fn is_header(row: &Row) -> bool {
 /// be distinguished from the first row of times in a matrix whose diagonal is empty.
 fn are_names(header: &Row, body: &[Row]) -> bool {
     let numbers: Option<Vec<u64>> = header.cells[1..].iter().map(|cell| whole(cell)).collect();
-    let Some(numbers) = numbers.filter(|_| header.cells[0].is_empty()) else { return false };
+    let Some(numbers) = numbers.filter(|_| header.cells[0].is_empty()) else {
+        return false;
+    };
 
-    let has_diagonal = body.iter().zip(1..).any(|(row, at)| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
+    let has_diagonal = body
+        .iter()
+        .zip(1..)
+        .any(|(row, at)| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
     let rises = numbers.is_sorted_by(|left, right| left < right);
     has_diagonal || body.len() != numbers.len() || (rises && (numbers[0] <= 1 || numbers.len() > RISING_BY_CHANCE_MAX))
 }

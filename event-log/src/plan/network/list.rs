@@ -37,20 +37,30 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
             );
             return Err((Some(*number), message));
         }
-        scale = scale.with_heading(heading).map_err(|message| (Some(*number), message))?;
+        scale = scale
+            .with_heading(heading)
+            .map_err(|message| (Some(*number), message))?;
         lines = rest;
     }
 
     let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
     let time = |&(number, line): &(usize, &str)| {
         let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(Unit::Ns));
-        let remedy =
-            if parts(line).len() > 1 { format!(". If it has columns, {NAME_THE_COLUMN}") } else { String::new() };
-        Scale { unit, ..scale }.time(line, notation).map_err(|message| (Some(number), message + &remedy))
+        let remedy = if parts(line).len() > 1 {
+            format!(". If it has columns, {NAME_THE_COLUMN}")
+        } else {
+            String::new()
+        };
+        Scale { unit, ..scale }
+            .time(line, notation)
+            .map_err(|message| (Some(number), message + &remedy))
     };
     let times = lines.iter().map(time).collect::<Result<Vec<Span>, Fault>>()?;
 
-    let warnings = joined_columns(lines).into_iter().chain(ignored_comment(text, lines, scale)).collect();
+    let warnings = joined_columns(lines)
+        .into_iter()
+        .chain(ignored_comment(text, lines, scale))
+        .collect();
     Ok(Contents { warnings, ..distribution(times, 0)? })
 }
 
@@ -65,8 +75,12 @@ fn parts(line: &str) -> Vec<&str> {
 fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
     // Skip the header that pandas writes for a series without a name.
     let lines = if lines.first()?.1 == ",0" { &lines[1..] } else { lines };
-    let numbers =
-        |line: &str| parts(split_unit(line).0).iter().map(|part| part.parse().ok()).collect::<Option<Vec<f64>>>();
+    let numbers = |line: &str| {
+        parts(split_unit(line).0)
+            .iter()
+            .map(|part| part.parse().ok())
+            .collect::<Option<Vec<f64>>>()
+    };
     let rows = lines.iter().map(|(_, line)| numbers(line).filter(|row| row.len() > 1));
     let rows: Vec<Vec<f64>> = rows.collect::<Option<_>>()?;
 
@@ -74,7 +88,9 @@ fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
     let is_square = rows.len() > 2 && rows.iter().all(|row| row.len() == rows.len());
     let has_spaces = lines.iter().all(|(_, line)| split_unit(line).0.contains(' '));
     let counts_in_steps = rows.is_sorted_by(|above, below| above[1] + 1.0 == below[1]);
-    let &(number, line) = lines.first().filter(|_| has_spaces || counts_up(0) || counts_in_steps || is_square)?;
+    let &(number, line) = lines
+        .first()
+        .filter(|_| has_spaces || counts_up(0) || counts_in_steps || is_square)?;
 
     let message = format!(
         "{line:?} is read as one number, but looks like columns. If it is columns, {NAME_THE_COLUMN}; otherwise write \
@@ -89,7 +105,9 @@ fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<
     let has_bare_numbers = lines.iter().any(|(_, line)| split_unit(line).1.is_empty());
     comments(text).find_map(|(number, comment)| {
         let said = Scale::default().with_heading(comment).ok()?;
-        let unit = said.unit.filter(|&unit| has_bare_numbers && unit != scale.unit.unwrap_or(Unit::Ns));
+        let unit = said
+            .unit
+            .filter(|&unit| has_bare_numbers && unit != scale.unit.unwrap_or(Unit::Ns));
         let unit = unit.map(|unit| format!("unit = \"{unit:?}\"").to_lowercase());
         let halve =
             (said.round_trip == Some(true) && scale.round_trip.is_none()).then(|| "round_trip = true".to_owned());
@@ -110,27 +128,49 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let sheet = Sheet::parse(text);
     // The data begin in the first row that has a number. A top row whose first cell is empty is a header even if it has
     // numbers.
-    let start = sheet.rows.iter().skip(1).position(|row| row.cells.iter().any(|cell| is_numeric(cell)));
+    let start = sheet
+        .rows
+        .iter()
+        .skip(1)
+        .position(|row| row.cells.iter().any(|cell| is_numeric(cell)));
     let is_data = |row: &Row| !row.cells[0].is_empty() && row.cells.iter().any(|cell| is_numeric(cell));
-    let start = if sheet.rows.first().is_some_and(is_data) { 0 } else { start.map_or(sheet.rows.len(), |at| at + 1) };
+    let start = if sheet.rows.first().is_some_and(is_data) {
+        0
+    } else {
+        start.map_or(sheet.rows.len(), |at| at + 1)
+    };
     let (headings, rows) = sheet.rows.split_at(start);
-    let first = rows.first().ok_or((None, "a distribution needs two times at least".to_owned()))?;
+    let first = rows
+        .first()
+        .ok_or((None, "a distribution needs two times at least".to_owned()))?;
 
     // NumPy writes the header as a comment, so use the last comment before the data if there is no header row.
     let comment = comments(text).take_while(|&(number, _)| number < first.line).last();
-    let words =
-        comment.iter().flat_map(|(_, line)| line.split(['#', ',', ';', ' ', '\t'])).filter(|word| !word.is_empty());
-    let header: Vec<String> =
-        headings.last().map_or_else(|| words.map(str::to_owned).collect(), |row| row.cells.clone());
+    let words = comment
+        .iter()
+        .flat_map(|(_, line)| line.split(['#', ',', ';', ' ', '\t']))
+        .filter(|word| !word.is_empty());
+    let header: Vec<String> = headings
+        .last()
+        .map_or_else(|| words.map(str::to_owned).collect(), |row| row.cells.clone());
     let at = column.column(&header, first.cells.len())?;
 
     let titles = headings.iter().rev().skip(1).map(|row| &row.cells[0]);
-    let headings = titles.chain(header.get(at).filter(|_| !headings.is_empty())).map(String::as_str);
-    let scale = options.scale.with_headings(text, headings).map_err(|message| (None, message))?;
+    let headings = titles
+        .chain(header.get(at).filter(|_| !headings.is_empty()))
+        .map(String::as_str);
+    let scale = options
+        .scale
+        .with_headings(text, headings)
+        .map_err(|message| (None, message))?;
 
     let filled = || rows.iter().filter(|row| !is_gap(&row.cells[at]));
     let notation = sheet.notation(filled().map(|row| split_unit(&row.cells[at]).0));
-    let times = filled().map(|row| scale.time(&row.cells[at], notation).map_err(|message| (Some(row.line), message)));
+    let times = filled().map(|row| {
+        scale
+            .time(&row.cells[at], notation)
+            .map_err(|message| (Some(row.line), message))
+    });
     distribution(times.collect::<Result<_, _>>()?, rows.len() - filled().count())
 }
 
@@ -142,13 +182,27 @@ fn distribution(mut times: Vec<Span>, gaps: usize) -> Result<Contents, Fault> {
     }
 
     times.sort_unstable();
-    let gaps = if gaps > 0 { format!(", {gaps} gaps skipped") } else { String::new() };
-    let summary = format!("{} times{gaps}, median {:.2?} one way", times.len(), super::sites::median(&times).get());
+    let gaps = if gaps > 0 {
+        format!(", {gaps} gaps skipped")
+    } else {
+        String::new()
+    };
+    let summary = format!(
+        "{} times{gaps}, median {:.2?} one way",
+        times.len(),
+        super::sites::median(&times).get()
+    );
 
     let last = times.len() - 1;
     if times.len() > QUANTILES_MAX {
-        times = (0..QUANTILES_MAX).map(|quantile| times[quantile * last / (QUANTILES_MAX - 1)]).collect();
+        times = (0..QUANTILES_MAX)
+            .map(|quantile| times[quantile * last / (QUANTILES_MAX - 1)])
+            .collect();
     }
 
-    Ok(Contents { latency: Latency::Table(times), summary, warnings: Vec::new() })
+    Ok(Contents {
+        latency: Latency::Table(times),
+        summary,
+        warnings: Vec::new(),
+    })
 }

@@ -25,7 +25,9 @@ pub(super) fn has_several_cells(row: &Row) -> bool {
 /// row has its name.
 fn drop_additions(rows: &mut Vec<Row>) {
     let is_summary = |cell: &str| SUMMARIES.iter().any(|name| cell.eq_ignore_ascii_case(name));
-    let Some(header) = rows.iter().find(|row| has_several_cells(row)).cloned() else { return };
+    let Some(header) = rows.iter().find(|row| has_several_cells(row)).cloned() else {
+        return;
+    };
     rows.retain(|row| row.line == header.line || !is_summary(&row.cells[0]));
 
     for (column, name) in header.cells.iter().enumerate().skip(1).rev() {
@@ -40,19 +42,34 @@ fn drop_additions(rows: &mut Vec<Row>) {
 pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
     let mut sheet = Sheet::parse(text);
     // A table from a web page may have its names in Markdown's bold type.
-    for cell in sheet.rows.iter_mut().flat_map(|row| &mut row.cells).filter(|cell| cell.contains('*')) {
+    for cell in sheet
+        .rows
+        .iter_mut()
+        .flat_map(|row| &mut row.cells)
+        .filter(|cell| cell.contains('*'))
+    {
         *cell = cell.trim_matches('*').to_owned();
     }
 
     labels::complete(&mut sheet.rows)?;
     drop_additions(&mut sheet.rows);
 
-    let Some((titles, [header, rows @ ..])) =
-        sheet.rows.iter().position(has_several_cells).map(|at| sheet.rows.split_at(at))
+    let Some((titles, [header, rows @ ..])) = sheet
+        .rows
+        .iter()
+        .position(has_several_cells)
+        .map(|at| sheet.rows.split_at(at))
     else {
-        return Err((None, "expected one time per line, a matrix, or rows of source, destination and time".to_owned()));
+        return Err((
+            None,
+            "expected one time per line, a matrix, or rows of source, destination and time".to_owned(),
+        ));
     };
-    if header.cells[1..].iter().chain(rows.iter().map(|row| &row.cells[0])).any(String::is_empty) {
+    if header.cells[1..]
+        .iter()
+        .chain(rows.iter().map(|row| &row.cells[0]))
+        .any(String::is_empty)
+    {
         let message = format!(
             "the first row and the first column of a matrix must name the sites, with one cell in the corner. If this \
              is a list, {NAME_THE_COLUMN}"
@@ -62,13 +79,25 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
 
     // The unit may be stated in a title, in the corner cell, or in brackets after the name of a column.
     let units = header.cells[1..].iter().map(|cell| &cell[label(cell).len()..]);
-    let headings = titles.iter().chain([header]).map(|row| row.cells[0].as_str()).chain(units);
-    let scale = options.scale.with_headings(text, headings).map_err(|message| (Some(header.line), message))?;
+    let headings = titles
+        .iter()
+        .chain([header])
+        .map(|row| row.cells[0].as_str())
+        .chain(units);
+    let scale = options
+        .scale
+        .with_headings(text, headings)
+        .map_err(|message| (Some(header.line), message))?;
 
-    let columns = places(header.cells[1..].iter().map(|cell| (header.line, cell.as_str())), "columns")?;
+    let columns = places(
+        header.cells[1..].iter().map(|cell| (header.line, cell.as_str())),
+        "columns",
+    )?;
     // A row with text only in its first cell is a note, unless that text names a site.
-    let rows: Vec<&Row> =
-        rows.iter().filter(|row| has_several_cells(row) || columns.contains_key(&key(&row.cells[0]))).collect();
+    let rows: Vec<&Row> = rows
+        .iter()
+        .filter(|row| has_several_cells(row) || columns.contains_key(&key(&row.cells[0])))
+        .collect();
     // This call only checks that no row name occurs twice.
     places(rows.iter().map(|row| (row.line, row.cells[0].as_str())), "rows")?;
     check_names(&columns, &rows, options)?;
@@ -78,14 +107,25 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
     if let Some(first) = rows.first().filter(|row| !columns.contains_key(&key(&row.cells[0]))) {
         sites.place(label(&first.cells[0]))?;
     }
-    let receivers = header.cells[1..].iter().map(|cell| sites.place(label(cell))).collect::<Result<Vec<_>, _>>()?;
+    let receivers = header.cells[1..]
+        .iter()
+        .map(|cell| sites.place(label(cell)))
+        .collect::<Result<Vec<_>, _>>()?;
 
     let cells = rows.iter().flat_map(|row| &row.cells[1..]).filter(|cell| !is_gap(cell));
     let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
     for row in rows {
-        let Some(from) = sites.place(label(&row.cells[0]))? else { continue };
-        for (cell, to) in row.cells[1..].iter().zip(&receivers).filter_map(|(cell, &to)| Some((cell, to?))) {
-            sites.add(from, to, cell, scale, notation).map_err(|message| (Some(row.line), message))?;
+        let Some(from) = sites.place(label(&row.cells[0]))? else {
+            continue;
+        };
+        for (cell, to) in row.cells[1..]
+            .iter()
+            .zip(&receivers)
+            .filter_map(|(cell, &to)| Some((cell, to?)))
+        {
+            sites
+                .add(from, to, cell, scale, notation)
+                .map_err(|message| (Some(row.line), message))?;
         }
     }
 
@@ -125,8 +165,13 @@ fn places<'a>(names: impl Iterator<Item = (usize, &'a str)>, kind: &str) -> Resu
 /// Checks that each row has a column of the same name, unless the plan sets `gaps` or `sites`. A triangular matrix may
 /// lack its first column or its last row, because they would be empty.
 fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Options) -> Result<(), Fault> {
-    let strangers: Vec<&&Row> = rows.iter().filter(|row| !columns.contains_key(&key(&row.cells[0]))).collect();
-    let Some(stranger) = strangers.first() else { return Ok(()) };
+    let strangers: Vec<&&Row> = rows
+        .iter()
+        .filter(|row| !columns.contains_key(&key(&row.cells[0])))
+        .collect();
+    let Some(stranger) = strangers.first() else {
+        return Ok(());
+    };
 
     // Find on which side of the diagonal each time lies. A row without a column counts as the first site if it is the
     // first row, and otherwise as the last site.
@@ -137,7 +182,10 @@ fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Optio
             None if at == 0 => Ordering::Greater,
             None => Ordering::Less,
         };
-        (0..columns.len()).filter(|&column| !is_gap(&row.cells[column + 1])).map(side).collect::<Vec<Ordering>>()
+        (0..columns.len())
+            .filter(|&column| !is_gap(&row.cells[column + 1]))
+            .map(side)
+            .collect::<Vec<Ordering>>()
     };
     let sides: Vec<Ordering> = rows.iter().enumerate().flat_map(sides).collect();
 

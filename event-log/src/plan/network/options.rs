@@ -37,7 +37,10 @@ pub(super) enum Name {
 
 /// The sites of the file that the plan uses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(untagged, expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]")]
+#[serde(
+    untagged,
+    expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]"
+)]
 pub(super) enum Selection {
     /// The first sites of the file, up to this number.
     First(usize),
@@ -88,13 +91,19 @@ impl Options {
 
     /// Refuses the keys that apply only to sites. It is called if the file is a plain list of times.
     pub(super) fn check_list(&self) -> Result<(), Fault> {
-        let keys = [("within", self.within.is_some()), ("sites", self.sites.is_some()), ("gaps", self.gaps.is_some())];
-        keys.iter().find(|(_, is_stated)| *is_stated).map_or(Ok(()), |(key, _)| {
-            Err((
-                None,
-                format!("`{key}` belongs to a matrix or to pairs of sites, and this is a list of times: remove it"),
-            ))
-        })
+        let keys = [
+            ("within", self.within.is_some()),
+            ("sites", self.sites.is_some()),
+            ("gaps", self.gaps.is_some()),
+        ];
+        keys.iter()
+            .find(|(_, is_stated)| *is_stated)
+            .map_or(Ok(()), |(key, _)| {
+                Err((
+                    None,
+                    format!("`{key}` belongs to a matrix or to pairs of sites, and this is a list of times: remove it"),
+                ))
+            })
     }
 }
 
@@ -104,11 +113,20 @@ impl Name {
     pub(super) fn column(&self, header: &[String], width: usize) -> Result<usize, Fault> {
         let found = match self {
             Self::Number(number) => number.checked_sub(1),
-            Self::Text(name) => header.iter().position(|cell| cell.to_lowercase() == name.trim().to_lowercase()),
+            Self::Text(name) => header
+                .iter()
+                .position(|cell| cell.to_lowercase() == name.trim().to_lowercase()),
         };
         found.filter(|&at| at < width).ok_or_else(|| {
-            let names = if header.is_empty() { String::new() } else { format!(", or one of {}", some(header)) };
-            (None, format!("there is no column `{self}`: set `column` to a number from 1 to {width}{names}"))
+            let names = if header.is_empty() {
+                String::new()
+            } else {
+                format!(", or one of {}", some(header))
+            };
+            (
+                None,
+                format!("there is no column `{self}`: set `column` to a number from 1 to {width}{names}"),
+            )
         })
     }
 }

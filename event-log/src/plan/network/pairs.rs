@@ -18,13 +18,39 @@ const PIECE: usize = 1 << 18;
 /// Words that identify the column of the source site.
 const SOURCES: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
 /// Words that identify the column of the destination site.
-const DESTINATIONS: [&str; 8] = ["dst", "dest", "destination", "to", "target", "receiver", "server", "receiving"];
+const DESTINATIONS: [&str; 8] = [
+    "dst",
+    "dest",
+    "destination",
+    "to",
+    "target",
+    "receiver",
+    "server",
+    "receiving",
+];
 /// Words that identify the column of the times, in groups of descending preference.
-const TIMES: [&[&str]; 3] =
-    [&["avg", "average", "mean"], &["median", "p50"], &["rtt", "latency", "ping", "delay", "trip", "way"]];
+const TIMES: [&[&str]; 3] = [
+    &["avg", "average", "mean"],
+    &["median", "p50"],
+    &["rtt", "latency", "ping", "delay", "trip", "way"],
+];
 /// Words that identify numeric columns with other data, such as the jitter, which are not preferred as the times.
-const OTHERS: [&str; 14] =
-    ["min", "max", "mdev", "std", "stddev", "stdev", "jitter", "loss", "count", "p90", "p95", "p99", "timestamp", "id"];
+const OTHERS: [&str; 14] = [
+    "min",
+    "max",
+    "mdev",
+    "std",
+    "stddev",
+    "stdev",
+    "jitter",
+    "loss",
+    "count",
+    "p90",
+    "p95",
+    "p99",
+    "timestamp",
+    "id",
+];
 
 /// The columns of a file of pairs, and the meaning of its numbers.
 pub(super) struct Layout {
@@ -56,18 +82,27 @@ fn spaced(name: &str) -> String {
 
 /// Returns true if a column name contains one of `words` as a whole word, ignoring case.
 fn has_word(name: &str, words: &[&str]) -> bool {
-    spaced(name).to_lowercase().split(|letter: char| !letter.is_alphanumeric()).any(|word| words.contains(&word))
+    spaced(name)
+        .to_lowercase()
+        .split(|letter: char| !letter.is_alphanumeric())
+        .any(|word| words.contains(&word))
 }
 
 /// Returns the name of the site in a cell. NumPy writes site number 7 as `7.000e+00`, which becomes `7`.
 fn site(cell: &str) -> String {
-    whole(cell).filter(|_| cell.contains('.')).map_or_else(|| cell.to_owned(), |number| number.to_string())
+    whole(cell)
+        .filter(|_| cell.contains('.'))
+        .map_or_else(|| cell.to_owned(), |number| number.to_string())
 }
 
 /// Splits a text into pieces of about `PIECE` bytes that consist of whole lines.
 fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
-        let end = text.bytes().skip(PIECE).position(|byte| byte == b'\n').map_or(text.len(), |at| PIECE + at + 1);
+        let end = text
+            .bytes()
+            .skip(PIECE)
+            .position(|byte| byte == b'\n')
+            .map_or(text.len(), |at| PIECE + at + 1);
         let piece;
         (piece, text) = text.split_at(end);
         Some(piece).filter(|piece| !piece.is_empty())
@@ -77,7 +112,9 @@ fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
 /// Finds a header that names a source column and a destination column. Returns the index of the header row and the
 /// indices of the two columns.
 fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
-    let headings = rows.iter().take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
+    let headings = rows
+        .iter()
+        .take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
     headings.enumerate().find_map(|(at, row)| {
         let find = |words: &[&str]| row.cells.iter().position(|name| has_word(name, words));
         let sites = [find(&SOURCES)?, find(&DESTINATIONS)?];
@@ -102,14 +139,28 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
         return None;
     }
 
-    let cells = || body.iter().filter(|row| has_several_cells(row)).flat_map(|row| &row.cells[first..first + 2]);
+    let cells = || {
+        body.iter()
+            .filter(|row| has_several_cells(row))
+            .flat_map(|row| &row.cells[first..first + 2])
+    };
     let are_names = cells().all(|cell| !cell.is_empty() && !is_numeric(cell));
     // A matrix of three sites has three columns too, and pandas may have given it the header `0,1,2`.
-    let square = if body.len() == 4 && body[0].cells == ["0", "1", "2"] { &body[1..] } else { body };
+    let square = if body.len() == 4 && body[0].cells == ["0", "1", "2"] {
+        &body[1..]
+    } else {
+        body
+    };
     let is_square = || square.len() == 3 && diagonal(square, first) == 3;
     let are_numbers = width == 3 && !has_column && cells().all(|cell| whole(cell).is_some()) && !is_square();
 
-    let column = |at: usize| cells().skip(at).step_by(2).map(|cell| key(&site(cell))).collect::<BTreeSet<String>>();
+    let column = |at: usize| {
+        cells()
+            .skip(at)
+            .step_by(2)
+            .map(|cell| key(&site(cell)))
+            .collect::<BTreeSet<String>>()
+    };
     ((are_names || are_numbers) && !column(0).is_disjoint(&column(1))).then_some((
         has_header.then_some(top),
         start,
@@ -123,7 +174,10 @@ fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Opt
     let width = body[0].cells.len();
     if let Some(column) = &options.column {
         let at = column.column(header, width)?;
-        let taken = (None, format!("the column `{column}` names sites: set `column` to that of the times"));
+        let taken = (
+            None,
+            format!("the column `{column}` names sites: set `column` to that of the times"),
+        );
         return if sites.contains(&at) { Err(taken) } else { Ok(at) };
     }
 
@@ -134,19 +188,35 @@ fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Opt
     let numeric: Vec<usize> = (0..width).filter(has_times).collect();
 
     let with = |fits: &dyn Fn(&str) -> bool| -> Vec<usize> {
-        numeric.iter().copied().filter(|&at| fits(name(at)) && !has_word(name(at), &OTHERS)).collect()
+        numeric
+            .iter()
+            .copied()
+            .filter(|&at| fits(name(at)) && !has_word(name(at), &OTHERS))
+            .collect()
     };
     let ranked = TIMES.iter().map(|words| with(&|name| has_word(name, words)));
-    let best = ranked.chain([with(&|name| Unit::in_heading(name).is_some())]).find(|found| !found.is_empty());
+    let best = ranked
+        .chain([with(&|name| Unit::in_heading(name).is_some())])
+        .find(|found| !found.is_empty());
 
     match best.as_deref().unwrap_or(&numeric) {
         &[at] => Ok(at),
-        [] => Err((Some(body[0].line), "no column beside the two sites has times: add one".to_owned())),
+        [] => Err((
+            Some(body[0].line),
+            "no column beside the two sites has times: add one".to_owned(),
+        )),
         several => {
             let names: Vec<String> = several.iter().map(|&at| name(at).to_owned()).collect();
-            let names = if header.is_empty() { String::new() } else { format!(" ({})", some(&names)) };
+            let names = if header.is_empty() {
+                String::new()
+            } else {
+                format!(" ({})", some(&names))
+            };
             let example = several[0] + 1;
-            Err((None, format!("several columns may have the times{names}: choose one, as in column = {example}")))
+            Err((
+                None,
+                format!("several columns may have the times{names}: choose one, as in column = {example}"),
+            ))
         }
     }
 }
@@ -167,9 +237,13 @@ impl Layout {
         // If a row is named after a column, the table is a matrix. The row's name is in its first cell, or in the
         // second if the first is an index.
         let columns: BTreeSet<String> = names.iter().skip(1).map(|name| key(name)).collect();
-        let label = sites[0].min(sites[1]).min(usize::from(body.first().is_some_and(|row| is_numeric(&row.cells[0]))));
+        let label = sites[0]
+            .min(sites[1])
+            .min(usize::from(body.first().is_some_and(|row| is_numeric(&row.cells[0]))));
         if body.is_empty()
-            || body.iter().any(|row| !row.cells[label].is_empty() && columns.contains(&key(&row.cells[label])))
+            || body
+                .iter()
+                .any(|row| !row.cells[label].is_empty() && columns.contains(&key(&row.cells[label])))
         {
             return Ok(None);
         }
@@ -177,13 +251,27 @@ impl Layout {
         let time = time_column(names, body, sites, options)?;
         let model = header.unwrap_or(start);
         let name = names.get(time).map(|name| spaced(name));
-        let headings = sheet.rows[..model].iter().map(|row| &row.cells[0]).chain(&name).map(String::as_str);
+        let headings = sheet.rows[..model]
+            .iter()
+            .map(|row| &row.cells[0])
+            .chain(&name)
+            .map(String::as_str);
         let model = sheet.rows[model].line;
-        let scale = options.scale.with_headings(head, headings).map_err(|message| (Some(model), message))?;
+        let scale = options
+            .scale
+            .with_headings(head, headings)
+            .map_err(|message| (Some(model), message))?;
 
         let cells = body.iter().map(|row| &row.cells[time]).filter(|cell| !is_gap(cell));
         let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
-        Ok(Some(Self { sites, time, model, start: body[0].line, scale, notation }))
+        Ok(Some(Self {
+            sites,
+            time,
+            model,
+            start: body[0].line,
+            scale,
+            notation,
+        }))
     }
 
     /// Reads all pairs. The sites are in the order in which they first appear.
@@ -195,14 +283,28 @@ impl Layout {
         for piece in pieces(text) {
             // Later pieces are parsed with the model line in front, so that every piece gets the same separator and the
             // same columns.
-            let whole = if lines_before == 0 { piece.to_owned() } else { format!("{model}\n{piece}") };
+            let whole = if lines_before == 0 {
+                piece.to_owned()
+            } else {
+                format!("{model}\n{piece}")
+            };
             // `first` is the line of the first pair within `whole`, and `shift` converts its lines to those of the
             // file.
-            let (first, shift) = if lines_before == 0 { (self.start, 0) } else { (2, lines_before - 1) };
+            let (first, shift) = if lines_before == 0 {
+                (self.start, 0)
+            } else {
+                (2, lines_before - 1)
+            };
 
             let rows = Sheet::parse(&whole).rows;
-            let width = rows.iter().find(|row| has_several_cells(row)).map_or(0, |row| row.cells.len());
-            for row in rows.iter().filter(|row| row.line >= first && width > 1 && has_several_cells(row)) {
+            let width = rows
+                .iter()
+                .find(|row| has_several_cells(row))
+                .map_or(0, |row| row.cells.len());
+            for row in rows
+                .iter()
+                .filter(|row| row.line >= first && width > 1 && has_several_cells(row))
+            {
                 self.add(row, row.line + shift, &mut sites)?;
             }
 
@@ -216,11 +318,18 @@ impl Layout {
     fn add(&self, row: &Row, line: usize, sites: &mut Sites<'_>) -> Result<(), Fault> {
         let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
         if self.sites.iter().any(|&at| cell(at).is_empty()) {
-            return Err((Some(line), "a site of this pair has no name: add it, or remove the row".to_owned()));
+            return Err((
+                Some(line),
+                "a site of this pair has no name: add it, or remove the row".to_owned(),
+            ));
         }
 
         let [from, to] = self.sites.map(|at| site(cell(at)));
-        let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else { return Ok(()) };
-        sites.add(from, to, cell(self.time), self.scale, self.notation).map_err(|message| (Some(line), message))
+        let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else {
+            return Ok(());
+        };
+        sites
+            .add(from, to, cell(self.time), self.scale, self.notation)
+            .map_err(|message| (Some(line), message))
     }
 }

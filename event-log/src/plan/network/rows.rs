@@ -30,17 +30,31 @@ pub(super) fn serialize<S: Serializer>(rows: &[Vec<Latency>], serializer: S) -> 
     // The fold ends with `None` at the first latency that is not constant, and the row is then written as a list.
     let add = |mut text: String, latency: &Latency| {
         let Latency::Constant(time) = latency else { return None };
-        write!(text, "{}{}", if text.is_empty() { "" } else { " " }, time.get().as_nanos()).ok().map(|()| text)
+        write!(
+            text,
+            "{}{}",
+            if text.is_empty() { "" } else { " " },
+            time.get().as_nanos()
+        )
+        .ok()
+        .map(|()| text)
     };
 
     serializer.collect_seq(rows.iter().map(|row| {
-        let text = if row.len() > LIST_MAX { row.iter().try_fold(String::new(), add) } else { None };
+        let text = if row.len() > LIST_MAX {
+            row.iter().try_fold(String::new(), add)
+        } else {
+            None
+        };
         text.map_or(Written::List(row), Written::Text)
     }))
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Vec<Latency>>, D::Error> {
-    Ok(Vec::<Row>::deserialize(deserializer)?.into_iter().map(|row| row.0).collect())
+    Ok(Vec::<Row>::deserialize(deserializer)?
+        .into_iter()
+        .map(|row| row.0)
+        .collect())
 }
 
 /// One deserialised row. The type also serves as its own visitor, which accepts a list or a string.
@@ -64,9 +78,18 @@ impl<'de> Visitor<'de> for Row {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
-        let time = |word: &str| Span::new(Duration::from_nanos(word.parse().ok()?)).ok().map(Latency::Constant);
+        let time = |word: &str| {
+            Span::new(Duration::from_nanos(word.parse().ok()?))
+                .ok()
+                .map(Latency::Constant)
+        };
         // Short rows are never written as a string, so a short string is a mistake in the plan.
-        let row = text.split(' ').map(time).collect::<Option<Vec<Latency>>>().filter(|row| row.len() > LIST_MAX);
-        row.map(Self).ok_or_else(|| E::invalid_type(serde::de::Unexpected::Other("a text"), &self))
+        let row = text
+            .split(' ')
+            .map(time)
+            .collect::<Option<Vec<Latency>>>()
+            .filter(|row| row.len() > LIST_MAX);
+        row.map(Self)
+            .ok_or_else(|| E::invalid_type(serde::de::Unexpected::Other("a text"), &self))
     }
 }

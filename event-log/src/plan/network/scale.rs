@@ -38,7 +38,10 @@ impl Unit {
     /// Finds the unit in a heading such as `RTT (ms)` or `latency_us`. Region names such as `us-east` and `US` contain
     /// no unit.
     pub(super) fn in_heading(heading: &str) -> Option<Self> {
-        let bracketed = heading.split(['(', '[']).skip(1).filter_map(|rest| rest.split([')', ']']).next());
+        let bracketed = heading
+            .split(['(', '['])
+            .skip(1)
+            .filter_map(|rest| rest.split([')', ']']).next());
         let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
         // These words look like units, but can be the name of a region or its last word.
         let is_clear = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
@@ -71,7 +74,10 @@ impl Scale {
         text: &'a str,
         headings: impl Iterator<Item = &'a str>,
     ) -> Result<Self, String> {
-        comments(text).map(|(_, line)| line).chain(headings).try_fold(self, Self::with_heading)
+        comments(text)
+            .map(|(_, line)| line)
+            .chain(headings)
+            .try_fold(self, Self::with_heading)
     }
 
     /// Adds the unit and the kind of time (round trip or one-way) that a heading states. Fails if the heading
@@ -79,7 +85,9 @@ impl Scale {
     pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
         if let Some(unit) = Unit::in_heading(heading) {
             if self.unit.is_some_and(|stated| stated != unit) {
-                return Err(format!("the unit in {heading:?} contradicts `unit` or another heading: correct one"));
+                return Err(format!(
+                    "the unit in {heading:?} contradicts `unit` or another heading: correct one"
+                ));
             }
             self.unit = Some(unit);
         }
@@ -92,7 +100,9 @@ impl Scale {
 
         let is_stated = is_one_way || is_round_trip;
         if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
-            return Err(format!("{heading:?} contradicts `round_trip` or another heading: correct one"));
+            return Err(format!(
+                "{heading:?} contradicts `round_trip` or another heading: correct one"
+            ));
         }
         Ok(self)
     }
@@ -100,11 +110,16 @@ impl Scale {
     /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
     pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
         let (number, word) = split_unit(text);
-        let time = match (Unit::named(word).or(self.unit.filter(|_| word.is_empty())), text.parse::<Span>()) {
+        let time = match (
+            Unit::named(word).or(self.unit.filter(|_| word.is_empty())),
+            text.parse::<Span>(),
+        ) {
             (_, Ok(time)) => time.get(),
             (Some(unit), _) => Duration::from_nanos((notation.read(number)? * unit.nanoseconds()).round() as u64),
             (None, _) if word.is_empty() && notation.read(number).is_ok() => {
-                return Err(format!("{text} has no unit: state it beside the file's name, as in unit = \"ms\""));
+                return Err(format!(
+                    "{text} has no unit: state it beside the file's name, as in unit = \"ms\""
+                ));
             }
             (None, Err(error)) => return Err(error.to_string()),
         };
@@ -122,7 +137,9 @@ pub(super) fn split_unit(text: &str) -> (&str, &str) {
 /// Returns true if a cell is a number, with or without a unit.
 pub(super) fn is_numeric(cell: &str) -> bool {
     let (number, word) = split_unit(cell);
-    let is_number = Notation::of([number], false).read(number.trim_start_matches('-')).is_ok();
+    let is_number = Notation::of([number], false)
+        .read(number.trim_start_matches('-'))
+        .is_ok();
     (is_number && (word.is_empty() || Unit::named(word).is_some())) || cell.parse::<Span>().is_ok()
 }
 
@@ -135,16 +152,23 @@ pub(super) fn is_blank(cell: &str) -> bool {
 /// value, such as `null` or `-1`.
 pub(super) fn is_gap(cell: &str) -> bool {
     is_blank(cell)
-        || ["null", "none", "<na>"].iter().any(|mark| cell.eq_ignore_ascii_case(mark))
+        || ["null", "none", "<na>"]
+            .iter()
+            .any(|mark| cell.eq_ignore_ascii_case(mark))
         || (cell.starts_with('-') && split_unit(cell).0.replace(',', ".").parse() == Ok(-1.0))
 }
 
 /// Returns the value of a cell that holds a whole number, also in NumPy's notation such as `7.000e+00`.
 pub(super) fn whole(cell: &str) -> Option<u64> {
-    cell.parse::<f64>().ok().filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number)).map(|it| it as u64)
+    cell.parse::<f64>()
+        .ok()
+        .filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number))
+        .map(|it| it as u64)
 }
 
 /// Returns the lines that are comments, with their line numbers.
 pub(super) fn comments(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| line.starts_with('#'))
+    (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, line)| line.starts_with('#'))
 }

@@ -56,17 +56,27 @@ impl<'a> Sites<'a> {
             None => (1, Vec::<String>::new()),
         };
         if !(1..=REGIONS_MAX).contains(&count) {
-            return Err((None, format!("`sites` selects {count} sites: select 1 to {REGIONS_MAX}")));
+            return Err((
+                None,
+                format!("`sites` selects {count} sites: select 1 to {REGIONS_MAX}"),
+            ));
         }
 
         let mut places = BTreeMap::new();
-        if let Some((_, name)) =
-            (0..).zip(&names).find(|(at, name)| places.insert(name.to_lowercase(), (*at, false)).is_some())
+        if let Some((_, name)) = (0..)
+            .zip(&names)
+            .find(|(at, name)| places.insert(name.to_lowercase(), (*at, false)).is_some())
         {
             return Err((None, format!("`sites` has {name:?} twice: remove one")));
         }
 
-        Ok(Self { options, names, places, others: Vec::new(), times: Vec::new() })
+        Ok(Self {
+            options,
+            names,
+            places,
+            others: Vec::new(),
+            times: Vec::new(),
+        })
     }
 
     /// Returns the index of a site, and registers the site if it is new. Returns `None` if the plan does not select it.
@@ -109,8 +119,9 @@ impl<'a> Sites<'a> {
         }
 
         let name = |site: u16| &self.names[usize::from(site)];
-        let time =
-            scale.time(cell, notation).map_err(|fault| format!("from {} to {}: {fault}", name(from), name(to)))?;
+        let time = scale
+            .time(cell, notation)
+            .map_err(|fault| format!("from {} to {}: {fault}", name(from), name(to)))?;
         if !time.get().is_zero() {
             self.times.push((from, to, time.get().as_nanos() as u64));
         }
@@ -124,8 +135,13 @@ impl<'a> Sites<'a> {
         self.check_selection()?;
 
         let shortest = self.times.iter().map(|time| time.2).min();
-        let shortest = shortest.or(self.options.within.map(|_| 0)).ok_or((None, "the file has no times".to_owned()))?;
-        let within = self.options.within.map_or(shortest.min(1_000_000), |within| within.get().as_nanos() as u64);
+        let shortest = shortest
+            .or(self.options.within.map(|_| 0))
+            .ok_or((None, "the file has no times".to_owned()))?;
+        let within = self
+            .options
+            .within
+            .map_or(shortest.min(1_000_000), |within| within.get().as_nanos() as u64);
 
         let count = self.names.len();
         let mut matrix = vec![vec![MISSING; count]; count];
@@ -151,26 +167,44 @@ impl<'a> Sites<'a> {
             return Err((None, message.to_owned()));
         }
 
-        let middle = if measured.is_empty() { span(within)? } else { median(&measured) };
-        let summary =
-            format!("{} sites, {} times{remark}, median {:.2?} one way", matrix.len(), self.times.len(), middle.get());
+        let middle = if measured.is_empty() {
+            span(within)?
+        } else {
+            median(&measured)
+        };
+        let summary = format!(
+            "{} sites, {} times{remark}, median {:.2?} one way",
+            matrix.len(),
+            self.times.len(),
+            middle.get()
+        );
 
         let row = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
         let between = matrix.iter().map(row).collect::<Result<_, Fault>>()?;
-        Ok(Contents { latency: Latency::Regions(Regions { between }), summary, warnings })
+        Ok(Contents {
+            latency: Latency::Regions(Regions { between }),
+            summary,
+            warnings,
+        })
     }
 
     /// Checks that the file contains all sites that the plan selects.
     fn check_selection(&self) -> Result<(), Fault> {
         if let Some(name) = self.names.iter().find(|name| !self.places[&name.to_lowercase()].1) {
-            let others =
-                if self.others.is_empty() { String::new() } else { format!(". It has {}", some(&self.others)) };
+            let others = if self.others.is_empty() {
+                String::new()
+            } else {
+                format!(". It has {}", some(&self.others))
+            };
             return Err((None, format!("the file has no site {name:?}: correct `sites`{others}")));
         }
         match self.options.sites {
             Some(Selection::First(count)) if count > self.names.len() => Err((
                 None,
-                format!("the file has {} sites, not {count}: lower `sites`, or remove it", self.names.len()),
+                format!(
+                    "the file has {} sites, not {count}: lower `sites`, or remove it",
+                    self.names.len()
+                ),
             )),
             _ => Ok(()),
         }
@@ -182,38 +216,69 @@ impl<'a> Sites<'a> {
     fn close_gaps(&self, matrix: &mut Vec<Vec<u64>>, measured: &[Span]) -> Result<(String, Vec<Fault>), Fault> {
         let count = matrix.len();
         let gaps: Vec<(usize, usize)> = pairs(count).filter(|&(from, to)| matrix[from][to] == MISSING).collect();
-        let Some(&(from, to)) = gaps.first() else { return Ok(Default::default()) };
+        let Some(&(from, to)) = gaps.first() else {
+            return Ok(Default::default());
+        };
 
         let between = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
         let share = format!("{} of {} pairs", gaps.len() / 2, count * (count - 1) / 2);
         let Some(rule) = self.options.gaps.filter(|_| !measured.is_empty()) else {
             let remedy = if measured.is_empty() { "add one" } else { FILL_THE_GAPS };
-            return Err((None, format!("there is no time {} ({share} have none): {remedy}", between(from, to))));
+            return Err((
+                None,
+                format!("there is no time {} ({share} have none): {remedy}", between(from, to)),
+            ));
         };
 
         let filled: Vec<u64> = match rule {
             Gaps::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
             Gaps::Rule(Rule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
             Gaps::Rule(Rule::Detour) => {
-                let arriving: Vec<Vec<u64>> = (0..count).map(|to| matrix.iter().map(|row| row[to]).collect()).collect();
+                let arriving: Vec<Vec<u64>> = (0..count)
+                    .map(|to| matrix.iter().map(|row| row[to]).collect())
+                    .collect();
                 let detour = |&(from, to): &(usize, usize)| {
-                    let shortest = matrix[from].iter().zip(&arriving[to]).map(|(first, second)| first + second).min();
+                    let shortest = matrix[from]
+                        .iter()
+                        .zip(&arriving[to])
+                        .map(|(first, second)| first + second)
+                        .min();
                     shortest.filter(|&time| time < MISSING).ok_or_else(|| {
                         let remedy = "set `gaps` to \"median\", \"drop\" or a time";
-                        (None, format!("no other site gives a detour {}: {remedy}", between(from, to)))
+                        (
+                            None,
+                            format!("no other site gives a detour {}: {remedy}", between(from, to)),
+                        )
                     })
                 };
                 gaps.iter().map(detour).collect::<Result<_, Fault>>()?
             }
             Gaps::Rule(Rule::Drop) => {
-                let dropped: Vec<String> = drop_sites(matrix).into_iter().map(|at| self.names[at].clone()).collect();
-                return Ok((format!(", {} sites dropped ({})", dropped.len(), some(&dropped)), Vec::new()));
+                let dropped: Vec<String> = drop_sites(matrix)
+                    .into_iter()
+                    .map(|at| self.names[at].clone())
+                    .collect();
+                return Ok((
+                    format!(", {} sites dropped ({})", dropped.len(), some(&dropped)),
+                    Vec::new(),
+                ));
             }
         };
 
-        gaps.iter().zip(filled).for_each(|(&(from, to), time)| matrix[from][to] = time);
-        let warning = (None, format!("{share} have no time: check that a site has the same name everywhere"));
-        Ok((format!(", {share} filled"), (gaps.len() > measured.len() / 2).then_some(warning).into_iter().collect()))
+        gaps.iter()
+            .zip(filled)
+            .for_each(|(&(from, to), time)| matrix[from][to] = time);
+        let warning = (
+            None,
+            format!("{share} have no time: check that a site has the same name everywhere"),
+        );
+        Ok((
+            format!(", {share} filled"),
+            (gaps.len() > measured.len() / 2)
+                .then_some(warning)
+                .into_iter()
+                .collect(),
+        ))
     }
 }
 
@@ -228,21 +293,34 @@ fn span(nanoseconds: u64) -> Result<Span, Fault> {
 
 /// Returns the known times between different sites.
 fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault>> {
-    let times = pairs(matrix.len()).filter(|(from, to)| from != to).map(|(from, to)| matrix[from][to]);
+    let times = pairs(matrix.len())
+        .filter(|(from, to)| from != to)
+        .map(|(from, to)| matrix[from][to]);
     times.filter(|&time| time != MISSING).map(span)
 }
 
 /// Repeatedly removes the site with the most missing times, until no time is missing. In a tie the last site is
 /// removed. Returns the original indices of the removed sites.
 fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
-    let mut gaps: Vec<usize> = matrix.iter().map(|row| row.iter().filter(|&&time| time == MISSING).count()).collect();
+    let mut gaps: Vec<usize> = matrix
+        .iter()
+        .map(|row| row.iter().filter(|&&time| time == MISSING).count())
+        .collect();
     let mut is_kept = vec![true; matrix.len()];
-    while let Some(worst) = (0..gaps.len()).filter(|&at| is_kept[at] && gaps[at] > 0).max_by_key(|&at| gaps[at]) {
+    while let Some(worst) = (0..gaps.len())
+        .filter(|&at| is_kept[at] && gaps[at] > 0)
+        .max_by_key(|&at| gaps[at])
+    {
         is_kept[worst] = false;
-        (0..gaps.len()).filter(|&at| matrix[at][worst] == MISSING).for_each(|at| gaps[at] -= 1);
+        (0..gaps.len())
+            .filter(|&at| matrix[at][worst] == MISSING)
+            .for_each(|at| gaps[at] -= 1);
     }
 
     let (kept, dropped): (Vec<usize>, Vec<usize>) = (0..matrix.len()).partition(|&at| is_kept[at]);
-    *matrix = kept.iter().map(|&from| kept.iter().map(|&to| matrix[from][to]).collect()).collect();
+    *matrix = kept
+        .iter()
+        .map(|&from| kept.iter().map(|&to| matrix[from][to]).collect())
+        .collect();
     dropped
 }

@@ -32,31 +32,55 @@ pub(super) struct Contents {
 pub(super) fn read(folder: &Path, text: &str) -> Result<Contents, String> {
     let (name, options) = Options::detach(text);
     let path = folder.join(name);
-    let text = crate::file::read(&path).map_err(|error| error.to_string()).and_then(|bytes| sheet::decode(&bytes));
-    text.map_err(|message| (None, message)).and_then(|text| parse(&text, &options)).map_err(|fault| at(&path, &fault))
+    let text = crate::file::read(&path)
+        .map_err(|error| error.to_string())
+        .and_then(|bytes| sheet::decode(&bytes));
+    text.map_err(|message| (None, message))
+        .and_then(|text| parse(&text, &options))
+        .map_err(|fault| at(&path, &fault))
 }
 
 /// Formats a message with its location, as `path:line: message`.
 fn at(path: &Path, (line, message): &Fault) -> String {
-    format!("{}{}: {message}", path.display(), line.map(|line| format!(":{line}")).unwrap_or_default())
+    format!(
+        "{}{}: {message}",
+        path.display(),
+        line.map(|line| format!(":{line}")).unwrap_or_default()
+    )
 }
 
 /// Returns lines for the terminal about the latency files of the valid plan at `path`: a summary of each file, and its
 /// warnings. A loaded plan does not store these texts, so this function reads the files again.
 #[must_use]
 pub fn describe_files(path: &Path) -> Vec<String> {
-    let plan = crate::file::read_text(path).ok().and_then(|text| ExtendedPlan::unchecked(&text).ok());
-    let Some(ExtendedPlan { plan, .. }) = plan else { return Vec::new() };
+    let plan = crate::file::read_text(path)
+        .ok()
+        .and_then(|text| ExtendedPlan::unchecked(&text).ok());
+    let Some(ExtendedPlan { plan, .. }) = plan else {
+        return Vec::new();
+    };
 
-    let networks = plan.network.iter().chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
+    let networks = plan
+        .network
+        .iter()
+        .chain(plan.settings.iter().filter_map(|setting| setting.network.as_ref()));
     let folder = path.parent().unwrap_or(Path::new(""));
     let mut seen = BTreeSet::new();
     let mut lines = Vec::new();
-    for source in networks.flat_map(|network| network.latency.sources()).filter(|&source| seen.insert(source)) {
-        let Ok(Contents { summary, warnings, .. }) = read(folder, source) else { continue };
+    for source in networks
+        .flat_map(|network| network.latency.sources())
+        .filter(|&source| seen.insert(source))
+    {
+        let Ok(Contents { summary, warnings, .. }) = read(folder, source) else {
+            continue;
+        };
         let file = folder.join(Options::detach(source).0);
         lines.push(at(&file, &(None, summary)));
-        lines.extend(warnings.iter().map(|warning| format!("warning: {}", at(&file, warning))));
+        lines.extend(
+            warnings
+                .iter()
+                .map(|warning| format!("warning: {}", at(&file, warning))),
+        );
     }
 
     lines
@@ -66,7 +90,10 @@ pub fn describe_files(path: &Path) -> Vec<String> {
 fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     let lines = (1..).zip(text.lines()).map(|(number, line)| {
         let line = line.split('#').next().unwrap_or_default();
-        (number, line.trim().trim_end_matches([',', ';']).trim_matches('"').trim())
+        (
+            number,
+            line.trim().trim_end_matches([',', ';']).trim_matches('"').trim(),
+        )
     });
     let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
 
@@ -76,7 +103,12 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     // Detect columns that are separated by spaces. A line such as `1 120` or `1,120` is one number, unless the plan
     // names a column.
     let is_spaced = has_spaced_cells(last)
-        && lines.iter().filter(has_cells).filter(|(_, line)| !has_spaced_cells(line)).nth(1).is_none()
+        && lines
+            .iter()
+            .filter(has_cells)
+            .filter(|(_, line)| !has_spaced_cells(line))
+            .nth(1)
+            .is_none()
         && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
     // Detect a pandas series, which has an index column with an empty heading and one column of values.
     let is_series = matches!(&lines[..], [(_, header), (_, first), ..]
@@ -88,7 +120,10 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
 
     // Refuse an oversized matrix before the whole table is parsed.
     let width = |(_, line): &(usize, &str)| {
-        let separator = ['\t', ';', '|', ','].into_iter().find(|&it| !is_spaced && line.contains(it)).unwrap_or(' ');
+        let separator = ['\t', ';', '|', ',']
+            .into_iter()
+            .find(|&it| !is_spaced && line.contains(it))
+            .unwrap_or(' ');
         line.split(separator).filter(|cell| !cell.trim().is_empty()).count()
     };
     let width = lines.iter().take(3).map(width).max().unwrap_or(0);
@@ -96,8 +131,11 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
         return Err(too_many());
     }
 
-    let text =
-        if is_spaced { Cow::Owned(with_tabs(text, last.split_whitespace().count())) } else { Cow::Borrowed(text) };
+    let text = if is_spaced {
+        Cow::Owned(with_tabs(text, last.split_whitespace().count()))
+    } else {
+        Cow::Borrowed(text)
+    };
     drop(lines);
 
     match (pairs::Layout::of(&text, options)?, &options.column) {
@@ -114,7 +152,9 @@ fn has_spaced_cells(line: &str) -> bool {
     let is_time = |cell: &&str| is_numeric(cell) || is_gap(cell);
     cells.len() > 1
         && !line.contains(['\t', ';', '|'])
-        && cells.iter().all(|cell| !cell.contains(',') || (is_numeric(cell) && !cell.ends_with(',')))
+        && cells
+            .iter()
+            .all(|cell| !cell.contains(',') || (is_numeric(cell) && !cell.ends_with(',')))
         && cells.last().is_some_and(is_time)
 }
 
@@ -130,7 +170,11 @@ fn with_tabs(text: &str, width: usize) -> String {
         let is_corner_missing = !has_begun && cells.len() + 1 == width && width > 2;
         if cells.len() == width || is_corner_missing || (has_begun && !cells.is_empty()) {
             has_begun = true;
-            table += if is_corner_missing && !is_numeric(cells[0]) { "\t" } else { "" };
+            table += if is_corner_missing && !is_numeric(cells[0]) {
+                "\t"
+            } else {
+                ""
+            };
             table += &cells.join("\t");
         } else {
             table += line;

@@ -44,7 +44,11 @@ fn the_search_for_an_item_that_fits_the_last_bytes_ends() {
     let mut offered = 0;
     backlog.offer(|slot, _| {
         offered += 1;
-        if slot % 4 == 3 { Offer::Sent { last: false } } else { Offer::Skip }
+        if slot % 4 == 3 {
+            Offer::Sent { last: false }
+        } else {
+            Offer::Skip
+        }
     });
 
     assert_eq!(offered, 2 + 9, "two are sent on the way to the ninth that does not fit");
@@ -56,7 +60,11 @@ fn items_that_are_queued_again_and_again_do_not_grow_the_queues() {
     (0..10_000).for_each(|turn| backlog.insert(turn % 3));
 
     assert_eq!(backlog.len(), 3);
-    assert!(backlog.entries <= 2 * 3 + OUTDATED_MAX + 1, "{} entries", backlog.entries);
+    assert!(
+        backlog.entries <= 2 * 3 + OUTDATED_MAX + 1,
+        "{} entries",
+        backlog.entries
+    );
     assert_eq!(take(&mut backlog, 1, 10), [1, 2, 0]);
     assert!(backlog.had(2) && !backlog.had(4));
 }
@@ -73,7 +81,11 @@ impl Model {
 
     /// Inserts an item behind all items that were sent at most `sent` times.
     fn push(&mut self, slot: u32, sent: u8) {
-        let behind = self.0.iter().position(|&(_, other)| other > sent).unwrap_or(self.0.len());
+        let behind = self
+            .0
+            .iter()
+            .position(|&(_, other)| other > sent)
+            .unwrap_or(self.0.len());
         self.0.insert(behind, (slot, sent));
     }
 

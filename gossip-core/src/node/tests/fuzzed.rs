@@ -26,7 +26,10 @@ fn an_event_does_not_start_with_a_number_that_was_received() {
     receive(&mut node, NOW, 2, &buffer[..len]).unwrap();
 
     let mut started = || node.handle(NOW, Input::Command(Command::event(b"new"))).unwrap();
-    assert_eq!([started(), started()], [4, 5].map(|sequence| Outcome::Started(crate::EventId { origin: 1, sequence })));
+    assert_eq!(
+        [started(), started()],
+        [4, 5].map(|sequence| Outcome::Started(crate::EventId { origin: 1, sequence }))
+    );
     node.check_invariants();
 }
 
@@ -38,9 +41,14 @@ fn commands_use_the_canonical_form_of_addresses() {
     let other: SocketAddr = SocketAddrV6::new("fe80::2".parse().unwrap(), 7400, 5, 2).into();
 
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(bare)).unwrap();
-    node.handle(NOW, Input::Command(Command::Join { seeds: vec![scoped, other] })).unwrap();
+    node.handle(NOW, Input::Command(Command::Join { seeds: vec![scoped, other] }))
+        .unwrap();
 
     let mut asked = core::iter::from_fn(|| node.poll_transmit(NOW, &mut [0; 1400]).map(|transmit| transmit.to));
-    assert_eq!(asked.next(), Some("[fe80::2]:7400".parse().unwrap()), "without the fields that no datagram carries");
+    assert_eq!(
+        asked.next(),
+        Some("[fe80::2]:7400".parse().unwrap()),
+        "without the fields that no datagram carries"
+    );
     assert_eq!(asked.next(), None, "a node does not ask itself in");
 }

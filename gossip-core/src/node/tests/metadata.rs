@@ -6,11 +6,17 @@ use super::*;
 /// state, and the version alone decides the metadata.
 #[test]
 fn claims_and_metadata_have_separate_precedence() {
-    let states = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
+    let states = [
+        MemberState::Alive,
+        MemberState::Suspect,
+        MemberState::Dead,
+        MemberState::Left,
+    ];
     let pairs = || states.into_iter().flat_map(|one| states.map(|other| (one, other)));
     for (held, said) in pairs() {
-        for (incarnation, version) in
-            [4, 5, 6].into_iter().flat_map(|incarnation| [0, 1, 2, 3].map(|v| (incarnation, v)))
+        for (incarnation, version) in [4, 5, 6]
+            .into_iter()
+            .flat_map(|incarnation| [0, 1, 2, 3].map(|v| (incarnation, v)))
         {
             let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
             let born = Update {
@@ -26,12 +32,22 @@ fn claims_and_metadata_have_separate_precedence() {
 
             let metadata = (version > 0 && said.is_live()).then_some(Metadata { version, bytes: b"told" });
             let accuser = (said == MemberState::Suspect).then_some(8);
-            receive(&mut node, NOW, 7, &updates([Update { addr: 5, claim, accuser, metadata }].into_iter())).unwrap();
+            receive(
+                &mut node,
+                NOW,
+                7,
+                &updates([Update { addr: 5, claim, accuser, metadata }].into_iter()),
+            )
+            .unwrap();
 
             let member = node.member(&5).unwrap();
             // A report that a live member is dead counts only as a suspicion.
             let accused = Claim { state: MemberState::Suspect, ..claim };
-            let claim = if said == MemberState::Dead && held.state.is_live() { accused } else { claim };
+            let claim = if said == MemberState::Dead && held.state.is_live() {
+                accused
+            } else {
+                claim
+            };
             let expected = if claim.supersedes(held) { claim } else { held };
             assert_eq!(
                 (member.incarnation, member.state),
@@ -42,7 +58,11 @@ fn claims_and_metadata_have_separate_precedence() {
             // If the versions are equal, the greater bytes win, so "two" beats "told".
             let newer = metadata.is_some() && version > 2;
             let expected = if newer { (3, &b"told"[..]) } else { (2, &b"two"[..]) };
-            assert_eq!((member.metadata_version, member.metadata), expected, "{held:?} {claim:?} {version}");
+            assert_eq!(
+                (member.metadata_version, member.metadata),
+                expected,
+                "{held:?} {claim:?} {version}"
+            );
         }
     }
 }

@@ -24,7 +24,10 @@ fn conflicts(node: &mut Node<u16>) -> Vec<(u16, u16)> {
 
 /// Returns the addresses of the members that have this name.
 fn who(node: &Node<u16>, name: &str) -> Vec<u16> {
-    node.members_named(name).inspect(|member| assert_eq!(member.name(), Some(name))).map(|member| member.addr).collect()
+    node.members_named(name)
+        .inspect(|member| assert_eq!(member.name(), Some(name)))
+        .map(|member| member.addr)
+        .collect()
 }
 
 #[test]
@@ -43,19 +46,41 @@ fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
     }
     assert_eq!((who(&node, "three"), who(&node, "thre")), (vec![3], vec![]));
 
-    assert_eq!(hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)), [(4, 3)]);
+    assert_eq!(
+        hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
+        [(4, 3)]
+    );
     assert_eq!((who(&node, "three"), who(&node, "four")), (vec![3, 4], vec![]));
-    assert_eq!(hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)), [], "told once");
-    assert_eq!(hear(&mut node, NOW, &named(5, "one", 1, MemberState::Alive)), [(5, 1)], "this node's own");
+    assert_eq!(
+        hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
+        [],
+        "told once"
+    );
+    assert_eq!(
+        hear(&mut node, NOW, &named(5, "one", 1, MemberState::Alive)),
+        [(5, 1)],
+        "this node's own"
+    );
 
     // Former members keep their name while they are remembered, but cause no conflict.
     assert_eq!(hear(&mut node, NOW, &named(3, "three", 2, MemberState::Left)), []);
     assert_eq!(who(&node, "three"), [3, 4]);
 
-    node.handle(NOW, Input::Command(Command::SetMetadata { metadata: with_name("new", b"").unwrap().into() })).unwrap();
-    assert_eq!((conflicts(&mut node), who(&node, "one"), who(&node, "new")), (vec![], vec![5], vec![1]));
+    node.handle(
+        NOW,
+        Input::Command(Command::SetMetadata { metadata: with_name("new", b"").unwrap().into() }),
+    )
+    .unwrap();
+    assert_eq!(
+        (conflicts(&mut node), who(&node, "one"), who(&node, "new")),
+        (vec![], vec![5], vec![1])
+    );
 
-    assert_eq!(hear(&mut node, NOW, &named(3, "three", 3, MemberState::Alive)), [(3, 4)], "back to life");
+    assert_eq!(
+        hear(&mut node, NOW, &named(3, "three", 3, MemberState::Alive)),
+        [(3, 4)],
+        "back to life"
+    );
     assert_eq!(hear(&mut node, NOW, &named(3, "three", 3, MemberState::Left)), []);
     let later = NOW + node.config().tombstone_lifetime;
     node.handle(later, Input::Timeout).unwrap();
@@ -84,8 +109,14 @@ fn the_names_of_a_shared_table_are_known_from_the_start() {
     let table = MemberTable::new((1_u16..).zip(&names).map(|(addr, name)| (addr, 0, &name[..])));
     let setup = Setup { metadata: &names[1], ..Setup::new(2_u16) };
     let node = Node::with_members(NOW, Config { name_index: true, ..Config::lan() }, &setup, &table).unwrap();
-    assert_eq!(["one", "two", "three"].map(|name| who(&node, name)), [vec![1], vec![2], vec![3]]);
+    assert_eq!(
+        ["one", "two", "three"].map(|name| who(&node, name)),
+        [vec![1], vec![2], vec![3]]
+    );
 
     let small = Config { members_max: 2, ..Config::lan() };
-    assert_eq!(Node::with_members(NOW, small, &setup, &table).unwrap_err().name, "members_max");
+    assert_eq!(
+        Node::with_members(NOW, small, &setup, &table).unwrap_err().name,
+        "members_max"
+    );
 }

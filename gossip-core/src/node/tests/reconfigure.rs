@@ -16,7 +16,10 @@ fn reconfigure(node: &mut Node<u16>, now: Instant, change: impl FnOnce(&mut Conf
     let mut config = node.config().clone();
     change(&mut config);
 
-    match node.handle(now, Input::Command(Command::Reconfigure { config: Box::new(config.clone()) })) {
+    match node.handle(
+        now,
+        Input::Command(Command::Reconfigure { config: Box::new(config.clone()) }),
+    ) {
         Ok(_) => {
             assert_eq!(*node.config(), config);
             Ok(())
@@ -49,20 +52,34 @@ fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
 
 /// Returns the events that a node keeps.
 fn kept(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_, u16>> {
-    node.rumors.items().filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
+    node.rumors
+        .items()
+        .filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
 }
 
 /// Gives the node a datagram from node 7. Returns the sequence numbers of the events that the node delivers.
 fn hear(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
     receive(node, now, 7, bytes).unwrap();
     let events = core::iter::from_fn(|| node.poll_event());
-    events.filter_map(|event| if let Event::UserEvent { id, .. } = event { Some(id.sequence) } else { None }).collect()
+    events
+        .filter_map(|event| {
+            if let Event::UserEvent { id, .. } = event {
+                Some(id.sequence)
+            } else {
+                None
+            }
+        })
+        .collect()
 }
 
 #[test]
 fn an_invalid_configuration_is_refused_and_changes_nothing() {
     let mut node = node_with(5);
-    node.handle(NOW, Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"four") })).unwrap();
+    node.handle(
+        NOW,
+        Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"four") }),
+    )
+    .unwrap();
     let config = node.config().clone();
     let due = node.poll_timeout();
 
@@ -75,7 +92,10 @@ fn an_invalid_configuration_is_refused_and_changes_nothing() {
         error.unwrap_err().name
     };
 
-    assert_eq!(error(|config| config.probe_timeout = config.probe_interval), "probe_timeout");
+    assert_eq!(
+        error(|config| config.probe_timeout = config.probe_interval),
+        "probe_timeout"
+    );
     assert_eq!(error(|config| config.cluster = crate::ClusterTag(9)), "cluster");
     assert_eq!(error(|config| config.metadata_max = 3), "metadata_max");
     assert_eq!(error(|config| config.members_max = 4), "members_max");
@@ -91,8 +111,10 @@ fn the_rest_of_an_interval_changes_in_proportion() {
         let was_probe = node.config().probe_interval;
 
         now += MS(7);
-        reconfigure(&mut node, now, |config| (config.gossip_interval, config.probe_interval) = (gossip, probe))
-            .unwrap();
+        reconfigure(&mut node, now, |config| {
+            (config.gossip_interval, config.probe_interval) = (gossip, probe)
+        })
+        .unwrap();
 
         let [new_gossip, new_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
         let share = |deadline: Instant, interval: Duration| deadline.since(now).as_secs_f64() / interval.as_secs_f64();
@@ -125,7 +147,11 @@ fn a_running_probe_still_asks_helpers_before_its_period_ends() {
 fn lower_limits_drop_the_oldest_and_count_them() {
     let mut node = node_with(1);
     for sequence in 0..10 {
-        hear(&mut node, NOW, &rumor(sequence, MS(10_000 - 1_000 * sequence), &[7; 10]));
+        hear(
+            &mut node,
+            NOW,
+            &rumor(sequence, MS(10_000 - 1_000 * sequence), &[7; 10]),
+        );
     }
 
     reconfigure(&mut node, NOW, |config| config.events_max = 8).unwrap();
@@ -135,19 +161,28 @@ fn lower_limits_drop_the_oldest_and_count_them() {
     reconfigure(&mut node, NOW, |config| config.event_bytes_max = 65).unwrap();
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (6, 4));
 
-    reconfigure(&mut node, NOW, |config| (config.events_max, config.event_ids_max) = (3, 5)).unwrap();
+    reconfigure(&mut node, NOW, |config| {
+        (config.events_max, config.event_ids_max) = (3, 5)
+    })
+    .unwrap();
     assert_eq!((node.rumors.len(), node.counters().event_ids_evicted), (3, 5));
     let newest: BTreeSet<u64> = kept(&node, NOW).map(|rumor| rumor.sequence).collect();
     assert_eq!(newest, [7, 8, 9].into());
-    assert_eq!(hear(&mut node, NOW, &rumor(4, S(6), b"")), [], "forgotten, and known to be");
+    assert_eq!(
+        hear(&mut node, NOW, &rumor(4, S(6), b"")),
+        [],
+        "forgotten, and known to be"
+    );
 
     while node.poll_transmit(NOW, &mut [0; 1400]).is_some() {}
     reconfigure(&mut node, NOW, |config| config.outbox_max = 1).unwrap();
-    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] })).unwrap();
+    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] }))
+        .unwrap();
     assert_eq!((node.outbox.len(), node.counters().transmits_refused), (1, 2));
 
     reconfigure(&mut node, NOW, |config| config.outbox_max = 9).unwrap();
-    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] })).unwrap();
+    node.handle(NOW, Input::Command(Command::Join { seeds: vec![2, 3, 4] }))
+        .unwrap();
     reconfigure(&mut node, NOW, |config| config.outbox_max = 2).unwrap();
     assert_eq!((node.outbox.len(), node.counters().transmits_refused), (2, 4));
 }
@@ -187,7 +222,10 @@ fn a_lower_limit_of_coordinates_drops_the_oldest() {
     let known = |node: &Node<u16>, addr| node.coordinates.as_ref().unwrap().of(&addr).is_some();
     assert!(!known(&node, 4) && known(&node, 5) && known(&node, 6));
 
-    assert!(node.coordinates.as_mut().unwrap().on_received(7, own), "and the bound holds");
+    assert!(
+        node.coordinates.as_mut().unwrap().on_received(7, own),
+        "and the bound holds"
+    );
     reconfigure(&mut node, now, |config| config.coordinates_max = 0).unwrap();
     assert_eq!(node.coordinate(), None);
 }
@@ -224,7 +262,11 @@ fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
     }
 
     assert!(!node.rumors.has_news(), "all that can be told was told");
-    assert_eq!(hear(&mut node, now, &rumor(1, S(20), &vec![0; long])), [], "it was delivered");
+    assert_eq!(
+        hear(&mut node, now, &rumor(1, S(20), &vec![0; long])),
+        [],
+        "it was delivered"
+    );
 }
 
 #[test]
@@ -233,15 +275,27 @@ fn no_event_is_delivered_twice_when_its_lifetime_grows() {
     let at = |seconds| NOW + S(seconds);
     assert_eq!(hear(&mut node, at(0), &rumor(1, S(0), b"")), [1]);
     serve(&mut node, at(91));
-    assert_eq!(node.rumors.next_expiry(), None, "forgotten after one and a half minutes");
+    assert_eq!(
+        node.rumors.next_expiry(),
+        None,
+        "forgotten after one and a half minutes"
+    );
 
     assert_eq!(hear(&mut node, at(91), &rumor(2, S(0), b"")), [2]);
     serve(&mut node, at(92));
 
     reconfigure(&mut node, at(92), |config| config.event_lifetime = S(600)).unwrap();
     serve(&mut node, at(93));
-    assert_eq!(hear(&mut node, at(93), &rumor(1, S(93), b"")), [], "somebody with a longer lifetime kept it");
-    assert_eq!(hear(&mut node, at(93), &rumor(3, S(59), b"")), [3], "too young to have been forgotten");
+    assert_eq!(
+        hear(&mut node, at(93), &rumor(1, S(93), b"")),
+        [],
+        "somebody with a longer lifetime kept it"
+    );
+    assert_eq!(
+        hear(&mut node, at(93), &rumor(3, S(59), b"")),
+        [3],
+        "too young to have been forgotten"
+    );
 
     for seconds in [200, 600] {
         serve(&mut node, at(seconds));

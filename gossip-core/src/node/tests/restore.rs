@@ -23,7 +23,9 @@ fn restore(bytes: &[u8], setup: &Setup<'_, u16>) -> Node<u16> {
 
 /// Drains the node's datagrams and returns their receivers.
 fn called(node: &mut Node<u16>, now: Instant) -> Vec<u16> {
-    core::iter::from_fn(|| node.poll_transmit(now, &mut [0; 1400])).map(|transmit| transmit.to).collect()
+    core::iter::from_fn(|| node.poll_transmit(now, &mut [0; 1400]))
+        .map(|transmit| transmit.to)
+        .collect()
 }
 
 /// Starts an event and returns its sequence number.
@@ -38,7 +40,11 @@ fn start_event(node: &mut Node<u16>, now: Instant) -> u64 {
 fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() {
     let mut node = node_with(3);
     receive(&mut node, NOW, 2, &claims(1, [dead(4)].into_iter())).unwrap();
-    assert_eq!(node.member(&1).unwrap().incarnation, 256, "so young a node was not declared dead");
+    assert_eq!(
+        node.member(&1).unwrap().incarnation,
+        256,
+        "so young a node was not declared dead"
+    );
     assert_eq!(start_event(&mut node, NOW), 0);
     let bytes = taken(&node);
 
@@ -50,7 +56,11 @@ fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() 
     assert_eq!(again.member(&1).unwrap().incarnation, 900, "the caller knows better");
     assert_eq!(start_event(&mut again, LATER), 7 << 32);
 
-    let setup = Setup { incarnation: INCARNATION_MAX, life: u64::MAX, ..Setup::new(1) };
+    let setup = Setup {
+        incarnation: INCARNATION_MAX,
+        life: u64::MAX,
+        ..Setup::new(1)
+    };
     let end = taken(&Node::new(NOW, Config::lan(), &setup).unwrap());
     let again = restore(&end, &Setup::new(1));
     assert_eq!(again.member(&1).unwrap().incarnation, INCARNATION_MAX, "no overflow");
@@ -64,7 +74,8 @@ fn dead(incarnation: u32) -> Claim {
 fn metadata_keep_their_version_if_they_are_the_same_and_exceed_it_if_not() {
     let mut node = node_with(2);
     for metadata in ["a", "b", "c"] {
-        node.handle(NOW, Input::Command(Command::SetMetadata { metadata: metadata.into() })).unwrap();
+        node.handle(NOW, Input::Command(Command::SetMetadata { metadata: metadata.into() }))
+            .unwrap();
     }
 
     let bytes = taken(&node);
@@ -81,10 +92,16 @@ fn a_snapshot_of_another_node_or_cluster_is_refused() {
     let snapshot = Snapshot::<u16>::parse(&bytes).unwrap();
     let restore = |config, local| Node::restore(LATER, config, &Setup::new(local), &snapshot, Duration::ZERO);
 
-    assert_eq!(restore(Config::lan(), 2).unwrap_err(), RestoreError::Snapshot(SnapshotError::Address));
+    assert_eq!(
+        restore(Config::lan(), 2).unwrap_err(),
+        RestoreError::Snapshot(SnapshotError::Address)
+    );
     let other = Config { cluster: crate::ClusterTag(7), ..Config::lan() };
     let error = restore(other, 1).unwrap_err();
-    assert_eq!(error, RestoreError::Snapshot(SnapshotError::Cluster(Config::lan().cluster)));
+    assert_eq!(
+        error,
+        RestoreError::Snapshot(SnapshotError::Cluster(Config::lan().cluster))
+    );
     let wrong = Config { event_ids_max: 0, ..Config::lan() };
     assert!(matches!(restore(wrong, 1), Err(RestoreError::Config(error)) if error.name == "event_ids_max"));
 }
@@ -121,7 +138,11 @@ fn a_restored_node_calls_a_few_members_of_its_snapshot_in_each_period() {
 fn a_restored_node_in_a_cluster_calls_each_missing_member() {
     let bytes = taken(&node_with(20));
     // No member answers probes in this test. These settings delay the end of the resulting suspicions.
-    let config = Config { awareness_max: 0, suspicion_multiplier: 64, ..Config::lan() };
+    let config = Config {
+        awareness_max: 0,
+        suspicion_multiplier: 64,
+        ..Config::lan()
+    };
     let snapshot = Snapshot::parse(&bytes).unwrap();
     let mut node = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
     called(&mut node, LATER);
@@ -187,14 +208,22 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     let mut again = restore(&bytes, &Setup::new(1));
     assert_eq!(again.rumors.len(), 0);
     assert!(!hear(&mut again, LATER, 1, 1_000));
-    assert_eq!(again.rumors.digests(), node.rumors.digests(), "they know the same events");
+    assert_eq!(
+        again.rumors.digests(),
+        node.rumors.digests(),
+        "they know the same events"
+    );
     assert!(!again.rumors.has_news(), "others tell it on");
 
     assert!(!hear(&mut again, LATER, 1, 1_000));
     assert_eq!(again.rumors.len(), 1);
 
     let unheard = restore(&bytes, &Setup::new(1));
-    assert_eq!(unheard.rumors.next_expiry(), Some(LATER + Duration::from_secs(90)), "one and a half lifetimes");
+    assert_eq!(
+        unheard.rumors.next_expiry(),
+        Some(LATER + Duration::from_secs(90)),
+        "one and a half lifetimes"
+    );
 }
 
 #[test]
@@ -206,7 +235,10 @@ fn a_wrong_age_of_the_snapshot_neither_repeats_nor_loses_an_event() {
 
     for taken_ago in [Duration::ZERO, Duration::from_secs(3_600), Duration::MAX] {
         let mut again = Node::restore(LATER, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
-        assert_eq!([1, 2, 3].map(|number| hear(&mut again, LATER, number, 1_000)), [true, false, true]);
+        assert_eq!(
+            [1, 2, 3].map(|number| hear(&mut again, LATER, number, 1_000)),
+            [true, false, true]
+        );
     }
 }
 
@@ -225,7 +257,10 @@ fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     let config = Config { event_ids_max: 4, events_max: 4, ..Config::lan() };
     let mut node = Node::new(NOW, config.clone(), &Setup::new(1_u16)).unwrap();
     // Only four identities fit, so the four oldest are forgotten. The youngest of these events started ten seconds ago.
-    for (sequence, age) in [30_000, 20_000, 40_000, 10_000, 8_000, 7_000, 6_000, 5_000].into_iter().enumerate() {
+    for (sequence, age) in [30_000, 20_000, 40_000, 10_000, 8_000, 7_000, 6_000, 5_000]
+        .into_iter()
+        .enumerate()
+    {
         assert!(hear(&mut node, NOW, sequence as u64, age));
     }
 
@@ -234,7 +269,10 @@ fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     // The new clock shows only half a second, so all these events started before its zero.
     let mut again = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
 
-    assert!(!hear(&mut again, LATER, 3, 10_000), "delivered and forgotten in the former life");
+    assert!(
+        !hear(&mut again, LATER, 3, 10_000),
+        "delivered and forgotten in the former life"
+    );
     assert!(!hear(&mut again, LATER, 20, 10_001), "it may have been");
     assert!(hear(&mut again, LATER, 21, 9_000), "it was not");
 }

@@ -35,7 +35,10 @@ const CLAIMED: [&str; 3] = ["A4 S4 D4 L4", "A5 S5 D5 L5", "A6 S6 D6 L6"];
 fn cases(table: &[(&'static str, [&'static str; 3])]) -> Vec<(&'static str, &'static str, &'static str)> {
     let words = |lines: [&'static str; 3]| lines.map(|line| line.split(' ').collect::<Vec<_>>()).concat();
     let row = |&(known, outcomes): &(&'static str, _)| {
-        words(CLAIMED).into_iter().zip(words(outcomes)).map(move |(claim, outcome)| (known, claim, outcome))
+        words(CLAIMED)
+            .into_iter()
+            .zip(words(outcomes))
+            .map(move |(claim, outcome)| (known, claim, outcome))
     };
     table.iter().flat_map(row).collect()
 }
@@ -53,7 +56,9 @@ fn claim(text: &str) -> Claim {
 
 /// Returns what the node knows about a member, in the notation of the tables.
 fn known(node: &Node<u16>, addr: u16) -> String {
-    let Some(Member { state, incarnation, .. }) = node.member(&addr) else { return "-".to_string() };
+    let Some(Member { state, incarnation, .. }) = node.member(&addr) else {
+        return "-".to_string();
+    };
     let letter = match state {
         MemberState::Alive => "A",
         MemberState::Suspect => "S",
@@ -101,7 +106,10 @@ fn every_claim_about_another_member_in_every_known_state() {
             assert!(told, "{change:?}");
         }
 
-        let counted = (node.counters().updates_applied - applied, node.counters().updates_stale - stale);
+        let counted = (
+            node.counters().updates_applied - applied,
+            node.counters().updates_stale - stale,
+        );
         let new = u64::from(before != after);
         assert_eq!(counted, (new, 1 - new), "{told} told of {before}");
     }
@@ -111,7 +119,10 @@ fn every_claim_about_another_member_in_every_known_state() {
 /// validate its address first, so its datagram changes nothing.
 #[test]
 fn every_datagram_claims_that_its_sender_is_alive() {
-    for (before, told, after) in cases(&OF_ANOTHER).into_iter().filter(|(_, told, _)| told.starts_with('A')) {
+    for (before, told, after) in cases(&OF_ANOTHER)
+        .into_iter()
+        .filter(|(_, told, _)| told.starts_with('A'))
+    {
         let mut node = node_with(2);
         if before != "-" {
             tell(&mut node, 5, "A5");
@@ -151,7 +162,11 @@ fn every_claim_about_the_node_itself_in_every_state() {
         let expected: &[_] = if before == after || told == after {
             &[]
         } else {
-            &[Event::Refuted { claim: claim(told), reported_by: 7, incarnation: claim(after).incarnation }]
+            &[Event::Refuted {
+                claim: claim(told),
+                reported_by: 7,
+                incarnation: claim(after).incarnation,
+            }]
         };
         assert_eq!(refuted, expected, "{told} told of {before}");
         assert_eq!(node.counters().refutations, expected.len() as u64);

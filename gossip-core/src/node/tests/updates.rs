@@ -6,7 +6,12 @@ use super::*;
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 fn alive(addr: u16) -> Update<'static, u16> {
-    Update { addr, claim: Claim { incarnation: 0, state: MemberState::Alive }, accuser: None, metadata: None }
+    Update {
+        addr,
+        claim: Claim { incarnation: 0, state: MemberState::Alive },
+        accuser: None,
+        metadata: None,
+    }
 }
 
 /// Returns a node that knows `peers` other members, with addresses from 2 on, and still has to send an update about
@@ -36,8 +41,13 @@ fn serve(node: &mut Node<u16>, until: Instant) {
 /// which means that both know the same members and events.
 fn say(node: &mut Node<u16>, now: Instant, from: u16, message: &Message<'_, u16>, agrees: bool) {
     let mut buffer = [0; 1400];
-    let sender = Sender { incarnation: 0, digest: node.digest() ^ u32::from(!agrees) };
-    let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap().finish();
+    let sender = Sender {
+        incarnation: 0,
+        digest: node.digest() ^ u32::from(!agrees),
+    };
+    let len = Encoder::new(&mut buffer, Config::lan().cluster, sender, message)
+        .unwrap()
+        .finish();
     receive(node, now, from, &buffer[..len]).unwrap();
 }
 
@@ -46,7 +56,10 @@ fn updates_that_all_met_members_know_are_dropped_and_accusations_are_not() {
     // These updates do not fit into one datagram. They are dropped when 4·⌈log10(202)⌉ = 12 members in a row agree with
     // the node.
     let mut node = node(&Config::lan(), 200);
-    let accused = claims(3, core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }));
+    let accused = claims(
+        3,
+        core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }),
+    );
     receive(&mut node, NOW, 2, &accused).unwrap();
     let queued = |node: &Node<u16>| node.updates.iter().count();
     assert_eq!(queued(&node), 200);
@@ -74,7 +87,10 @@ fn updates_about_newcomers_are_sent_less_often_when_there_are_many_and_refutatio
     let still_queued = |peers: u16| {
         let mut node = node(&Config::lan(), peers);
         let refuted = claims(3, core::iter::once(Claim { incarnation: 1, state: MemberState::Alive }));
-        let accused = claims(4, core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }));
+        let accused = claims(
+            4,
+            core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }),
+        );
         for bytes in [refuted, accused] {
             receive(&mut node, NOW, 2, &bytes).unwrap();
         }
@@ -91,14 +107,21 @@ fn updates_about_newcomers_are_sent_less_often_when_there_are_many_and_refutatio
     };
 
     assert_eq!(still_queued(400), [true, true, false]);
-    assert_eq!(still_queued(100), [true, true, true], "updates that fit into one datagram are sent as often as ever");
+    assert_eq!(
+        still_queued(100),
+        [true, true, true],
+        "updates that fit into one datagram are sent as often as ever"
+    );
 }
 
 #[test]
 fn updates_that_fit_into_one_datagram_are_not_dropped() {
     let mut node = node(&Config::lan(), 19);
     (0..100).for_each(|turn| say(&mut node, NOW, 3 + turn % 16, &Message::Ping { seq: 1 }, true));
-    assert_eq!((node.updates.iter().count(), node.counters().updates_dropped_by_feedback), (19, 0));
+    assert_eq!(
+        (node.updates.iter().count(), node.counters().updates_dropped_by_feedback),
+        (19, 0)
+    );
 }
 
 #[test]
@@ -107,22 +130,31 @@ fn updates_from_a_list_of_members_are_sent_once_and_last() {
     let bytes = updates_on(&Message::Members, (3..20).map(alive));
     receive(&mut node, NOW, 2, &bytes).unwrap();
 
-    let (own, listed): (Vec<_>, Vec<_>) =
-        node.updates.iter().partition(|&(slot, _)| [1, 2].contains(&node.members.row(slot).addr));
+    let (own, listed): (Vec<_>, Vec<_>) = node
+        .updates
+        .iter()
+        .partition(|&(slot, _)| [1, 2].contains(&node.members.row(slot).addr));
     assert!(own.iter().all(|&(_, sent)| sent == 0), "{own:?}");
     assert_eq!(listed.len(), 17);
 
     // The first datagram of the next gossip round carries all the updates.
     let round = node.timers.get(Timer::Gossip).unwrap();
     serve(&mut node, round);
-    assert!(own.iter().any(|&(slot, _)| node.updates.had(slot)), "news is sent again");
+    assert!(
+        own.iter().any(|&(slot, _)| node.updates.had(slot)),
+        "news is sent again"
+    );
     assert!(!listed.iter().any(|&(slot, _)| node.updates.had(slot)));
 }
 
 /// The node sends only one ping per period. The response is still unread when the node runs again.
 #[test]
 fn a_node_that_was_stalled_while_it_waited_for_an_answer_suspects_nobody() {
-    let config = Config { probe_pings: 1, probe_timeout_min: Config::lan().probe_timeout, ..Config::lan() };
+    let config = Config {
+        probe_pings: 1,
+        probe_timeout_min: Config::lan().probe_timeout,
+        ..Config::lan()
+    };
     let mut node = node(&config, 3);
     serve(&mut node, NOW + S(10));
 

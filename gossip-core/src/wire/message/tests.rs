@@ -22,7 +22,10 @@ const PING_UDP: Message<'_, SocketAddr> = Message::Ping { seq: 5 };
 fn encode<A: Address>(sender: Sender, message: &Message<'_, A>, items: &[Item<'_, A>]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let mut encoder = Encoder::empty(&mut buffer);
-    encoder.reserve_header(Header::new(1, CLUSTER)).and_then(|()| encoder.begin(sender, message)).unwrap();
+    encoder
+        .reserve_header(Header::new(1, CLUSTER))
+        .and_then(|()| encoder.begin(sender, message))
+        .unwrap();
     for item in items {
         assert!(encoder.push(item), "{item:?} does not fit");
     }
@@ -91,12 +94,21 @@ fn a_datagram_of_the_next_version_is_read_without_its_extensions() {
     assert_eq!((datagram.version, datagram.sender.digest), (VERSION + 1, 0x0102_0304));
     assert_eq!(datagram.message, Message::Extension { kind: 150, body: &[9, 9, 9] });
     let alive = Claim { incarnation: 0, state: MemberState::Alive };
-    let known = Item::Update(Update { addr: 7, claim: alive, accuser: None, metadata: None });
+    let known = Item::Update(Update {
+        addr: 7,
+        claim: alive,
+        accuser: None,
+        metadata: None,
+    });
     assert_eq!(datagram.items.collect::<Vec<_>>(), [known]);
 
     let refused = |mut bytes: Vec<u8>| {
         reseal(&mut bytes);
-        assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap_err(), DecodeError::Malformed, "{bytes:02x?}");
+        assert_eq!(
+            decode::<u16>(&bytes, CLUSTER).unwrap_err(),
+            DecodeError::Malformed,
+            "{bytes:02x?}"
+        );
     };
     // Version 1 has no extensions. A stated length must be correct, and an unknown kind below 128 is invalid.
     bytes[1] = 1;
@@ -112,7 +124,11 @@ fn golden_vector_of_a_removal() {
         &Message::<u16>::Answer,
         &[Item::Removal { addr: 7, incarnation: 300 }],
     );
-    assert!(hex(&bytes).ends_with(&"50 0007 ac02".replace(' ', "")), "{}", hex(&bytes));
+    assert!(
+        hex(&bytes).ends_with(&"50 0007 ac02".replace(' ', "")),
+        "{}",
+        hex(&bytes)
+    );
 }
 
 #[test]
@@ -120,7 +136,14 @@ fn golden_vectors_of_events_with_attributes() {
     let sender = Sender { incarnation: 0, digest: 0 };
     let rumor = |sequence, priority, lifetime_ms, kind, payload| {
         let attributes = RumorAttributes { priority, lifetime_ms, kind };
-        Item::Rumor(Rumor { origin: 7_u16, sequence, age_ms: 1, hops: 2, attributes, payload })
+        Item::Rumor(Rumor {
+            origin: 7_u16,
+            sequence,
+            age_ms: 1,
+            hops: 2,
+            attributes,
+            payload,
+        })
     };
     let items = [
         rumor(9, Priority::Urgent, None, RumorKind::Event, &b"u"[..]),
@@ -138,14 +161,20 @@ fn golden_vectors_of_events_with_attributes() {
         let mut forged = bytes.clone();
         forged[at] = value;
         reseal(&mut forged);
-        assert_eq!(decode::<u16>(&forged, CLUSTER).unwrap_err(), DecodeError::Malformed, "{value:#x} at {at}");
+        assert_eq!(
+            decode::<u16>(&forged, CLUSTER).unwrap_err(),
+            DecodeError::Malformed,
+            "{value:#x} at {at}"
+        );
     }
 }
 
 #[test]
 fn golden_vector_of_a_coordinate() {
     let body = [0xc0, 32, 0x80, 0x01, 3, 0x80, 0x80, 0x40, 0, 1, 2];
-    let items = [Item::<u16>::Coordinate(Coordinate::read(&mut Reader::new(&body[1..])).unwrap())];
+    let items = [Item::<u16>::Coordinate(
+        Coordinate::read(&mut Reader::new(&body[1..])).unwrap(),
+    )];
     let bytes = encode(Sender { incarnation: 0, digest: 0 }, &PING, &items);
     assert_eq!(bytes[bytes.len() - body.len()..], body);
     assert_eq!(decode::<u16>(&bytes, CLUSTER).unwrap().items.collect::<Vec<_>>(), items);
@@ -154,9 +183,19 @@ fn golden_vector_of_a_coordinate() {
 #[test]
 fn golden_vectors_of_queries() {
     let sender = Sender { incarnation: 0, digest: 0 };
-    let attributes =
-        RumorAttributes { priority: Priority::High, lifetime_ms: Some(500), kind: RumorKind::Query { receipts: true } };
-    let query = Item::Rumor(Rumor { origin: 7_u16, sequence: 9, age_ms: 1, hops: 2, attributes, payload: b"q" });
+    let attributes = RumorAttributes {
+        priority: Priority::High,
+        lifetime_ms: Some(500),
+        kind: RumorKind::Query { receipts: true },
+    };
+    let query = Item::Rumor(Rumor {
+        origin: 7_u16,
+        sequence: 9,
+        age_ms: 1,
+        hops: 2,
+        attributes,
+        payload: b"q",
+    });
     let bytes = encode(sender, &Message::<u16>::Answer, &[query]);
     assert_eq!(hex(&bytes[14..]), "ad 0007 09 01 02 f403 01 71".replace(' ', ""));
 
@@ -222,7 +261,12 @@ fn hex(bytes: &[u8]) -> alloc::string::String {
 }
 
 fn arb_claim() -> impl Strategy<Value = Claim> {
-    let states = vec![MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
+    let states = vec![
+        MemberState::Alive,
+        MemberState::Suspect,
+        MemberState::Dead,
+        MemberState::Left,
+    ];
     (0..=INCARNATION_MAX, prop::sample::select(states)).prop_map(|(incarnation, state)| Claim { incarnation, state })
 }
 
@@ -253,7 +297,14 @@ impl OwnedItem {
                 let age_ms = *age_ms;
                 let hops = *hops;
                 let attributes = *attributes;
-                Item::Rumor(Rumor { origin, sequence, age_ms, hops, attributes, payload })
+                Item::Rumor(Rumor {
+                    origin,
+                    sequence,
+                    age_ms,
+                    hops,
+                    attributes,
+                    payload,
+                })
             }
         }
     }
@@ -261,7 +312,10 @@ impl OwnedItem {
 
 fn arb_attributes() -> impl Strategy<Value = RumorAttributes> {
     let priorities = vec![Priority::Low, Priority::Normal, Priority::High, Priority::Urgent];
-    let kind = prop_oneof![Just(RumorKind::Event), any::<bool>().prop_map(|receipts| RumorKind::Query { receipts })];
+    let kind = prop_oneof![
+        Just(RumorKind::Event),
+        any::<bool>().prop_map(|receipts| RumorKind::Query { receipts })
+    ];
     (prop::sample::select(priorities), prop::option::of(1..=u32::MAX), kind)
         .prop_map(|(priority, lifetime_ms, kind)| RumorAttributes { priority, lifetime_ms, kind })
 }
@@ -269,14 +323,26 @@ fn arb_attributes() -> impl Strategy<Value = RumorAttributes> {
 fn arb_item() -> impl Strategy<Value = OwnedItem> {
     let bytes = |max| prop::collection::vec(any::<u8>(), 0..max);
     prop_oneof![
-        (any::<u16>(), arb_claim(), any::<u16>(), prop_oneof![Just(0), any::<u32>()], bytes(20))
+        (
+            any::<u16>(),
+            arb_claim(),
+            any::<u16>(),
+            prop_oneof![Just(0), any::<u32>()],
+            bytes(20)
+        )
             .prop_map(|(a, c, s, v, m)| OwnedItem::Update(a, c, s, v, m)),
         (any::<u16>(), 0..=INCARNATION_MAX).prop_map(|(addr, incarnation)| OwnedItem::Removal(addr, incarnation)),
-        (any::<u16>(), any::<u64>(), any::<u32>(), any::<u8>(), arb_attributes(), bytes(40)).prop_map(
-            |(origin, sequence, age, hops, attributes, payload)| {
+        (
+            any::<u16>(),
+            any::<u64>(),
+            any::<u32>(),
+            any::<u8>(),
+            arb_attributes(),
+            bytes(40)
+        )
+            .prop_map(|(origin, sequence, age, hops, attributes, payload)| {
                 OwnedItem::Rumor(origin, sequence, age, hops, attributes, payload)
-            }
-        ),
+            }),
     ]
 }
 

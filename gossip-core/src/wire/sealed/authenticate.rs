@@ -25,12 +25,18 @@ impl Keyring {
     /// Returns true if [`authenticate`](Self::authenticate) made `code` for `message` with any of these keys.
     #[must_use]
     pub fn is_authentic(&self, message: &[u8], code: &[u8]) -> bool {
-        self.keys().iter().filter(|key| code.first() == Some(&key.id())).any(|key| {
-            let expected = code_of(key, message);
-            // The comparison takes constant time, so that it does not reveal the position of the first difference.
-            let difference = expected.iter().zip(code).fold(0, |sum, (a, b)| core::hint::black_box(sum | (a ^ b)));
-            self.has_secrets() && code.len() == expected.len() && difference == 0
-        })
+        self.keys()
+            .iter()
+            .filter(|key| code.first() == Some(&key.id()))
+            .any(|key| {
+                let expected = code_of(key, message);
+                // The comparison takes constant time, so that it does not reveal the position of the first difference.
+                let difference = expected
+                    .iter()
+                    .zip(code)
+                    .fold(0, |sum, (a, b)| core::hint::black_box(sum | (a ^ b)));
+                self.has_secrets() && code.len() == expected.len() && difference == 0
+            })
     }
 }
 
@@ -55,6 +61,10 @@ mod tests {
 
         assert!(rotated.is_authentic(b"hello", &code) && !rotated.is_authentic(b"hellp", &code));
         assert!((0..code.len()).all(|len| !rotated.is_authentic(b"hello", &code[..len])));
-        assert!(!Keyring::new(&[Key::new(1, [2; 32])]).unwrap().is_authentic(b"hello", &code));
+        assert!(
+            !Keyring::new(&[Key::new(1, [2; 32])])
+                .unwrap()
+                .is_authentic(b"hello", &code)
+        );
     }
 }

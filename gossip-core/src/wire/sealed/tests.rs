@@ -43,7 +43,10 @@ fn golden_vector_of_a_sealed_datagram() {
     let to = address("10.0.0.8:7400");
     let sealed = seal(
         b"\x01\x00\x01\x02\x03\x04\x05",
-        &Seal { version: 1, ..Seal::new(9, 0x1122_3344_5566_7788, 258) },
+        &Seal {
+            version: 1,
+            ..Seal::new(9, 0x1122_3344_5566_7788, 258)
+        },
         &from,
         &to,
     );
@@ -78,7 +81,9 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
         let mut opened = body.to_vec();
         let tag = Array(*tag);
         let cipher = XChaCha20Poly1305::new(&Array(key));
-        cipher.decrypt_inout_detached(&Array(nonce), &associated, opened.as_mut_slice().into(), &tag).unwrap();
+        cipher
+            .decrypt_inout_detached(&Array(nonce), &associated, opened.as_mut_slice().into(), &tag)
+            .unwrap();
         opened
     };
 
@@ -86,7 +91,10 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
     let v6 = address("[2001:db8::7]:7400");
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v4, &v6);
     // The nonce begins with the length of the encoded IPv4 address, then its family, address and port.
-    assert_eq!(by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed), b"body");
+    assert_eq!(
+        by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed),
+        b"body"
+    );
 
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v6, &v4);
     // For IPv6, the first 16 bytes of the length and the address change the key, and the rest goes into the nonce.
@@ -99,7 +107,12 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
 fn every_changed_byte_and_every_cut_is_noticed() {
     let from = 1_u16;
     let to = 2_u16;
-    let sealed = seal(b"some forty bytes of a datagram, or so...", &Seal::new(9, 5, 6), &from, &to);
+    let sealed = seal(
+        b"some forty bytes of a datagram, or so...",
+        &Seal::new(9, 5, 6),
+        &from,
+        &to,
+    );
     assert!(open(&sealed, &from, &to).is_ok());
 
     for at in 0..sealed.len() {
@@ -119,7 +132,11 @@ fn every_changed_byte_and_every_cut_is_noticed() {
     }
 
     for len in 0..sealed.len() {
-        let expected = if len < SEALED_HEADER_LEN + TAG_LEN { DecodeError::Foreign } else { DecodeError::Forged };
+        let expected = if len < SEALED_HEADER_LEN + TAG_LEN {
+            DecodeError::Foreign
+        } else {
+            DecodeError::Forged
+        };
         assert_eq!(open(&sealed[..len], &from, &to), Err(expected), "cut to {len}");
     }
 }
@@ -137,7 +154,11 @@ fn it_opens_for_one_pair_of_addresses_only() {
 fn a_buffer_that_is_too_short_is_refused() {
     let key = SenderKey::new(&KEY, &1_u16, 5);
     for len in 0..SEALED_HEADER_LEN + 4 + TAG_LEN {
-        assert_eq!(key.seal(&mut vec![0; len], 4, &Seal::new(9, 5, 6), CLUSTER, &2_u16), None, "{len} bytes");
+        assert_eq!(
+            key.seal(&mut vec![0; len], 4, &Seal::new(9, 5, 6), CLUSTER, &2_u16),
+            None,
+            "{len} bytes"
+        );
     }
 }
 

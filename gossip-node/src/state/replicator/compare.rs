@@ -36,7 +36,8 @@ impl Replicator {
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
-            self.pins.expire(view.now - view.node.config().gossip_interval * FAILURES_MAX.into());
+            self.pins
+                .expire(view.now - view.node.config().gossip_interval * FAILURES_MAX.into());
 
             if let Some(peer) = self.peers(view).next() {
                 self.send_digest(view, peer);
@@ -62,7 +63,12 @@ impl Replicator {
         let departed = self.store.departed(view.node);
         if !departed.is_empty() {
             let first = self.rng.next_u32() as usize % departed.len();
-            for &(owner, after) in departed.iter().cycle().skip(first).take(DEPARTED_MAX.min(departed.len())) {
+            for &(owner, after) in departed
+                .iter()
+                .cycle()
+                .skip(first)
+                .take(DEPARTED_MAX.min(departed.len()))
+            {
                 self.send(view, peer, &Message::Want { owner, after });
             }
         }
@@ -88,7 +94,9 @@ impl Replicator {
     pub(super) fn on_buckets(&mut self, view: View<'_>, from: SocketAddr, theirs: &[u32]) {
         let bits = theirs.len().trailing_zeros() as u8;
         let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
-        let buckets: u64 = pairs.map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket).sum();
+        let buckets: u64 = pairs
+            .map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket)
+            .sum();
 
         if buckets != 0 {
             self.send(view, from, &Message::List { bits, buckets });
@@ -99,7 +107,9 @@ impl Replicator {
     /// Announces the states in the buckets whose bit is set in `buckets`, out of 2^`bits` buckets. A state that did not
     /// fit into memory is announced only to its owner, which may have to replace it with a higher epoch.
     pub(super) fn list(&mut self, view: View<'_>, to: SocketAddr, bits: u8, buckets: u64) {
-        let held = self.states(view.node).filter(|(head, entries)| entries.is_some() || head.owner == to);
+        let held = self
+            .states(view.node)
+            .filter(|(head, entries)| entries.is_some() || head.owner == to);
         let sorted = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
         let mut heads: Vec<_> = sorted.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
 
@@ -116,7 +126,10 @@ impl Replicator {
     }
 
     fn heads(&self, view: View<'_>) -> impl Iterator<Item = Head> {
-        self.own.iter().map(|own| own.head).chain(self.store.for_digests(view.node))
+        self.own
+            .iter()
+            .map(|own| own.head)
+            .chain(self.store.for_digests(view.node))
     }
 
     /// Returns the digest of each of the 2^`bits` buckets.

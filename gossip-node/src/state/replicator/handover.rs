@@ -80,8 +80,15 @@ impl Replicator {
         let mut round = Vec::new();
         if handover.next_round <= view.now {
             handover.next_round = view.now + ROUND_INTERVAL;
-            handover.turns.retain(|(_, member)| handover.unconfirmed.contains(member));
-            let due = handover.turns.iter().take(ROUND_MAX).take_while(|&&(at, _)| at <= view.now).count();
+            handover
+                .turns
+                .retain(|(_, member)| handover.unconfirmed.contains(member));
+            let due = handover
+                .turns
+                .iter()
+                .take(ROUND_MAX)
+                .take_while(|&&(at, _)| at <= view.now)
+                .count();
             round.extend(handover.turns.drain(..due).map(|(_, member)| member));
             let again = view.now + view.node.config().gossip_interval / 4;
             handover.turns.extend(round.iter().map(|&member| (again, member)));
@@ -97,5 +104,8 @@ impl Replicator {
 }
 
 fn want_last_record(head: Head) -> Message {
-    Message::Want { owner: head.owner, after: (head.epoch, head.version.saturating_sub(1)) }
+    Message::Want {
+        owner: head.owner,
+        after: (head.epoch, head.version.saturating_sub(1)),
+    }
 }

@@ -143,7 +143,10 @@ impl Replicator {
     /// Changes this agent's keys. Returns the number of keys whose value has changed.
     pub(super) fn update(&mut self, view: View<'_>, changes: Changes) -> Result<usize, Error> {
         let was_stated = self.own.is_some();
-        let mut own = self.own.take().unwrap_or_else(|| Own::new(view.node.local(), self.new_epoch(view)));
+        let mut own = self
+            .own
+            .take()
+            .unwrap_or_else(|| Own::new(view.node.local(), self.new_epoch(view)));
         let before = own.head;
         let result = own.update(changes, self.own_max);
         let has_changed = own.head != before;
@@ -164,7 +167,9 @@ impl Replicator {
 
     /// Checks that these changes would be accepted as the agent's initial state, without applying them.
     pub(super) fn check_first(&self, changes: Changes) -> Result<(), Error> {
-        Own::new(([0; 4], 0).into(), self.epoch).update(changes, self.own_max).map(drop)
+        Own::new(([0; 4], 0).into(), self.epoch)
+            .update(changes, self.own_max)
+            .map(drop)
     }
 
     /// Handles the messages in a datagram from a live member.
@@ -223,12 +228,26 @@ impl Replicator {
     /// Does the work that is due, and returns the time at which it must be called again, if any. Call it after all
     /// other inputs, and then take the datagrams with `poll_transmit`.
     pub(super) fn advance(&mut self, view: View<'_>) -> Option<Instant> {
-        if self.own.as_ref().is_some_and(|own| own.head.epoch.life < view.own_life()) {
+        if self
+            .own
+            .as_ref()
+            .is_some_and(|own| own.head.epoch.life < view.own_life())
+        {
             self.restate(view);
         }
 
-        let steps = [Self::advance_responses, Self::advance_fetches, Self::advance_news, Self::advance_handover];
-        steps.map(|step| step(self, view)).into_iter().chain([self.advance_digests(view)]).flatten().min()
+        let steps = [
+            Self::advance_responses,
+            Self::advance_fetches,
+            Self::advance_news,
+            Self::advance_handover,
+        ];
+        steps
+            .map(|step| step(self, view))
+            .into_iter()
+            .chain([self.advance_digests(view)])
+            .flatten()
+            .min()
     }
 
     /// Returns the receiver and the payload of the next service message to send.
@@ -249,7 +268,8 @@ impl Replicator {
     /// Returns an owner's state as readers see it. A state that did not fit into memory has a head but no entries.
     pub(super) fn state(&self, node: &Node<SocketAddr>, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
         let own = self.own.as_ref().filter(|own| own.head.owner == owner);
-        own.map(|own| (own.head, Some(own.log.entries()))).or_else(|| self.store.readable(node, owner))
+        own.map(|own| (own.head, Some(own.log.entries())))
+            .or_else(|| self.store.readable(node, owner))
     }
 
     /// Returns true if readers would see the state `head` of another member, but this agent knows only an older state
@@ -265,7 +285,10 @@ impl Replicator {
 
     /// Returns the states of the live members. A state that did not fit into memory has no entries.
     pub(super) fn states(&self, node: &Node<SocketAddr>) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
-        self.own.iter().map(|own| (own.head, Some(own.log.entries()))).chain(self.store.visible(node))
+        self.own
+            .iter()
+            .map(|own| (own.head, Some(own.log.entries())))
+            .chain(self.store.visible(node))
     }
 
     /// Returns the number of states that were refused for lack of memory.

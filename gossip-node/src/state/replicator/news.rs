@@ -33,7 +33,9 @@ impl Replicator {
     /// Queues a change of `owner`'s state for forwarding. It is merged with a change of that owner that is still
     /// waiting.
     pub(super) fn announce(&mut self, owner: SocketAddr, before: Rank, source: SocketAddr) {
-        self.news.push(owner, News { before, source }, |waiting, later| waiting.source = later.source);
+        self.news.push(owner, News { before, source }, |waiting, later| {
+            waiting.source = later.source
+        });
     }
 
     /// Flushes the waiting changes as far as the rate limit allows. Returns the time of the next flush, if one has to
@@ -58,7 +60,9 @@ impl Replicator {
         while len < DATAGRAMS_MAX * view.room()
             && let Some((owner, News { before: (epoch, version), source })) = self.news.pop()
         {
-            let Some((head, log)) = self.state_of(owner) else { continue };
+            let Some((head, log)) = self.state_of(owner) else {
+                continue;
+            };
 
             let segment = (len < CHANGES_MAX * view.room())
                 .then(|| log.segment(head, if epoch == head.epoch { version } else { 0 }, view.room()));
@@ -86,7 +90,10 @@ impl Replicator {
     /// state.
     fn successor(&mut self, View { node, .. }: View<'_>) -> Option<SocketAddr> {
         if self.successor.is_none_or(|member| node.lacks_extensions(&member)) {
-            let alive = node.members().filter(|member| member.state == MemberState::Alive).map(|member| member.addr);
+            let alive = node
+                .members()
+                .filter(|member| member.state == MemberState::Alive)
+                .map(|member| member.addr);
             let able = alive.filter(|member| *member != node.local() && !node.lacks_extensions(member));
             self.successor = able.min_by_key(|&member| (member < node.local(), member));
         }

@@ -61,7 +61,9 @@ impl Replicator {
 
     /// Sends `to` the next burst of segments of `owner`'s state, with the records that follow `after`.
     fn on_want(&mut self, view: View<'_>, to: SocketAddr, owner: SocketAddr, after: Rank) {
-        let Some((head, log)) = self.state_of(owner).map(|(head, log)| (head, log.clone())) else { return };
+        let Some((head, log)) = self.state_of(owner).map(|(head, log)| (head, log.clone())) else {
+            return;
+        };
         let from = if head.epoch == after.0 { after.1 } else { 0 };
 
         let segments = if let Some(pin) = self.pins.get(view.now, to, owner, after) {
@@ -76,7 +78,9 @@ impl Replicator {
         };
 
         let is_outdated = is_whole(&segments) && segments[0].head != head;
-        segments.into_iter().for_each(|segment| self.send(view, to, &Message::Segment(segment)));
+        segments
+            .into_iter()
+            .for_each(|segment| self.send(view, to, &Message::Segment(segment)));
 
         // If the pinned copy that was just completed is outdated, the newer state is announced. A busy agent skips
         // this, and leaves it to the changes that other members forward.
@@ -109,7 +113,10 @@ fn burst(view: View<'_>, (head, log): (Head, &Log), mut from: u64) -> Vec<Segmen
     while segments.last().is_none_or(|last: &Segment| !last.is_last) {
         let segment = log.segment(head, from, view.room());
         from = segment.to;
-        segments.push(Segment { is_last: from == head.version || segments.len() + 1 == BURST, ..segment });
+        segments.push(Segment {
+            is_last: from == head.version || segments.len() + 1 == BURST,
+            ..segment
+        });
     }
     segments
 }

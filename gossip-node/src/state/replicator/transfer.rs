@@ -45,19 +45,35 @@ impl Replicator {
 
     /// Adds a segment to the transfer of its owner's state. The segment may be a requested one or a forwarded change.
     pub(super) fn on_segment(&mut self, view: View<'_>, source: SocketAddr, segment: Segment) {
-        let offer = Offer { head: segment.head, source, is_news: segment.is_news };
-        let Some(base) = self.store.admit(view.now, view.node, offer.head) else { return };
+        let offer = Offer {
+            head: segment.head,
+            source,
+            is_news: segment.is_news,
+        };
+        let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
+            return;
+        };
         let owner = offer.head.owner;
         let epoch = offer.head.epoch;
 
-        if self.fetches.get(&owner).is_some_and(|fetch| sets_back(fetch, offer, &segment)) {
+        if self
+            .fetches
+            .get(&owner)
+            .is_some_and(|fetch| sets_back(fetch, offer, &segment))
+        {
             return self.on_offer(view, offer);
         }
 
         let running = self.fetches.remove(&owner);
         let was_running = running.is_some();
-        let mut fetch = running.filter(|it| it.offer.head.epoch >= epoch).unwrap_or(Fetch::new(offer, base, view.now));
-        let progress = if fetch.offer.head.epoch == epoch { fetch.receive(segment) } else { None };
+        let mut fetch = running
+            .filter(|it| it.offer.head.epoch >= epoch)
+            .unwrap_or(Fetch::new(offer, base, view.now));
+        let progress = if fetch.offer.head.epoch == epoch {
+            fetch.receive(segment)
+        } else {
+            None
+        };
         fetch.offer.is_news |= offer.is_news;
 
         if fetch.is_complete() {
@@ -97,8 +113,14 @@ impl Replicator {
     fn finish(&mut self, view: View<'_>, fetch: Fetch) {
         let Offer { head, source, is_news } = fetch.offer;
         let next = fetch.next;
-        let before = self.store.get(head.owner).map(|(head, _)| head.rank()).unwrap_or_default();
-        let is_applied = fetch.finish().is_some_and(|patch| self.store.apply(view.now, view.node, patch));
+        let before = self
+            .store
+            .get(head.owner)
+            .map(|(head, _)| head.rank())
+            .unwrap_or_default();
+        let is_applied = fetch
+            .finish()
+            .is_some_and(|patch| self.store.apply(view.now, view.node, patch));
 
         // A state that comes straight from its owner is forwarded too, because no other member may know it yet.
         if is_applied && (is_news || source == head.owner || next.is_some_and(|next| next.is_news)) {
@@ -138,7 +160,9 @@ impl Replicator {
         while weight + BURST <= WINDOW
             && let Some((owner, offer)) = self.offers.pop()
         {
-            let Some(base) = self.store.admit(view.now, view.node, offer.head) else { continue };
+            let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
+                continue;
+            };
             let fetch = Fetch::new(offer, base, due);
             weight += fetch.weight();
             self.send(view, offer.source, &fetch.want());
@@ -151,7 +175,11 @@ impl Replicator {
 
 /// Returns the number of failed requests after which a transfer turns to other members.
 fn patience(fetch: &Fetch) -> u8 {
-    if fetch.newest.is_some() { FAILURES_AFTER_PROGRESS } else { FAILURES_PER_SOURCE }
+    if fetch.newest.is_some() {
+        FAILURES_AFTER_PROGRESS
+    } else {
+        FAILURES_PER_SOURCE
+    }
 }
 
 /// Returns true if a segment would set a transfer back, because it belongs to a newer state and does not complete it. A
@@ -160,8 +188,11 @@ fn patience(fetch: &Fetch) -> u8 {
 fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
     let goal = fetch.newest.unwrap_or(fetch.offer.head);
     let is_other_epoch = offer.head.epoch > goal.epoch;
-    let is_end =
-        if is_other_epoch { segment.from == 0 && segment.to == offer.head.version } else { fetch.ends_with(segment) };
+    let is_end = if is_other_epoch {
+        segment.from == 0 && segment.to == offer.head.version
+    } else {
+        fetch.ends_with(segment)
+    };
     let is_asked = offer.source == fetch.offer.source || fetch.newest.is_none() || fetch.failures >= patience(fetch);
 
     offer.head.rank() > goal.rank() && !is_end && (offer.is_news || !is_asked)
@@ -171,5 +202,12 @@ fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
 /// was.
 fn merge(waiting: &mut Offer, later: Offer) {
     let is_news = waiting.is_news || later.is_news;
-    *waiting = Offer { is_news, ..if later.head.rank() >= waiting.head.rank() { later } else { *waiting } };
+    *waiting = Offer {
+        is_news,
+        ..if later.head.rank() >= waiting.head.rank() {
+            later
+        } else {
+            *waiting
+        }
+    };
 }

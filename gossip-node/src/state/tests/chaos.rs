@@ -50,7 +50,11 @@ fn run(seed: u64) {
     world.config.datagrams_per_second_max = if rng.random_bool(0.1) { 100 } else { 0 };
     for host in &mut world.hosts[1..] {
         host.is_old = rng.random_bool(0.05);
-        host.memory = if rng.random_bool(0.1) { rng.random_range(0..100_000) } else { host.memory };
+        host.memory = if rng.random_bool(0.1) {
+            rng.random_range(0..100_000)
+        } else {
+            host.memory
+        };
     }
 
     (0..size.div_ceil(2)).for_each(|host| world.start(host, &[0]));
@@ -72,7 +76,12 @@ fn run(seed: u64) {
         {
             world.start(host, &[0]);
         }
-        world.input(host, Input::Command(Command::Join { seeds: (0..size).map(super::world::address).collect() }));
+        world.input(
+            host,
+            Input::Command(Command::Join {
+                seeds: (0..size).map(super::world::address).collect(),
+            }),
+        );
     }
 
     world.settle(MS(500));
@@ -96,7 +105,12 @@ fn check_progress(world: &mut World) {
     let interval = MS(world.rng.random_range(20..200));
     world.latency = MS(world.rng.random_range(10..80));
 
-    let gone: Changes = world.checker.last(owner).keys().map(|key| (key.clone(), None)).collect();
+    let gone: Changes = world
+        .checker
+        .last(owner)
+        .keys()
+        .map(|key| (key.clone(), None))
+        .collect();
     world.update(owner, &gone).unwrap();
     world.settle(MS(100));
 
@@ -117,7 +131,10 @@ fn check_progress(world: &mut World) {
         for &reader in &hosts {
             let seen = u32::from_be_bytes(world.seen(reader, owner).unwrap()["busy"][..4].try_into().unwrap());
             let lag = written.get(seen as usize + 1).map_or(MS(0), |&at| world.now.since(at));
-            assert!(lag <= 3 * transfer, "{reader} lags {owner} by {lag:?}, and a transfer takes {transfer:?}");
+            assert!(
+                lag <= 3 * transfer,
+                "{reader} lags {owner} by {lag:?}, and a transfer takes {transfer:?}"
+            );
         }
     }
 }
@@ -128,10 +145,19 @@ fn check_rest(world: &mut World) {
     let size = world.hosts.len();
     for reader in 0..size {
         let replicator = &world.process(reader).replicator;
-        assert!(replicator.counters().contains(&("state_messages_invalid", 0)), "at {reader}");
-        for (head, _) in replicator.states(&world.process(reader).node).filter(|(_, entries)| entries.is_none()) {
+        assert!(
+            replicator.counters().contains(&("state_messages_invalid", 0)),
+            "at {reader}"
+        );
+        for (head, _) in replicator
+            .states(&world.process(reader).node)
+            .filter(|(_, entries)| entries.is_none())
+        {
             // 1024 bytes are the overhead of one replica.
-            assert!(replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory, "{reader}: {head:?}");
+            assert!(
+                replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory,
+                "{reader}: {head:?}"
+            );
         }
     }
 
@@ -192,21 +218,33 @@ fn write(world: &mut World, host: usize, step: usize) {
     let mut changes = Changes::new();
     for _ in 0..world.rng.random_range(1..4) {
         let number = world.rng.random_range(0..10);
-        let key = if number == 0 { "k".repeat(255) } else { format!("key {number}") };
+        let key = if number == 0 {
+            "k".repeat(255)
+        } else {
+            format!("key {number}")
+        };
         let longest = [10, 10, 300, 3_000, 30_000][world.rng.random_range(0..5)];
         let value = format!("{step}/{number};").repeat(1 + world.rng.random_range(0..longest) / 6);
         changes.insert(key, world.rng.random_bool(0.7).then(|| value.into()));
     }
 
-    assert!(matches!(world.update(host, &changes), Ok(_) | Err(Error::StateTooLarge { .. })));
+    assert!(matches!(
+        world.update(host, &changes),
+        Ok(_) | Err(Error::StateTooLarge { .. })
+    ));
 }
 
 /// Sets and deletes so many keys that the owner soon begins a new epoch, in which its state replaces the earlier one as
 /// a whole.
 fn churn(world: &mut World, host: usize, step: usize) {
     for value in [Some(Bytes::new()), None] {
-        let changes = (0..70).map(|number| (format!("{step}-{number}"), value.clone())).collect();
-        assert!(matches!(world.update(host, &changes), Ok(_) | Err(Error::StateTooLarge { .. })));
+        let changes = (0..70)
+            .map(|number| (format!("{step}-{number}"), value.clone()))
+            .collect();
+        assert!(matches!(
+            world.update(host, &changes),
+            Ok(_) | Err(Error::StateTooLarge { .. })
+        ));
         let pause = world.rng.random_range(0..20);
         world.run(MS(pause));
     }

@@ -40,12 +40,19 @@ pub(super) struct Checker {
 
 impl Checker {
     pub(super) fn new(size: usize) -> Self {
-        Self { is_off: false, owners: (0..size).map(|_| Owner::default()).collect(), seen: BTreeMap::new() }
+        Self {
+            is_off: false,
+            owners: (0..size).map(|_| Owner::default()).collect(),
+            seen: BTreeMap::new(),
+        }
     }
 
     /// Returns the keys and values among these entries, without deleted keys.
     pub(super) fn contents(entries: &Entries) -> Contents {
-        entries.iter().filter_map(|(key, entry)| Some((key.to_string(), entry.value.clone()?))).collect()
+        entries
+            .iter()
+            .filter_map(|(key, entry)| Some((key.to_string(), entry.value.clone()?)))
+            .collect()
     }
 
     /// Returns the owner's current state.
@@ -90,7 +97,9 @@ impl Checker {
         for (head, entries) in replicator.states(node).filter(|_| !self.is_off) {
             let owner = host_of(head.owner);
             let before = self.seen.get(&(reader, owner)).copied();
-            let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else { continue };
+            let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else {
+                continue;
+            };
 
             let Owner { history, is_ambiguous, .. } = &self.owners[owner];
             let contents = Self::contents(entries);
@@ -98,7 +107,11 @@ impl Checker {
             let is_it = |&place: &usize| history[place].1 == contents;
             let of_former_process = (0..first).filter(|&place| *is_ambiguous && history[place].0 < history[first].0);
             let Some(place) = (first..history.len()).chain(of_former_process).find(is_it) else {
-                let fault = if (0..first).any(|place| is_it(&place)) { "an older state" } else { "a mixture" };
+                let fault = if (0..first).any(|place| is_it(&place)) {
+                    "an older state"
+                } else {
+                    "a mixture"
+                };
                 panic!("{reader} sees {fault} of {owner}: {head:?} after {before:?}");
             };
 

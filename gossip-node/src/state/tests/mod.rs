@@ -117,7 +117,10 @@ fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
     world.start(2, &[0]);
     world.run(MS(10_000));
     let [held, missing] = if world.seen(2, 0).is_some() { [0, 1] } else { [1, 0] };
-    assert_eq!((world.seen(2, held).map(|seen| seen.len()), world.seen(2, missing)), (Some(1), None));
+    assert_eq!(
+        (world.seen(2, held).map(|seen| seen.len()), world.seen(2, missing)),
+        (Some(1), None)
+    );
 
     world.traffic = (0, 0);
     world.run(MS(10_000));
@@ -138,12 +141,20 @@ fn an_update_beyond_a_limit_changes_nothing() {
         world.update(0, &changes).unwrap_err()
     };
 
-    assert!(matches!(refused(vec!["a".into()]), Error::StateTooLarge { len: 65_537, max: 65_536 }));
+    assert!(matches!(
+        refused(vec!["a".into()]),
+        Error::StateTooLarge { len: 65_537, max: 65_536 }
+    ));
     assert!(
-        refused((0..10_001).map(|key| key.to_string()).chain(["k".into()]).collect()).to_string().contains("10000")
+        refused((0..10_001).map(|key| key.to_string()).chain(["k".into()]).collect())
+            .to_string()
+            .contains("10000")
     );
     for key in ["", "a\n", &"k".repeat(256)] {
-        assert!(matches!(refused(vec!["k".into(), key.into()]), Error::Config { key: "key", .. }), "{key:?}");
+        assert!(
+            matches!(refused(vec!["k".into(), key.into()]), Error::Config { key: "key", .. }),
+            "{key:?}"
+        );
     }
     assert_eq!(world.seen(0, 0).unwrap()["k"].len(), 65_535);
 }

@@ -14,8 +14,17 @@ const CORPUS: &[u8] = include_bytes!("../../../tests/fuzz/corpus/state/all");
 
 #[test]
 fn messages_have_their_documented_bytes() {
-    let head = Head { owner: address(0), epoch: Epoch { life: 1, number: 2 }, version: 300, size: 9 };
-    let records = [Record::Set("a".into(), "b".into()), Record::More("c".into()), Record::Delete("d".into())];
+    let head = Head {
+        owner: address(0),
+        epoch: Epoch { life: 1, number: 2 },
+        version: 300,
+        size: 9,
+    };
+    let records = [
+        Record::Set("a".into(), "b".into()),
+        Record::More("c".into()),
+        Record::Delete("d".into()),
+    ];
     let records = [4, 5, 9].into_iter().zip(records).collect();
     let messages = [
         Message::Digest(7),
@@ -23,7 +32,14 @@ fn messages_have_their_documented_bytes() {
         Message::List { bits: 1, buckets: 2 },
         Message::Have { head, is_news: true },
         Message::Want { owner: head.owner, after: (head.epoch, 3) },
-        Message::Segment(Segment { head, from: 3, to: 10, records, is_news: false, is_last: true }),
+        Message::Segment(Segment {
+            head,
+            from: 3,
+            to: 10,
+            records,
+            is_news: false,
+            is_last: true,
+        }),
     ];
 
     assert_eq!(messages.iter().flat_map(Message::to_bytes).collect::<Vec<_>>(), CORPUS);
@@ -40,16 +56,35 @@ fn damaged_messages_are_counted_and_the_owner_prevails() {
         let mut bytes = [&[crate::state::SERVICE], CORPUS].concat();
         for _ in 0..world.rng.random_range(1..4) {
             let place = world.rng.random_range(1..bytes.len());
-            bytes[place] = if world.rng.random() { world.rng.random() } else { bytes[place] ^ 1 };
+            bytes[place] = if world.rng.random() {
+                world.rng.random()
+            } else {
+                bytes[place] ^ 1
+            };
         }
 
         check(&bytes[1..]);
-        let request = Request::PostService { to: address(world.rng.random_range(0..2)), payload: bytes.into() };
-        world.hosts[2].process.as_mut().unwrap().node.request(world.now, request).unwrap();
+        let request = Request::PostService {
+            to: address(world.rng.random_range(0..2)),
+            payload: bytes.into(),
+        };
+        world.hosts[2]
+            .process
+            .as_mut()
+            .unwrap()
+            .node
+            .request(world.now, request)
+            .unwrap();
         world.run(Duration::from_millis(2));
     }
 
     world.run(Duration::from_secs(30));
     assert_eq!(world.behind(), None);
-    assert!(!world.process(1).replicator.counters().contains(&("state_messages_invalid", 0)));
+    assert!(
+        !world
+            .process(1)
+            .replicator
+            .counters()
+            .contains(&("state_messages_invalid", 0))
+    );
 }

@@ -68,7 +68,12 @@ pub(super) fn host_of(address: SocketAddr) -> usize {
 
 impl World {
     pub(super) fn new(seed: u64, size: usize) -> Self {
-        let host = |_| Host { process: None, is_old: false, memory: 64 << 20, wall: 1 << 60 };
+        let host = |_| Host {
+            process: None,
+            is_old: false,
+            memory: 64 << 20,
+            wall: 1 << 60,
+        };
         Self {
             now: Instant::from_millis(1000),
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
@@ -88,19 +93,32 @@ impl World {
 
     /// Starts a process on a host and lets it join through `seeds`. It replaces any process that is running there.
     pub(super) fn start(&mut self, host: usize, seeds: &[usize]) {
-        let setup = Setup { seed: self.rng.next_u64(), life: self.rng.next_u64(), ..Setup::new(address(host)) };
+        let setup = Setup {
+            seed: self.rng.next_u64(),
+            life: self.rng.next_u64(),
+            ..Setup::new(address(host))
+        };
         let mut node = Node::new(self.now, self.config.clone(), &setup).unwrap();
         let Host { is_old, memory, wall, .. } = self.hosts[host];
         if is_old {
             node.emulate_version_1();
         }
 
-        let limits = Limits { own: 64 << 10, others: memory, keeps_departed: false };
+        let limits = Limits {
+            own: 64 << 10,
+            others: memory,
+            keeps_departed: false,
+        };
         let replicator = Replicator::new(limits, wall + self.now.as_nanos(), self.rng.next_u64());
         self.hosts[host].process = Some(Process { node, replicator, due: self.now });
 
         self.checker.on_start(host);
-        self.input(host, Input::Command(Command::Join { seeds: seeds.iter().copied().map(address).collect() }));
+        self.input(
+            host,
+            Input::Command(Command::Join {
+                seeds: seeds.iter().copied().map(address).collect(),
+            }),
+        );
     }
 
     pub(super) fn update(&mut self, host: usize, changes: &Changes) -> Result<usize, Error> {
@@ -125,7 +143,9 @@ impl World {
     pub(super) fn seen(&self, reader: usize, owner: usize) -> Option<Contents> {
         let Process { node, replicator, .. } = self.process(reader);
         let state = replicator.states(node).find(|(head, _)| head.owner == address(owner));
-        state.map_or(Some(Contents::new()), |(_, entries)| entries.map(|entries| Checker::contents(entries)))
+        state.map_or(Some(Contents::new()), |(_, entries)| {
+            entries.map(|entries| Checker::contents(entries))
+        })
     }
 
     /// Returns a reader and an owner whose current state that reader lacks, or `None` if all readers are up to date.
@@ -135,8 +155,13 @@ impl World {
         let mut pairs =
             (0..self.hosts.len()).flat_map(|reader| (0..self.hosts.len()).map(move |owner| (reader, owner)));
         pairs.find(|&(reader, owner)| {
-            let is_wrong =
-                |seen: Contents| if is_up(owner) { seen != *self.checker.last(owner) } else { !seen.is_empty() };
+            let is_wrong = |seen: Contents| {
+                if is_up(owner) {
+                    seen != *self.checker.last(owner)
+                } else {
+                    !seen.is_empty()
+                }
+            };
             is_up(reader) && !self.hosts[reader].is_old && self.seen(reader, owner).is_some_and(is_wrong)
         })
     }
@@ -146,7 +171,10 @@ impl World {
     pub(super) fn settle(&mut self, step: Duration) -> Duration {
         let start = self.now;
         while let Some((reader, owner)) = self.behind() {
-            assert!(self.now.since(start).as_secs() < 300, "{reader} lacks the last state of {owner}");
+            assert!(
+                self.now.since(start).as_secs() < 300,
+                "{reader} lacks the last state of {owner}"
+            );
             self.run(step);
         }
         self.now.since(start)
@@ -156,10 +184,15 @@ impl World {
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
-            let timers =
-                self.hosts.iter().zip(0..).filter_map(|(host, at)| Some((host.process.as_ref()?.due, Some(at))));
+            let timers = self
+                .hosts
+                .iter()
+                .zip(0..)
+                .filter_map(|(host, at)| Some((host.process.as_ref()?.due, Some(at))));
             let arrival = self.flying.first_key_value().map(|(&(at, _), _)| (at, None));
-            let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else { break };
+            let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else {
+                break;
+            };
 
             self.now = self.now.max(at);
             if let Some(host) = host {
@@ -214,12 +247,17 @@ impl World {
             for _ in 0..=usize::from(self.rng.random_bool(self.duplication)) {
                 if !self.blocked.contains(&(host, to)) && !self.rng.random_bool(self.loss) {
                     let at = now + self.latency + self.jitter.mul_f64(self.rng.random());
-                    self.flying.insert((at, self.rng.next_u64()), (host, to, buffer[..transmit.len].to_vec()));
+                    self.flying
+                        .insert((at, self.rng.next_u64()), (host, to, buffer[..transmit.len].to_vec()));
                 }
             }
         }
         assert!(self.flying.len() < 20_000, "datagrams multiply");
 
-        *due = state_due.into_iter().chain(node.poll_timeout()).min().unwrap_or(Instant::from_nanos(u64::MAX));
+        *due = state_due
+            .into_iter()
+            .chain(node.poll_timeout())
+            .min()
+            .unwrap_or(Instant::from_nanos(u64::MAX));
     }
 }

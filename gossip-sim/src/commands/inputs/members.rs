@@ -52,9 +52,17 @@ pub(super) fn show(
     for member in node.members() {
         let mut line = format!("{:?} {} i{}", member.state, member.addr, member.incarnation).to_lowercase();
         if !member.metadata.is_empty() {
-            line += &format!(", metadata v{} \"{}\"", member.metadata_version, member.metadata.escape_ascii());
+            line += &format!(
+                ", metadata v{} \"{}\"",
+                member.metadata_version,
+                member.metadata.escape_ascii()
+            );
         }
-        let own = if member.addr == node.local() { " (this node)" } else { "" };
+        let own = if member.addr == node.local() {
+            " (this node)"
+        } else {
+            ""
+        };
         let _ = writeln!(out, "{:17}{line}{own}", "");
     }
     Ok(())

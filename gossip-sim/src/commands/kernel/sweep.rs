@@ -32,7 +32,13 @@ pub(crate) struct Sweep {
 fn losses() -> Vec<(Strategy, f64)> {
     let push_pull = Strategy::PushPull { fanout: 1 };
     let tail = Strategy::HeavyTail(HeavyTail::new(2.5));
-    vec![(push_pull, 0.01), (push_pull, 0.2), (Strategy::PushPullGrow, 0.2), (tail, 0.05), (tail, 0.2)]
+    vec![
+        (push_pull, 0.01),
+        (push_pull, 0.2),
+        (Strategy::PushPullGrow, 0.2),
+        (tail, 0.05),
+        (tail, 0.2),
+    ]
 }
 
 impl Sweep {
@@ -45,7 +51,11 @@ impl Sweep {
                 for (run, outcome) in (0..).zip(&outcomes) {
                     writeln!(out, "{}", json(&spec, run, outcome)).map_err(|error| error.to_string())?;
                 }
-                let _ = writeln!(std::io::stderr(), "{strategy}, p = {loss}, N = {nodes}: {} runs", outcomes.len());
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "{strategy}, p = {loss}, N = {nodes}: {} runs",
+                    outcomes.len()
+                );
             }
         }
         out.flush().map_err(|error| error.to_string())
@@ -56,9 +66,15 @@ impl Sweep {
     fn outcomes(&self, spec: &Spec) -> Vec<Outcome> {
         let chain: Result<Vec<Outcome>, KernelError> = (0..self.runs).map(|run| simulate_chain(spec, run)).collect();
         chain.unwrap_or_else(|_| {
-            let runs = if spec.nodes > self.nodes_max { 0 } else { (10_000_000 / spec.nodes).clamp(5, self.runs) };
+            let runs = if spec.nodes > self.nodes_max {
+                0
+            } else {
+                (10_000_000 / spec.nodes).clamp(5, self.runs)
+            };
             let options = Options { threads: self.threads, detail: Detail::Fast };
-            (0..runs).filter_map(|run| simulate_nodes(spec, run, &options, &mut |_, _| {}).ok()).collect()
+            (0..runs)
+                .filter_map(|run| simulate_nodes(spec, run, &options, &mut |_, _| {}).ok())
+                .collect()
         })
     }
 }

@@ -26,8 +26,16 @@ pub(crate) struct Table {
 }
 
 /// The cluster sizes that form the columns of the table of rounds.
-const SIZES: [u64; 8] =
-    [100, 1_000, 10_000, 100_000, 1_000_000, 10_000_000, 1_000_000_000_000, 1_000_000_000_000_000_000];
+const SIZES: [u64; 8] = [
+    100,
+    1_000,
+    10_000,
+    100_000,
+    1_000_000,
+    10_000_000,
+    1_000_000_000_000,
+    1_000_000_000_000_000_000,
+];
 
 /// Returns the rows of the tables, each a strategy and a probability of loss.
 pub(super) fn rows() -> Vec<(Strategy, f64)> {
@@ -58,7 +66,9 @@ const TRAFFIC_NODES: u64 = 1_000_000;
 
 impl Table {
     pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), String> {
-        self.rounds(out).and_then(|()| self.traffic(out)).map_err(|error| error.to_string())
+        self.rounds(out)
+            .and_then(|()| self.traffic(out))
+            .map_err(|error| error.to_string())
     }
 
     /// Writes the table of rounds by strategy and size.
@@ -89,9 +99,14 @@ impl Table {
     fn outcomes(&self, spec: &Spec) -> Vec<Outcome> {
         let chain: Result<Vec<Outcome>, KernelError> = (0..self.runs).map(|run| simulate_chain(spec, run)).collect();
         chain.unwrap_or_else(|_| {
-            let runs =
-                if spec.nodes > self.nodes_max { 0 } else { (20_000_000 / spec.nodes).clamp(5, self.runs.max(5)) };
-            (0..runs).filter_map(|run| self.play(spec, run, Detail::Fast).ok()).collect()
+            let runs = if spec.nodes > self.nodes_max {
+                0
+            } else {
+                (20_000_000 / spec.nodes).clamp(5, self.runs.max(5))
+            };
+            (0..runs)
+                .filter_map(|run| self.play(spec, run, Detail::Fast).ok())
+                .collect()
         })
     }
 
@@ -107,20 +122,36 @@ impl Table {
             out,
             "\nPer node and run at N = 10^6, {runs} runs node by node: copies of the rumor, all datagrams, and the greatest"
         )?;
-        writeln!(out, "number of calls, answers and arrivals of one node in one round of any run.\n")?;
-        writeln!(out, "| strategy | copies | datagrams | calls | answers | arrivals |\n|---|---|---|---|---|---|")?;
+        writeln!(
+            out,
+            "number of calls, answers and arrivals of one node in one round of any run.\n"
+        )?;
+        writeln!(
+            out,
+            "| strategy | copies | datagrams | calls | answers | arrivals |\n|---|---|---|---|---|---|"
+        )?;
 
         for (strategy, loss) in rows() {
-            let spec = Spec { strategy, nodes: TRAFFIC_NODES, loss, seed: self.seed };
-            let outcomes: Vec<Outcome> =
-                (0..runs).filter_map(|run| self.play(&spec, run, Detail::Loads).ok()).collect();
+            let spec = Spec {
+                strategy,
+                nodes: TRAFFIC_NODES,
+                loss,
+                seed: self.seed,
+            };
+            let outcomes: Vec<Outcome> = (0..runs)
+                .filter_map(|run| self.play(&spec, run, Detail::Loads).ok())
+                .collect();
 
             let per_node = |count: fn(&Outcome) -> u128| {
                 let sum: u128 = outcomes.iter().map(count).sum();
                 sum as f64 / outcomes.len() as f64 / spec.nodes as f64
             };
             let most = |count: fn(&Outcome) -> Option<u64>| {
-                outcomes.iter().filter_map(count).max().map_or("-".to_owned(), |most| most.to_string())
+                outcomes
+                    .iter()
+                    .filter_map(count)
+                    .max()
+                    .map_or("-".to_owned(), |most| most.to_string())
             };
 
             writeln!(
@@ -139,7 +170,11 @@ impl Table {
 }
 
 fn title(strategy: Strategy, loss: f64) -> String {
-    if loss == 0.0 { strategy.to_string() } else { format!("{strategy}, p={loss}") }
+    if loss == 0.0 {
+        strategy.to_string()
+    } else {
+        format!("{strategy}, p={loss}")
+    }
 }
 
 /// Formats the mean rounds until all nodes know, their standard error, and in brackets the mean rounds until 99 % know.
@@ -156,6 +191,14 @@ fn cell(outcomes: &[Outcome]) -> String {
     let center = mean(&all);
     let variance = all.iter().map(|time| (time - center).powi(2)).sum::<f64>() / (all.len() as f64 - 1.0).max(1.0);
     let missed = outcomes.len() - all.len();
-    let note = if missed > 0 { format!(", {missed} never") } else { String::new() };
-    format!("{center:.2} ± {:.2} ({:.2}){note}", (variance / all.len() as f64).sqrt(), mean(&most))
+    let note = if missed > 0 {
+        format!(", {missed} never")
+    } else {
+        String::new()
+    };
+    format!(
+        "{center:.2} ± {:.2} ({:.2}){note}",
+        (variance / all.len() as f64).sqrt(),
+        mean(&most)
+    )
 }

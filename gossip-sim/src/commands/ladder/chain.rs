@@ -25,9 +25,24 @@ const CLUSTERS_MIN: u32 = 200;
 /// For each strategy: its value for `--strategy`, its name in the table, the library's settings, and the matching
 /// strategy of the chain.
 const STRATEGIES: [(&str, &str, (Strategy, Fanout), kernel::Strategy); 3] = [
-    ("push", "push 1", (Strategy::Push, Fanout::Fixed(1)), kernel::Strategy::Push { fanout: 1 }),
-    ("push-pull", "push-pull 1", (Strategy::PushPull, Fanout::Fixed(1)), kernel::Strategy::PushPull { fanout: 1 }),
-    ("growing", "push-pull growing", (Strategy::PushPull, Fanout::Growing), kernel::Strategy::PushPullGrow),
+    (
+        "push",
+        "push 1",
+        (Strategy::Push, Fanout::Fixed(1)),
+        kernel::Strategy::Push { fanout: 1 },
+    ),
+    (
+        "push-pull",
+        "push-pull 1",
+        (Strategy::PushPull, Fanout::Fixed(1)),
+        kernel::Strategy::PushPull { fanout: 1 },
+    ),
+    (
+        "growing",
+        "push-pull growing",
+        (Strategy::PushPull, Fanout::Growing),
+        kernel::Strategy::PushPullGrow,
+    ),
 ];
 
 /// Compares code and chain for each strategy, size and loss. `only` restricts the comparison to one strategy.
@@ -37,7 +52,11 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     for (_, name, strategy, model) in STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == only)) {
         for (&nodes, loss) in sizes.iter().flat_map(|nodes| [(nodes, 0.0), (nodes, 0.2)]) {
             let seed = netem::seed::child(seed, &format!("ladder/chain/{name}/{nodes}/{loss}"));
-            rows.push((name, strategy, Spec { strategy: model, nodes: nodes.into(), loss, seed }));
+            rows.push((
+                name,
+                strategy,
+                Spec { strategy: model, nodes: nodes.into(), loss, seed },
+            ));
         }
     }
 
@@ -46,7 +65,15 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     let case = |(&(_, (strategy, fanout), spec), chain): (&(&str, (Strategy, Fanout), Spec), &Estimate)| {
         let clusters = CLUSTERS_MIN.max((chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32);
         let nodes = spec.nodes as u32;
-        Case { strategy, fanout, synchronous: true, nodes, loss: spec.loss, informed: nodes, clusters }
+        Case {
+            strategy,
+            fanout,
+            synchronous: true,
+            nodes,
+            loss: spec.loss,
+            informed: nodes,
+            clusters,
+        }
     };
     let cases: Vec<Case> = rows.iter().zip(&chains).map(case).collect();
     let real = mean_rounds(&cases, seed, batch)?;
@@ -55,9 +82,17 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
         let Case { nodes, loss, clusters, .. } = cases[place];
         let difference = real[place].minus(chains[place]);
         let (low, high) = difference.limits(Z_99);
-        let names = [rows[place].0.to_owned(), loss.to_string(), nodes.to_string(), clusters.to_string()];
+        let names = [
+            rows[place].0.to_owned(),
+            loss.to_string(),
+            nodes.to_string(),
+            clusters.to_string(),
+        ];
         let values = [chains[place].value, real[place].value, difference.value, low, high];
-        let cells = names.into_iter().chain(values.map(|value| format!("{value:.3}"))).collect();
+        let cells = names
+            .into_iter()
+            .chain(values.map(|value| format!("{value:.3}")))
+            .collect();
         (cells, low >= -TOLERANCE && high <= TOLERANCE)
     };
     Ok(Comparison {
@@ -71,7 +106,12 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
 fn chain(spec: &Spec) -> Result<Estimate, String> {
     let rounds = |run| {
         let outcome = simulate_chain(spec, run).map_err(|error| error.to_string())?;
-        outcome.reached.all.ok_or_else(|| format!("the chain of {} does not end", spec.strategy))
+        outcome
+            .reached
+            .all
+            .ok_or_else(|| format!("the chain of {} does not end", spec.strategy))
     };
-    Ok(Estimate::mean(&(0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?))
+    Ok(Estimate::mean(
+        &(0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?,
+    ))
 }

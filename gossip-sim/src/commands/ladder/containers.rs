@@ -23,14 +23,34 @@ const REAL_MIN: usize = 3;
 /// Compares the real clusters in the folder `result` with `clusters` simulated clusters of each size and setting.
 pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
     let mut plan = plans::of_result(result)?;
-    let mut log = Log { limit_ms: plan.plan.events.limit.get().as_secs_f64() * 1e3, ..Log::default() };
-    let backend = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?.manifest.backend;
+    let mut log = Log {
+        limit_ms: plan.plan.events.limit.get().as_secs_f64() * 1e3,
+        ..Log::default()
+    };
+    let backend = visit(&result.join(RECORDS), &mut log)
+        .map_err(|error| error.to_string())?
+        .manifest
+        .backend;
     if backend == Backend::Sim {
-        return Err(format!("{} is a simulated result: name one of real nodes", result.display()));
+        return Err(format!(
+            "{} is a simulated result: name one of real nodes",
+            result.display()
+        ));
     }
 
-    let keys: Vec<RunKey> = plan.runs().into_iter().filter(|run| run.repetition == 0).map(|run| run.key).collect();
-    let real = |key: &RunKey| log.clusters.iter().filter(|it| it.0 == *key).map(|it| it.1).collect::<Vec<f64>>();
+    let keys: Vec<RunKey> = plan
+        .runs()
+        .into_iter()
+        .filter(|run| run.repetition == 0)
+        .map(|run| run.key)
+        .collect();
+    let real = |key: &RunKey| {
+        log.clusters
+            .iter()
+            .filter(|it| it.0 == *key)
+            .map(|it| it.1)
+            .collect::<Vec<f64>>()
+    };
     if let Some(key) = keys.iter().find(|key| real(key).len() < REAL_MIN) {
         let name = result.display();
         let count = real(key).len();
@@ -46,7 +66,13 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let simulated =
         measure(&plan, threads, Show::Yes, |it| median(it.all_know_ms())).map_err(|error| error.to_string())?;
-    let simulated = |key: &RunKey| simulated.iter().filter(|it| it.0.key == *key).map(|it| it.1).collect::<Vec<f64>>();
+    let simulated = |key: &RunKey| {
+        simulated
+            .iter()
+            .filter(|it| it.0.key == *key)
+            .map(|it| it.1)
+            .collect::<Vec<f64>>()
+    };
 
     Ok(Comparison {
         title: format!(
@@ -71,7 +97,10 @@ fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
     let times = [ours.value, theirs.value].map(|value| format!("{:.1}", libm::exp(value)));
     let ratios = [difference.value, low, high].map(|value| format!("{:.3}", libm::exp(value)));
     let names = [key.setting.clone(), key.size.to_string(), real.len().to_string()];
-    (names.into_iter().chain(times).chain(ratios).collect(), (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE)
+    (
+        names.into_iter().chain(times).chain(ratios).collect(),
+        (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE,
+    )
 }
 
 /// Reads the log of a result, and finds for each complete run the median time until all nodes knew an event.
@@ -107,8 +136,17 @@ impl Spread {
     /// the event.
     fn all_know_ms(&self, limit_ms: f64) -> Option<f64> {
         let start = self.start?;
-        let last = self.receipts.iter().filter(|(_, added)| *added <= start).map(|(at, _)| at - start).max();
-        Some(last.map(|ns| ns as f64 / 1e6).filter(|&ms| self.is_complete && ms <= limit_ms).unwrap_or(f64::INFINITY))
+        let last = self
+            .receipts
+            .iter()
+            .filter(|(_, added)| *added <= start)
+            .map(|(at, _)| at - start)
+            .max();
+        Some(
+            last.map(|ns| ns as f64 / 1e6)
+                .filter(|&ms| self.is_complete && ms <= limit_ms)
+                .unwrap_or(f64::INFINITY),
+        )
     }
 }
 
@@ -128,7 +166,11 @@ impl Visit for Log {
                 self.events.entry(event).or_default().is_complete = informed >= expected;
             }
             RecordBody::RunEnded { complete: true } => {
-                let times: Vec<f64> = self.events.values().filter_map(|it| it.all_know_ms(self.limit_ms)).collect();
+                let times: Vec<f64> = self
+                    .events
+                    .values()
+                    .filter_map(|it| it.all_know_ms(self.limit_ms))
+                    .collect();
                 self.clusters.extend(self.key.take().map(|key| (key, median(times))));
             }
             _ => {}

@@ -16,8 +16,11 @@ const TOLERANCE: f64 = 0.1;
 
 /// Measures a small and a large cluster size, and compares the rounds that each factor of ten adds with the equation.
 pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
-    let (small, large, losses): (u32, u32, &[f64]) =
-        if quick { (100, 1_000, &[0.0]) } else { (100, 4_000, &[0.0, 0.2]) };
+    let (small, large, losses): (u32, u32, &[f64]) = if quick {
+        (100, 1_000, &[0.0])
+    } else {
+        (100, 4_000, &[0.0, 0.2])
+    };
     let case = |nodes, clusters, loss| Case {
         strategy: Strategy::PushPull,
         fanout: Fanout::Fixed(1),
@@ -27,7 +30,10 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
         informed: nodes / 2,
         clusters,
     };
-    let cases: Vec<Case> = losses.iter().flat_map(|&loss| [case(small, 2_000, loss), case(large, 300, loss)]).collect();
+    let cases: Vec<Case> = losses
+        .iter()
+        .flat_map(|&loss| [case(small, 2_000, loss), case(large, 300, loss)])
+        .collect();
     let means = mean_rounds(&cases, seed, batch)?;
 
     let decades = libm::log10(f64::from(large) / f64::from(small));
@@ -38,7 +44,10 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
         let ratio = code.value / equation;
         let (low, high) = code.limits(Z_95);
         let values = [equation, code.value, ratio, low / equation, high / equation].map(|value| format!("{value:.3}"));
-        let cells = ["push-pull 1".to_owned(), loss.to_string()].into_iter().chain(values).collect();
+        let cells = ["push-pull 1".to_owned(), loss.to_string()]
+            .into_iter()
+            .chain(values)
+            .collect();
         (cells, (ratio - 1.0).abs() <= TOLERANCE)
     };
 
@@ -75,7 +84,11 @@ fn growth_rate(calls: f64, loss: f64, latency: f64) -> f64 {
     let mut high = 2.0 * calls;
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
-        if radius(middle) > 1.0 { low = middle } else { high = middle }
+        if radius(middle) > 1.0 {
+            low = middle
+        } else {
+            high = middle
+        }
     }
     low
 }
@@ -87,9 +100,12 @@ mod tests {
     /// The values were computed with another program.
     #[test]
     fn the_equation_gives_the_known_rounds_per_decade() {
-        for (calls, loss, latency, rounds) in
-            [(1.0, 0.0, 0.0, 1.41), (1.0, 0.0, 0.25, 1.66), (1.0, 0.05, 0.05, 1.563), (3.0, 0.0, 0.05, 0.657)]
-        {
+        for (calls, loss, latency, rounds) in [
+            (1.0, 0.0, 0.0, 1.41),
+            (1.0, 0.0, 0.25, 1.66),
+            (1.0, 0.05, 0.05, 1.563),
+            (3.0, 0.0, 0.05, 0.657),
+        ] {
             let found = std::f64::consts::LN_10 / growth_rate(calls, loss, latency);
             assert!((found - rounds).abs() < 0.005, "{found} instead of {rounds}");
         }

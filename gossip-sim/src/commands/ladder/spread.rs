@@ -51,7 +51,10 @@ impl Case {
     /// rounds, the result is rounded up to whole rounds.
     fn rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
         let Self { strategy, fanout, synchronous, nodes, loss, .. } = *self;
-        let seed = netem::seed::child(seed, &format!("ladder/{strategy:?}/{synchronous}/{nodes}/{loss}/{number}"));
+        let seed = netem::seed::child(
+            seed,
+            &format!("ladder/{strategy:?}/{synchronous}/{nodes}/{loss}/{number}"),
+        );
         let config = Config {
             strategy,
             fanout,
@@ -61,13 +64,18 @@ impl Case {
         };
 
         let mut cluster = Cluster::with_members(seed, &config, nodes, Receipts(Vec::new()));
-        cluster.set_network(Network { loss, ..Network::with_latency(Latency::Constant(LATENCY)) });
+        cluster.set_network(Network {
+            loss,
+            ..Network::with_latency(Latency::Constant(LATENCY))
+        });
         cluster.set_time_per_byte(TIME_PER_BYTE);
 
         // The event starts midway between two synchronous rounds.
         let start = ROUND / 2;
         cluster.run_to(start);
-        cluster.command(0, Command::event(b"news")).map_err(|error| error.to_string())?;
+        cluster
+            .command(0, Command::event(b"news"))
+            .map_err(|error| error.to_string())?;
 
         let others = self.informed as usize - 1;
         let is_done = |cluster: &Cluster<u16, Receipts>| cluster.observer().0.len() >= others;
@@ -82,13 +90,25 @@ impl Case {
 
 /// Returns the mean rounds of each case. Every cluster has one event and its own seed, so the samples are independent.
 pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result<Vec<Estimate>, String> {
-    let jobs: Vec<(&Case, u32)> = (0..JOBS).flat_map(|job| cases.iter().map(move |case| (case, job))).collect();
+    let jobs: Vec<(&Case, u32)> = (0..JOBS)
+        .flat_map(|job| cases.iter().map(move |case| (case, job)))
+        .collect();
     let cost = |(case, _): &(&Case, u32)| f64::from(case.nodes) * f64::from(case.clusters);
     let samples: Vec<Vec<f64>> = batch.map(&jobs, cost, |&(case, job)| {
-        (job..case.clusters).step_by(JOBS as usize).map(|number| case.rounds(seed, number)).collect()
+        (job..case.clusters)
+            .step_by(JOBS as usize)
+            .map(|number| case.rounds(seed, number))
+            .collect()
     })?;
 
     // The jobs cycle through the cases, so the samples of one case are `cases.len()` apart.
-    let of = |place: usize| samples[place..].iter().step_by(cases.len()).flatten().copied().collect::<Vec<f64>>();
+    let of = |place: usize| {
+        samples[place..]
+            .iter()
+            .step_by(cases.len())
+            .flatten()
+            .copied()
+            .collect::<Vec<f64>>()
+    };
     Ok((0..cases.len()).map(|place| Estimate::mean(&of(place))).collect())
 }

@@ -46,7 +46,11 @@ pub(super) struct Growth {
 impl Growth {
     /// Computes the growth from independent estimates of the rounds at N, N², N⁴ and N⁸ nodes.
     pub(super) fn of([first, second, third, last]: [Estimate; 4]) -> Self {
-        let additions = [second.value - first.value, third.value - second.value, last.value - third.value];
+        let additions = [
+            second.value - first.value,
+            third.value - second.value,
+            last.value - third.value,
+        ];
         let ratio = additions[2] / additions[1];
 
         // The variance of the ratio comes from the delta method. Both additions contain `third` and so are not
@@ -79,7 +83,10 @@ mod tests {
 
     /// Applies the rule to a function of log₂ N.
     fn law(rounds: fn(f64) -> f64, error: f64) -> Law {
-        let at = |decades: f64| Estimate { value: rounds(decades * 10_f64.log2()), variance: error * error };
+        let at = |decades: f64| Estimate {
+            value: rounds(decades * 10_f64.log2()),
+            variance: error * error,
+        };
         Growth::of([2.0, 4.0, 8.0, 16.0].map(at)).law()
     }
 

@@ -23,14 +23,32 @@ pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, Stri
         let played = row.played(nodes, runs, arguments.seed)?;
         let computed = row.computed(nodes, arguments.runs * 10, arguments.seed)?;
         let (low, high) = played.rounds.limits(Z_95);
-        let names = [row.name.to_owned(), row.loss.to_string(), nodes.to_string(), runs.to_string()];
-        let rounds = [Some(played.rounds.value), Some(low), Some(high), computed.map(|rounds| rounds.value)];
+        let names = [
+            row.name.to_owned(),
+            row.loss.to_string(),
+            nodes.to_string(),
+            runs.to_string(),
+        ];
+        let rounds = [
+            Some(played.rounds.value),
+            Some(low),
+            Some(high),
+            computed.map(|rounds| rounds.value),
+        ];
         let rounds = rounds.map(|value| value.map(|value| format!("{value:.2}")).unwrap_or_default());
         let width = if arguments.csv { 0 } else { "busiest".len() };
-        Ok::<_, String>(names.into_iter().chain(rounds).chain([format!("{:width$.0}", played.busiest)]).collect())
+        Ok::<_, String>(
+            names
+                .into_iter()
+                .chain(rounds)
+                .chain([format!("{:width$.0}", played.busiest)])
+                .collect(),
+        )
     };
 
-    let mut rows = vec![output::header("strategy,loss,nodes,runs,rounds,low,high,computed,busiest")];
+    let mut rows = vec![output::header(
+        "strategy,loss,nodes,runs,rounds,low,high,computed,busiest",
+    )];
     rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, line)?);
 
     if arguments.csv {

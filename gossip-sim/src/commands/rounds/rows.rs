@@ -34,9 +34,21 @@ const fn uniform(name: &'static str, strategy: fn(u64) -> Strategy, loss: f64) -
     Row { name, model: Model::Uniform(strategy), loss }
 }
 
-const SKEWED: Row = Row { name: "push-pull 1 skewed", model: Model::Skewed, loss: 0.0 };
-const TREE: Row = Row { name: "direct addressing tree", model: Model::Tree, loss: 0.0 };
-const CLUSTERS: Row = Row { name: "direct addressing clusters", model: Model::Clusters, loss: 0.0 };
+const SKEWED: Row = Row {
+    name: "push-pull 1 skewed",
+    model: Model::Skewed,
+    loss: 0.0,
+};
+const TREE: Row = Row {
+    name: "direct addressing tree",
+    model: Model::Tree,
+    loss: 0.0,
+};
+const CLUSTERS: Row = Row {
+    name: "direct addressing clusters",
+    model: Model::Clusters,
+    loss: 0.0,
+};
 
 /// The rows that can be computed at any size.
 pub(super) const ROWS: [Row; 11] = [
@@ -44,7 +56,11 @@ pub(super) const ROWS: [Row; 11] = [
     uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.0),
     uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.2),
     uniform("push-pull 3", |_| Strategy::PushPull { fanout: 3 }, 0.0),
-    uniform("push-pull heavy tail", |_| Strategy::HeavyTail(HeavyTail::new(2.5)), 0.0),
+    uniform(
+        "push-pull heavy tail",
+        |_| Strategy::HeavyTail(HeavyTail::new(2.5)),
+        0.0,
+    ),
     uniform("push-pull ln N + 1", logarithmic, 0.0),
     uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.0),
     uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.2),
@@ -58,7 +74,9 @@ pub(super) const CHOSEN: [Row; 4] = [SKEWED, Row { loss: 0.2, ..SKEWED }, TREE, 
 
 /// Returns push-pull with a fan-out of ⌈ln N + 1⌉.
 fn logarithmic(nodes: u64) -> Strategy {
-    Strategy::PushPull { fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32 }
+    Strategy::PushPull {
+        fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32,
+    }
 }
 
 /// A summary of runs.

@@ -22,7 +22,9 @@ type Verdict = Result<(), (&'static str, String)>;
 /// have the right command and host, and the host must have a free slot and no earlier exclusive job. Other jobs are
 /// ignored.
 pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration) -> Verdict {
-    let Some((batch, number)) = item_of(&store.jobs[&id]) else { return Ok(()) };
+    let Some((batch, number)) = item_of(&store.jobs[&id]) else {
+        return Ok(());
+    };
 
     let job = store.job(id);
     let tables = &mut store.batches;
@@ -31,28 +33,57 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
     let name = &job.job.name;
     let host = &job.tasks[0].host;
 
-    let starts = *tables.starts.entry((batch, number)).and_modify(|starts| *starts += 1).or_insert(1);
+    let starts = *tables
+        .starts
+        .entry((batch, number))
+        .and_modify(|starts| *starts += 1)
+        .or_insert(1);
     if starts > row.retries + 1 || tables.succeeded.contains(&(batch, number)) {
-        return Err(("attempts", format!("{name} starts after its success, or {starts} times with {row:?}")));
+        return Err((
+            "attempts",
+            format!("{name} starts after its success, or {starts} times with {row:?}"),
+        ));
     }
 
-    let variable = format!("HEARSAY_ITEM={}", if row.list.is_some() { listed(number) } else { number.to_string() });
+    let variable = format!(
+        "HEARSAY_ITEM={}",
+        if row.list.is_some() {
+            listed(number)
+        } else {
+            number.to_string()
+        }
+    );
     let is_right = matches!(&job.stages[0].action, Action::Exec(exec) if exec.command == ["env", &variable, "true"]);
     if !is_right || !row.hosts.contains_key(host) {
         return Err(("items", format!("{name} has a wrong command or host: {job:?}")));
     }
 
-    let (Some(row), State::Running) = (store.hosts.get(host), job.tasks[0].state) else { return Ok(()) };
-    let slots = row.labels.get("slots").and_then(|slots| slots.parse().ok()).unwrap_or(1);
-    let open = store.tasks.values().filter(|task| task.host == *host && store.jobs[&task.job].state.is_open());
+    let (Some(row), State::Running) = (store.hosts.get(host), job.tasks[0].state) else {
+        return Ok(());
+    };
+    let slots = row
+        .labels
+        .get("slots")
+        .and_then(|slots| slots.parse().ok())
+        .unwrap_or(1);
+    let open = store
+        .tasks
+        .values()
+        .filter(|task| task.host == *host && store.jobs[&task.job].state.is_open());
     let open: Vec<_> = open.map(|task| &store.jobs[&task.job]).collect();
     let running = open.iter().filter(|job| item_of(job).is_some()).count();
     if running > slots {
-        return Err(("slots", format!("{name} is one of {running} items on {host}, which has {slots} slots")));
+        return Err((
+            "slots",
+            format!("{name} is one of {running} items on {host}, which has {slots} slots"),
+        ));
     }
 
     match open.iter().find(|other| other.exclusive && other.id < id) {
-        Some(other) => Err(("slots", format!("{name} starts on {host} during the exclusive job {}", other.id))),
+        Some(other) => Err((
+            "slots",
+            format!("{name} starts on {host} during the exclusive job {}", other.id),
+        )),
         None => Ok(()),
     }
 }
@@ -60,13 +91,25 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
 /// Checks a task that is saved as successful. If it ran an item, the server must have all of its output by then, unless
 /// the task's deadline may have passed.
 pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Duration) -> Verdict {
-    let Some(item) = item_of(&store.jobs[&task.job]) else { return Ok(()) };
+    let Some(item) = item_of(&store.jobs[&task.job]) else {
+        return Ok(());
+    };
     store.batches.succeeded.insert(item);
 
-    let saved = task.order_number.and_then(|order| store.log(&task.host, order)).map_or(0, |log| log.bytes.len());
-    let is_recent = store.batches.added.get(&task.job).is_some_and(|&added| now < added + SHORTEST_DEADLINE);
+    let saved = task
+        .order_number
+        .and_then(|order| store.log(&task.host, order))
+        .map_or(0, |log| log.bytes.len());
+    let is_recent = store
+        .batches
+        .added
+        .get(&task.job)
+        .is_some_and(|&added| now < added + SHORTEST_DEADLINE);
     if (saved as u64) < task.log_bytes && task.ended_at < task.deadline && is_recent {
-        return Err(("output", format!("the server has {saved} bytes of an item that succeeded: {task:?}")));
+        return Err((
+            "output",
+            format!("the server has {saved} bytes of an item that succeeded: {task:?}"),
+        ));
     }
     Ok(())
 }
@@ -78,9 +121,21 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
         let progress = &saved.progress;
         let count = saved.batch.count;
         let state = |number| progress.state_of(number, tables.items.get(&(id, number)).map(|item| item.state));
-        let counted = [State::Pending, State::Running, State::Successful, State::Failed, State::Canceled]
-            .map(|wanted| (0..count).filter(|&number| state(number) == wanted).count() as u32);
-        let said = [progress.pending, progress.running, progress.successful, progress.failed, progress.canceled];
+        let counted = [
+            State::Pending,
+            State::Running,
+            State::Successful,
+            State::Failed,
+            State::Canceled,
+        ]
+        .map(|wanted| (0..count).filter(|&number| state(number) == wanted).count() as u32);
+        let said = [
+            progress.pending,
+            progress.running,
+            progress.successful,
+            progress.failed,
+            progress.canceled,
+        ];
         let succeeded = tables.succeeded.range((id, 0)..(id + 1, 0)).count() as u32;
 
         let is_right = counted == said
@@ -88,7 +143,10 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
             && progress.state.is_open() == (progress.pending + progress.running > 0)
             && (progress.state == State::Successful) == (succeeded == count);
         if !is_right {
-            return Err(("items", format!("{succeeded} items succeeded, and the rows say {counted:?}: {saved:?}")));
+            return Err((
+                "items",
+                format!("{succeeded} items succeeded, and the rows say {counted:?}: {saved:?}"),
+            ));
         }
     }
 
@@ -97,7 +155,11 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
 
 /// Checks that all batches have ended, except for batches whose only host is the absent host `away`.
 pub(in super::super) fn all_ended(store: &Store, away: Option<&str>) -> Result<(), String> {
-    let mut open = store.batches.batches.values().filter(|saved| saved.progress.state.is_open());
+    let mut open = store
+        .batches
+        .batches
+        .values()
+        .filter(|saved| saved.progress.state.is_open());
     match open.find(|saved| saved.batch.hosts.keys().any(|host| Some(host.as_str()) != away)) {
         Some(saved) => Err(format!("a batch does not end although it has a host: {saved:?}")),
         None => Ok(()),

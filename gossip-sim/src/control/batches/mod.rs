@@ -14,7 +14,11 @@ use control::model::job::Job;
 /// Returns the batch and the item number for which a job runs, parsed from the job's name. Returns `None` for any other
 /// job, including a user's retry of an item's job, which only inherits the name.
 fn item_of(job: &Job) -> Option<(BatchId, u32)> {
-    let (batch, number) = job.name.strip_prefix("batch ").filter(|_| job.retry_of.is_none())?.split_once(" item ")?;
+    let (batch, number) = job
+        .name
+        .strip_prefix("batch ")
+        .filter(|_| job.retry_of.is_none())?
+        .split_once(" item ")?;
     Some((batch.parse().ok()?, number.parse().ok()?))
 }
 

@@ -14,7 +14,14 @@ impl World {
     pub(in super::super) fn live_with_batches(&mut self) -> bool {
         let who = "olga".to_owned();
         let draw = &mut self.base.draw;
-        let batch = self.server.store.batches.batches.keys().nth_back(draw.below(3) as usize).copied();
+        let batch = self
+            .server
+            .store
+            .batches
+            .batches
+            .keys()
+            .nth_back(draw.below(3) as usize)
+            .copied();
 
         let request = match (draw.below(1000), batch) {
             (0..15, _) => Request::Start(Box::new(self.new_batch(who))),
@@ -22,7 +29,10 @@ impl World {
             (19..40, Some(id)) => {
                 // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.base, &mut self.network);
-                Request::Retry { who, batch: Box::new(self.server.store.batches.batches[&id].clone()) }
+                Request::Retry {
+                    who,
+                    batch: Box::new(self.server.store.batches.batches[&id].clone()),
+                }
             }
             (40..70, _) => {
                 let host = self.hosts[draw.below(self.hosts.len() as u64) as usize].name.clone();
@@ -30,7 +40,8 @@ impl World {
                 // Save the pending starts under the old label first, because the checker compares each start with the
                 // label that is saved with it.
                 self.server.flush(&mut self.base, &mut self.network);
-                self.server.request(&self.base, engine::Request::Label { who, host, labels });
+                self.server
+                    .request(&self.base, engine::Request::Label { who, host, labels });
                 return true;
             }
             _ => return false,
@@ -43,7 +54,11 @@ impl World {
     /// Draws a random batch, whose items are either numbers or the lines of a list.
     fn new_batch(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
-        let on = draw.pick(&["all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
+        let on = draw
+            .pick(&["all", "all", "h1,h2", "h2"])
+            .to_owned()
+            .try_into()
+            .expect("a choice of hosts");
         let mut batch = NewBatch::new(on, vec!["true".to_owned()]);
         let count = draw.between(1, 20) as u32;
         (batch.retries, batch.timeout) = (draw.below(4) as u32, Some(Duration::from_secs(draw.between(5, 120))));

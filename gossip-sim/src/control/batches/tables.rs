@@ -50,11 +50,19 @@ impl Tables {
     /// batch's list if `wanted` names one, and otherwise from the saved items that have not succeeded.
     pub(in super::super) fn wanted(&self, wanted: &Wanted, limit: usize) -> Vec<(u32, String)> {
         if wanted.list.is_some() {
-            return (wanted.from..).take(limit).map(|number| (number, listed(number))).collect();
+            return (wanted.from..)
+                .take(limit)
+                .map(|number| (number, listed(number)))
+                .collect();
         }
 
-        let unfinished = self.rows(wanted.batch, wanted.from).filter(|item| item.state != State::Successful);
-        unfinished.take(limit).map(|item| (item.number, item.item.clone())).collect()
+        let unfinished = self
+            .rows(wanted.batch, wanted.from)
+            .filter(|item| item.state != State::Successful);
+        unfinished
+            .take(limit)
+            .map(|item| (item.number, item.item.clone()))
+            .collect()
     }
 
     /// Returns what the server loads when it restarts: the open batches with their open items, and the highest batch
@@ -62,12 +70,19 @@ impl Tables {
     pub(in super::super) fn saved(&self) -> (Vec<SavedBatch>, BatchId) {
         let load = |saved: &SavedBatch| {
             let mut saved = saved.clone();
-            saved.open_items = self.rows(saved.batch.id, 0).filter(|item| item.state.is_open()).cloned().collect();
+            saved.open_items = self
+                .rows(saved.batch.id, 0)
+                .filter(|item| item.state.is_open())
+                .cloned()
+                .collect();
             saved
         };
 
         let open = self.batches.values().filter(|saved| saved.progress.state.is_open());
-        (open.map(load).collect(), self.batches.keys().next_back().copied().unwrap_or(0))
+        (
+            open.map(load).collect(),
+            self.batches.keys().next_back().copied().unwrap_or(0),
+        )
     }
 
     /// Returns labels for the run's statistics: one for the outcome of each batch, and one for each item that needed
@@ -78,6 +93,11 @@ impl Tables {
             State::Failed => "batches that failed",
             _ => "batches that were cancelled",
         });
-        batches.chain(self.items.values().filter(|item| !item.earlier_hosts.is_empty()).map(|_| "items that ran again"))
+        batches.chain(
+            self.items
+                .values()
+                .filter(|item| !item.earlier_hosts.is_empty())
+                .map(|_| "items that ran again"),
+        )
     }
 }

@@ -13,7 +13,11 @@ impl Ended {
     /// Records that the end of `task` was reported. Fails if its command is still running (`is_alive`).
     pub(in super::super) fn report(&mut self, task: &str, is_alive: bool) -> Verdict {
         self.0.insert(task.to_owned());
-        if is_alive { Err(format!("the end of task {task} was reported, and its command runs")) } else { Ok(()) }
+        if is_alive {
+            Err(format!("the end of task {task} was reported, and its command runs"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Forgets all reports. This is called when the database is restored from a backup, which lacks the later reports.

@@ -39,7 +39,10 @@ impl Exclusive {
         for task in store.job(id).tasks {
             let owner = *self.owners.entry(task.host.clone()).or_insert(id);
             if owner != id {
-                return Err(format!("the exclusive jobs {owner} and {id} run at once on {}", task.host));
+                return Err(format!(
+                    "the exclusive jobs {owner} and {id} run at once on {}",
+                    task.host
+                ));
             }
         }
         Ok(())

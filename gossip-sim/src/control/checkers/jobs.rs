@@ -13,7 +13,10 @@ pub(in super::super) fn all_ended(store: &Store, after: Duration) -> Verdict {
         return Err(format!("job {} is open after {} s: {job:?}", job.id, after.as_secs()));
     }
     match store.tasks.values().find(|task| task.state.is_open()) {
-        Some(task) => Err(format!("job {} has ended, and a task of it is open: {task:?}", task.job)),
+        Some(task) => Err(format!(
+            "job {} has ended, and a task of it is open: {task:?}",
+            task.job
+        )),
         None => Ok(()),
     }
 }

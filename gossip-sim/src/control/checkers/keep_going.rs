@@ -22,7 +22,10 @@ pub(in super::super) fn kept_going(saved: &SavedJob) -> Verdict {
             .any(|other| other.host == task.host && other.stage < task.stage && other.state != State::Successful)
     };
     // A task has an order number once the server has told its host to run it.
-    if let Some(task) = tasks.iter().find(|task| task.order_number.is_some() && failed_before(task)) {
+    if let Some(task) = tasks
+        .iter()
+        .find(|task| task.order_number.is_some() && failed_before(task))
+    {
         return Err(format!("a host went on after a failure: {task:?}"));
     }
 
@@ -32,15 +35,24 @@ pub(in super::super) fn kept_going(saved: &SavedJob) -> Verdict {
 
     let is_complete = tasks.iter().all(|task| task.state == State::Successful);
     if job.state != if is_complete { State::Successful } else { State::Failed } {
-        return Err(format!("job {} is {}, and has these tasks: {tasks:?}", job.id, job.state.name()));
+        return Err(format!(
+            "job {} is {}, and has these tasks: {tasks:?}",
+            job.id,
+            job.state.name()
+        ));
     }
 
     // Only a stage with more failures than its `tolerate` stops the other hosts.
     let is_left_out = |task: &Task| task.state == State::Canceled && task.start_by.is_none();
     let failures = |stage: u32| {
-        tasks.iter().filter(|task| task.stage == stage && task.state != State::Successful && !is_left_out(task)).count()
+        tasks
+            .iter()
+            .filter(|task| task.stage == stage && task.state != State::Successful && !is_left_out(task))
+            .count()
     };
-    let is_stopped = stages.iter().any(|stage| stage.tolerate > 0 && failures(stage.number) > stage.tolerate as usize);
+    let is_stopped = stages
+        .iter()
+        .any(|stage| stage.tolerate > 0 && failures(stage.number) > stage.tolerate as usize);
     match tasks.iter().find(|task| is_left_out(task) && !failed_before(task)) {
         Some(task) if !is_stopped => Err(format!("a host that had not failed was left out: {task:?}")),
         _ => Ok(()),

@@ -13,7 +13,9 @@ pub(in super::super) struct Logs(BTreeSet<String>);
 
 /// Returns the byte that a task's simulated command writes at `offset`.
 pub(in super::super) fn content(task: &str, offset: usize) -> u8 {
-    let name = task.bytes().fold(0_u8, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte));
+    let name = task
+        .bytes()
+        .fold(0_u8, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte));
     name.wrapping_add((offset as u8).wrapping_mul(7))
 }
 
@@ -37,7 +39,10 @@ impl Logs {
         }
 
         if !lost && (log.bytes.len() as u64) < length {
-            return Err(format!("the log of task {task} has {} of {length} bytes", log.bytes.len()));
+            return Err(format!(
+                "the log of task {task} has {} of {length} bytes",
+                log.bytes.len()
+            ));
         }
         Ok(())
     }

@@ -12,6 +12,10 @@ pub(in super::super) struct Once(BTreeSet<String>);
 impl Once {
     /// Records that the command of `task` starts. Fails if it has started before.
     pub(in super::super) fn start(&mut self, task: &str) -> Verdict {
-        if self.0.insert(task.to_owned()) { Ok(()) } else { Err(format!("task {task} runs again")) }
+        if self.0.insert(task.to_owned()) {
+            Ok(())
+        } else {
+            Err(format!("task {task} runs again"))
+        }
     }
 }

@@ -25,6 +25,9 @@ pub(in super::super) fn host_options(action: &Action) -> HostOptions {
 pub(in super::super) fn has_options(host: &str, order: &Order) -> Verdict {
     match Work::from_json(&order.action) {
         Ok(work) if work.options == host_options(&work.action) => Ok(()),
-        _ => Err(format!("order {} of {host} has other options than its stage: {}", order.number, order.action)),
+        _ => Err(format!(
+            "order {} of {host} has other options than its stage: {}",
+            order.number, order.action
+        )),
     }
 }

@@ -19,12 +19,19 @@ pub(in super::super) fn all_work<'a>(
     after: Duration,
 ) -> Verdict {
     if let Some(host) = hosts.find(|host| !host.is_idle()) {
-        return Err(format!("{} does not work {} s after the last fault: {host:?}", host.name, after.as_secs()));
+        return Err(format!(
+            "{} does not work {} s after the last fault: {host:?}",
+            host.name,
+            after.as_secs()
+        ));
     }
 
     // Simulated commands fail at random, so a task with an exit code also counts as done.
     let tasks = last.map(|last| store.job(last).tasks).unwrap_or_default();
-    match tasks.iter().find(|task| task.state != State::Successful && task.exit_code.is_none()) {
+    match tasks
+        .iter()
+        .find(|task| task.state != State::Successful && task.exit_code.is_none())
+    {
         Some(task) => Err(format!("a host did not do its task after the last fault: {task:?}")),
         None => Ok(()),
     }
@@ -33,5 +40,9 @@ pub(in super::super) fn all_work<'a>(
 /// Checks a host that the server has refused for having an outdated state. The refusal is only right if the host's disk
 /// really was restored from a backup (`has_old_state`).
 pub(in super::super) fn is_rightly_old(host: &str, has_old_state: bool) -> Verdict {
-    if has_old_state { Ok(()) } else { Err(format!("{host} was refused for an old state, and has the newest one")) }
+    if has_old_state {
+        Ok(())
+    } else {
+        Err(format!("{host} was refused for an old state, and has the newest one"))
+    }
 }

@@ -58,7 +58,15 @@ fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> Stri
 
 /// Calls `look` with the software and the running steps of the host with this name.
 fn site<T>(hosts: &[Host], name: &str, look: impl FnOnce(&Site) -> T) -> T {
-    look(&hosts.iter().find(|host| host.name == name).expect("a host of this world").machine.borrow().site)
+    look(
+        &hosts
+            .iter()
+            .find(|host| host.name == name)
+            .expect("a host of this world")
+            .machine
+            .borrow()
+            .site,
+    )
 }
 
 impl Checker {
@@ -88,12 +96,21 @@ impl Checker {
             Deed::Restored => part.is_restored = true,
             Deed::Kept => part.is_kept = true,
             Deed::Wrote(version) => {
-                require("install", !part.is_restored, || format!("{host} installs {id} after its restore"))?;
-                let first = self.versions.entry(update.ticket.clone()).or_insert_with(|| version.clone());
-                require("fixed", *first == version, || format!("{id} installs {first}, and {version} on {host}"))?;
+                require("install", !part.is_restored, || {
+                    format!("{host} installs {id} after its restore")
+                })?;
+                let first = self
+                    .versions
+                    .entry(update.ticket.clone())
+                    .or_insert_with(|| version.clone());
+                require("fixed", *first == version, || {
+                    format!("{id} installs {first}, and {version} on {host}")
+                })?;
             }
             Deed::Installs(mark) => {
-                require("install", !part.has_begun, || format!("{host} installs update {id} again"))?;
+                require("install", !part.has_begun, || {
+                    format!("{host} installs update {id} again")
+                })?;
                 (part.has_begun, part.mark) = (true, Some(mark));
                 self.promised.remove(host);
                 self.check_order(&store.updates, update, host)?;
@@ -102,10 +119,15 @@ impl Checker {
             Deed::Restores(mark) => {
                 let other = part.mark.replace(mark.clone()).filter(|other| *other != mark);
                 let is_alone = site(hosts, host, |site| {
-                    site.software().scripts.iter().all(|script| script.ticket != update.ticket)
+                    site.software()
+                        .scripts
+                        .iter()
+                        .all(|script| script.ticket != update.ticket)
                         && other.is_none_or(|other| !site.is_running(&other))
                 });
-                require("install", is_alone, || format!("{host} restores update {id} beside another of its steps"))?;
+                require("install", is_alone, || {
+                    format!("{host} restores update {id} beside another of its steps")
+                })?;
                 self.check_parallel(store, hosts, update)?;
             }
         }
@@ -119,9 +141,13 @@ impl Checker {
         for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
             let part = self.part(&update.ticket, &row.host);
             let other = &row.host;
-            require("order", part.old.is_some(), || format!("{host} installs before {other} has prepared"))?;
+            require("order", part.old.is_some(), || {
+                format!("{host} installs before {other} has prepared")
+            })?;
             let may_follow = is_canary || !row.canary || part.is_installed;
-            require("order", may_follow, || format!("{host} installs, and the canary {other} has not succeeded"))?;
+            require("order", may_follow, || {
+                format!("{host} installs, and the canary {other} has not succeeded")
+            })?;
         }
         Ok(())
     }
@@ -131,10 +157,14 @@ impl Checker {
     fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> Named {
         let mut changing = Vec::new();
         for row in store.updates.hosts(update.id).filter(|row| !row.failed) {
-            let Some(mark) = &self.part(&update.ticket, &row.host).mark else { continue };
+            let Some(mark) = &self.part(&update.ticket, &row.host).mark else {
+                continue;
+            };
             // The mark of a step is the folder of its order, which ends in the order's number.
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
-            let is_open = order.and_then(|it| store.former(&row.host, it)).is_some_and(|it| it.task.state.is_open());
+            let is_open = order
+                .and_then(|it| store.former(&row.host, it))
+                .is_some_and(|it| it.task.state.is_open());
             if is_open && site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
@@ -156,7 +186,9 @@ impl Checker {
                 let has_begun = part.has_begun;
                 let is_kept = part.is_kept;
                 let is_truthful = !(row.unchanged && has_begun);
-                require("all_or_none", is_truthful, || format!("update {id} has changed the unchanged {}", row.host))?;
+                require("all_or_none", is_truthful, || {
+                    format!("update {id} has changed the unchanged {}", row.host)
+                })?;
 
                 match row.state {
                     // This update has not changed the host's version, or a later update has replaced it, so there is
@@ -197,13 +229,26 @@ impl Checker {
                 _ => &[HostState::Untouched, HostState::Restored, HostState::Inconsistent],
             };
             let fits = allowed.contains(&row.state) || matches!(row.state, HostState::Skipped | HostState::Removed);
-            require("all_or_none", fits, || format!("update {id} is {state:?}, and {host} is {:?}", row.state))?;
+            require("all_or_none", fits, || {
+                format!("update {id} is {state:?}, and {host} is {:?}", row.state)
+            })?;
 
             let is_forgotten = has_begun && matches!(row.state, HostState::Untouched | HostState::Skipped);
-            require("debt", !is_forgotten, || format!("{host} began to install update {id}, and owes nothing"))?;
+            require("debt", !is_forgotten, || {
+                format!("{host} began to install update {id}, and owes nothing")
+            })?;
 
-            let planned = row.packages.iter().flatten().map(|&index| &update.packages[index].upgrade.new).next();
-            let version = if update.release.is_patch() { planned } else { Some(&update.release.version) };
+            let planned = row
+                .packages
+                .iter()
+                .flatten()
+                .map(|&index| &update.packages[index].upgrade.new)
+                .next();
+            let version = if update.release.is_patch() {
+                planned
+            } else {
+                Some(&update.release.version)
+            };
             if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
                 self.promise(hosts, id, host, [(); 2].map(|()| Some(version.clone())))?;
             }
@@ -220,12 +265,18 @@ impl Checker {
 
     /// Checks, after the last fault and the last update, that each host still has the version that the server reported.
     pub(in super::super) fn all_keep_their_version(&self, hosts: &[Host]) -> Verdict {
-        self.promised.iter().try_for_each(|(host, files)| has_files(hosts, host, files))
+        self.promised
+            .iter()
+            .try_for_each(|(host, files)| has_files(hosts, host, files))
     }
 
     pub(in super::super) fn all_ended(store: &Store) -> Verdict {
         match store.updates.updates.values().find(|update| update.state.is_open()) {
-            Some(update) => Err(format!("update {} does not end: {:?}", update.id, store.updates.update(update.id))),
+            Some(update) => Err(format!(
+                "update {} does not end: {:?}",
+                update.id,
+                store.updates.update(update.id)
+            )),
             None => Ok(()),
         }
     }
@@ -233,9 +284,13 @@ impl Checker {
 
 /// Checks that a host has the `wanted` files, and that they are durable.
 fn has_files(hosts: &[Host], host: &str, wanted: &Files) -> Verdict {
-    let (files, synced) = site(hosts, host, |site| (site.software().files.clone(), site.software().synced.clone()));
+    let (files, synced) = site(hosts, host, |site| {
+        (site.software().files.clone(), site.software().synced.clone())
+    });
     if files == *wanted && synced == *wanted {
         return Ok(());
     }
-    Err(format!("{host} should have {wanted:?}, and has {files:?}, of which {synced:?} is durable"))
+    Err(format!(
+        "{host} should have {wanted:?}, and has {files:?}, of which {synced:?} is durable"
+    ))
 }

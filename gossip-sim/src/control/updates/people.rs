@@ -30,7 +30,11 @@ impl World {
                 // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.base, &mut self.network);
                 let tables = &self.server.store.updates;
-                Request::RollBackHosts { who, update: Box::new(tables.update(id)), later: tables.later(id) }
+                Request::RollBackHosts {
+                    who,
+                    update: Box::new(tables.update(id)),
+                    later: tables.later(id),
+                }
             }
             _ => return,
         };
@@ -61,13 +65,20 @@ impl World {
             host.machine.borrow().site.software_mut().offered.clone_from(&version);
         }
 
-        let mut release =
-            if is_patch { Release::of_patch(Choice::default()) } else { Release::new(NAME, &version, Kind::Apt) };
+        let mut release = if is_patch {
+            Release::of_patch(Choice::default())
+        } else {
+            Release::new(NAME, &version, Kind::Apt)
+        };
         let seconds = Duration::from_secs;
         (release.ready, release.soak, release.timeout) = (seconds(draw.below(5)), seconds(draw.below(4)), seconds(40));
         (release.no_rollback, release.force) = (draw.chance(5), draw.chance(30));
 
-        let on = draw.pick(&["all", "all", "all", "h1,h2", "h2"]).to_owned().try_into().expect("a choice of hosts");
+        let on = draw
+            .pick(&["all", "all", "all", "h1,h2", "h2"])
+            .to_owned()
+            .try_into()
+            .expect("a choice of hosts");
         let mut update = NewUpdate::new(release, on);
         (update.canary, update.skip_absent) = (draw.below(3) as u32, draw.chance(20));
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));

@@ -50,7 +50,13 @@ impl Default for Site {
     fn default() -> Self {
         let software = Rc::new(RefCell::new(Software::new()));
         let (running, ended, stalled) = Default::default();
-        Self { software, running, ended, stalled, recover_at: Duration::ZERO }
+        Self {
+            software,
+            running,
+            ended,
+            stalled,
+            recover_at: Duration::ZERO,
+        }
     }
 }
 
@@ -78,17 +84,21 @@ impl Site {
             other => unreachable!("nobody submits {other}"),
         };
 
-        let mut process = Process { software: Rc::clone(&self.software), mark: mark.to_owned(), name };
+        let mut process = Process {
+            software: Rc::clone(&self.software),
+            mark: mark.to_owned(),
+            name,
+        };
         let work = async move {
             let (target, deed) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
                 Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
-                Step::Install(it) => {
-                    installer::install(&mut process, &it.ticket).await.map(|()| (it, Deed::Installed))?
-                }
-                Step::Restore(it) => {
-                    installer::restore(&mut process, &it.ticket).await.map(|()| (it, Deed::Restored))?
-                }
+                Step::Install(it) => installer::install(&mut process, &it.ticket)
+                    .await
+                    .map(|()| (it, Deed::Installed))?,
+                Step::Restore(it) => installer::restore(&mut process, &it.ticket)
+                    .await
+                    .map(|()| (it, Deed::Restored))?,
                 other => unreachable!("nobody submits {other}"),
             };
             process.software.borrow_mut().deeds.push((target.ticket, deed));
@@ -115,7 +125,10 @@ impl Site {
             let is_due =
                 |name: &&str| unfinished(&software.records_of(name)).is_some_and(|it| it.recoveries < RECOVERIES_MAX);
             let has_unfinished = software.records.iter().any(Record::is_unfinished);
-            NAMES.into_iter().filter(|_| software.lock.is_none() && has_unfinished).find(is_due)
+            NAMES
+                .into_iter()
+                .filter(|_| software.lock.is_none() && has_unfinished)
+                .find(is_due)
         };
 
         if let Some(name) = needs_recovery
@@ -126,9 +139,13 @@ impl Site {
             base.count("agents restore by themselves", "");
             self.recover_at = now + Duration::from_secs(60);
             let mark = format!("recovery {}", now.as_millis());
-            let mut process =
-                Process { software: Rc::clone(&self.software), mark: mark.clone(), name: name.to_owned() };
-            self.running.insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
+            let mut process = Process {
+                software: Rc::clone(&self.software),
+                mark: mark.clone(),
+                name: name.to_owned(),
+            };
+            self.running
+                .insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
 
         let mut context = Context::from_waker(Waker::noop());
@@ -138,7 +155,9 @@ impl Site {
                 return true;
             }
             let polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
-            let Some(Poll::Ready(end)) = polls.into_iter().find(Poll::is_ready) else { return true };
+            let Some(Poll::Ready(end)) = polls.into_iter().find(Poll::is_ready) else {
+                return true;
+            };
             base.say(|| format!("step {mark} ends: {end:?}"));
             self.ended.insert(mark.clone(), end);
             false
@@ -155,12 +174,17 @@ impl Site {
     }
 
     fn pick_step(&self, draw: &mut Draw) -> Option<String> {
-        self.running.keys().nth(draw.below(self.running.len().max(1) as u64) as usize).cloned()
+        self.running
+            .keys()
+            .nth(draw.below(self.running.len().max(1) as u64) as usize)
+            .cloned()
     }
 
     /// Suspends a random step until the given time. Returns whether a step was running.
     pub(in super::super) fn stall_step(&mut self, draw: &mut Draw, until: Duration) -> bool {
-        self.pick_step(draw).map(|mark| self.stalled.insert(mark, until)).is_some()
+        self.pick_step(draw)
+            .map(|mark| self.stalled.insert(mark, until))
+            .is_some()
     }
 
     /// Kills a random step, but not the processes that it has started. Returns whether a step was running.
@@ -207,14 +231,26 @@ impl Site {
         for name in NAMES {
             let records = software.records_of(name);
             let stuck = unfinished(&records).filter(|_| software.lock.is_none());
-            let state = if stuck.is_some() { Health::Inconsistent } else { Health::Healthy };
+            let state = if stuck.is_some() {
+                Health::Inconsistent
+            } else {
+                Health::Healthy
+            };
             let record = stuck.or_else(|| current(&records).filter(|_| name == NAME));
             components
                 .extend(record.map(|it| Component::new(name.to_owned(), it.release.version.clone(), state, None)));
 
             if let Some(newest) = records.iter().max_by_key(|record| record.number) {
-                facts.previous.extend(newest.findings.previous.clone().map(|version| (newest.ticket.clone(), version)));
-                facts.unchanged.extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
+                facts.previous.extend(
+                    newest
+                        .findings
+                        .previous
+                        .clone()
+                        .map(|version| (newest.ticket.clone(), version)),
+                );
+                facts
+                    .unchanged
+                    .extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
             }
         }
 

@@ -104,7 +104,11 @@ impl Software {
     }
 
     pub(super) fn records_of(&self, name: &str) -> Vec<Record> {
-        self.records.iter().filter(|record| record.release.name == name).cloned().collect()
+        self.records
+            .iter()
+            .filter(|record| record.release.name == name)
+            .cloned()
+            .collect()
     }
 
     /// Changes the version in the component's records from `from` to `to`, because a patch has upgraded or restored the
@@ -151,7 +155,14 @@ impl Process {
     /// Yields once, so that other processes and faults can intervene, and then calls `using` on the software.
     async fn with<T>(&self, using: impl FnOnce(&mut Software) -> T) -> T {
         let mut has_paused = false;
-        poll_fn(|_| if std::mem::replace(&mut has_paused, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+        poll_fn(|_| {
+            if std::mem::replace(&mut has_paused, true) {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
         using(&mut self.software.borrow_mut())
     }
 
@@ -162,7 +173,8 @@ impl Process {
     }
 
     async fn start_service(&self) {
-        self.with(|it| it.service = it.version().map(|_| self.mark.clone())).await;
+        self.with(|it| it.service = it.version().map(|_| self.mark.clone()))
+            .await;
     }
 }
 
@@ -174,7 +186,11 @@ fn old_files(record: &Record) -> Files {
 /// Returns the version that the record's update installs. It is `None` for a patch on a machine without the component.
 fn new_version(record: &Record) -> Option<String> {
     let planned = || record.findings.details["new"].as_str().map(str::to_owned);
-    if record.release.is_patch() { planned() } else { Some(record.release.version.clone()) }
+    if record.release.is_patch() {
+        planned()
+    } else {
+        Some(record.release.version.clone())
+    }
 }
 
 impl Surroundings for Process {
@@ -198,7 +214,9 @@ impl Surroundings for Process {
     }
 
     async fn lock(&mut self) -> Result<bool, String> {
-        Ok(self.with(|it| *it.lock.get_or_insert_with(|| self.mark.clone()) == self.mark).await)
+        Ok(self
+            .with(|it| *it.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
+            .await)
     }
 
     async fn records(&mut self) -> Result<Vec<Record>, String> {
@@ -214,7 +232,10 @@ impl Surroundings for Process {
     }
 
     async fn remove(&mut self, record: &Record) -> Result<(), String> {
-        self.attempt("remove the record", |it| it.records.retain(|other| other.ticket != record.ticket)).await
+        self.attempt("remove the record", |it| {
+            it.records.retain(|other| other.ticket != record.ticket)
+        })
+        .await
     }
 
     async fn kill(&mut self, mark: &str) -> Result<(), String> {
@@ -256,7 +277,11 @@ impl Surroundings for Process {
 
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
         let is_same = self.with(|it| it.files == old_files(record)).await;
-        if is_same { Ok(()) } else { Err("the version has changed".to_owned()) }
+        if is_same {
+            Ok(())
+        } else {
+            Err("the version has changed".to_owned())
+        }
     }
 
     async fn install(&mut self, record: &Record) -> Result<(), String> {
@@ -273,13 +298,22 @@ impl Surroundings for Process {
             it.files[0] = Some(version.clone());
             it.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
             let ends_at = it.now + it.draw.time(Duration::ZERO, Duration::from_secs(12));
-            it.scripts.push(Script { mark: mark.clone(), ticket: ticket.clone(), version: version.clone(), ends_at });
+            it.scripts.push(Script {
+                mark: mark.clone(),
+                ticket: ticket.clone(),
+                version: version.clone(),
+                ends_at,
+            });
         })
         .await?;
-        while self.with(|it| it.scripts.iter().any(|script| script.mark == *mark)).await {}
+        while self
+            .with(|it| it.scripts.iter().any(|script| script.mark == *mark))
+            .await
+        {}
 
         if record.release.is_patch() {
-            self.attempt("retrack", |it| it.retrack(old_files(record)[0].as_ref(), Some(version))).await?;
+            self.attempt("retrack", |it| it.retrack(old_files(record)[0].as_ref(), Some(version)))
+                .await?;
         }
         self.start_service().await;
         Ok(())
@@ -292,7 +326,8 @@ impl Surroundings for Process {
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
         self.with(|it| {
             it.service = None;
-            it.deeds.push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
+            it.deeds
+                .push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
         })
         .await;
 
@@ -303,10 +338,12 @@ impl Surroundings for Process {
             self.with(|it| it.deeds.push((record.ticket.clone(), Deed::Kept))).await;
         } else {
             for (i, version) in old.iter().enumerate() {
-                self.attempt("restore a file", |it| it.files[i].clone_from(version)).await?;
+                self.attempt("restore a file", |it| it.files[i].clone_from(version))
+                    .await?;
             }
             if record.release.is_patch() {
-                self.attempt("retrack", |it| it.retrack(new.as_ref(), old[0].as_ref())).await?;
+                self.attempt("retrack", |it| it.retrack(new.as_ref(), old[0].as_ref()))
+                    .await?;
             }
         }
 
@@ -328,6 +365,10 @@ impl Surroundings for Process {
             it.service.is_some() && it.version() == wanted && wanted.is_some_and(|it_is| !it.broken.contains(it_is))
         };
 
-        if self.with(is_healthy).await { Ok(()) } else { Err("no response".to_owned()) }
+        if self.with(is_healthy).await {
+            Ok(())
+        } else {
+            Err("no response".to_owned())
+        }
     }
 }

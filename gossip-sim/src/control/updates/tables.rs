@@ -20,7 +20,10 @@ impl Tables {
         match change {
             Change::Update(row) => drop(self.updates.insert(row.id, *row)),
             Change::UpdateHost(id, row) => drop(self.hosts.entry(id).or_default().insert(row.host.clone(), row)),
-            Change::Component(row) => drop(self.components.insert((row.host.clone(), row.component.name.clone()), row)),
+            Change::Component(row) => drop(
+                self.components
+                    .insert((row.host.clone(), row.component.name.clone()), row),
+            ),
             Change::RemoveComponent { host, name } => drop(self.components.remove(&(host, name))),
             _ => {}
         }
@@ -32,7 +35,10 @@ impl Tables {
 
     /// Returns the update with this ticket, which is an update's unique random name.
     pub(super) fn with_ticket(&self, ticket: &Ticket) -> &Update {
-        self.updates.values().find(|update| update.ticket == *ticket).expect("an update is saved before its orders")
+        self.updates
+            .values()
+            .find(|update| update.ticket == *ticket)
+            .expect("an update is saved before its orders")
     }
 
     pub(super) fn update(&self, id: JobId) -> SavedUpdate {
@@ -44,7 +50,10 @@ impl Tables {
         let shares = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
         let is_related = |other: &Update| other.release.is_patch() || !self.updates[&id].release.is_patch();
         let later = self.updates.range(id + 1..).map(|(_, other)| other);
-        later.filter(|other| shares(other.id) && is_related(other)).map(|other| self.update(other.id)).collect()
+        later
+            .filter(|other| shares(other.id) && is_related(other))
+            .map(|other| self.update(other.id))
+            .collect()
     }
 
     /// Returns a label for the outcome of each update, for the run's statistics. An update is "widened" if some of its
@@ -66,6 +75,9 @@ impl Tables {
     /// Returns what the server loads when it restarts: the open updates and all installed components.
     pub(in super::super) fn saved(&self) -> (Vec<SavedUpdate>, Vec<HostComponent>) {
         let open = self.updates.values().filter(|update| update.state.is_open());
-        (open.map(|update| self.update(update.id)).collect(), self.components.values().cloned().collect())
+        (
+            open.map(|update| self.update(update.id)).collect(),
+            self.components.values().cloned().collect(),
+        )
     }
 }

@@ -14,7 +14,10 @@ impl Collected {
         while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
-                    self.received.entry((from.0, local, hash(&bytes))).or_default().push(at_ns);
+                    self.received
+                        .entry((from.0, local, hash(&bytes)))
+                        .or_default()
+                        .push(at_ns);
                 }
                 Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.starts.push(at_ns),
                 Entry::Drained { at_ns } => drained = at_ns,

@@ -32,7 +32,12 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
 
     let variance = mean * (1.0 - p);
     let count = if mean <= NORMAL_MEAN {
-        let law = Peaked { mean, variance, mode: ((n + 1.0) * p).floor(), most: n };
+        let law = Peaked {
+            mean,
+            variance,
+            mode: ((n + 1.0) * p).floor(),
+            most: n,
+        };
         law.sample(stream, |k| ln_binomial(k, n, p))
     } else {
         skewed_normal(mean, variance, (1.0 - 2.0 * p) / variance.sqrt(), n, stream)
@@ -147,25 +152,46 @@ mod tests {
 
     #[test]
     fn binomial_draws_follow_the_law_in_every_regime() {
-        for (n, p) in [(5_u64, 0.3), (100, 0.02), (100, 0.0999), (100, 0.101), (1000, 0.4), (40, 0.9), (1 << 60, 3e-17)]
-        {
+        for (n, p) in [
+            (5_u64, 0.3),
+            (100, 0.02),
+            (100, 0.0999),
+            (100, 0.101),
+            (1000, 0.4),
+            (40, 0.9),
+            (1 << 60, 3e-17),
+        ] {
             let mut stream = Stream::new(n);
-            let draws: Vec<u64> = (0..200_000).map(|_| binomial(u128::from(n), p, &mut stream) as u64).collect();
-            agrees(&format!("Bin({n}, {p})"), &draws, |k| ln_binomial(k as f64, n as f64, p).exp());
+            let draws: Vec<u64> = (0..200_000)
+                .map(|_| binomial(u128::from(n), p, &mut stream) as u64)
+                .collect();
+            agrees(&format!("Bin({n}, {p})"), &draws, |k| {
+                ln_binomial(k as f64, n as f64, p).exp()
+            });
         }
     }
 
     #[test]
     fn hypergeometric_draws_follow_the_law_in_every_regime() {
-        for (total, good, draws) in
-            [(10, 4, 3), (100, 60, 70), (1000, 30, 200), (1000, 400, 300), (1 << 60, 1 << 30, 1 << 33)]
-        {
+        for (total, good, draws) in [
+            (10, 4, 3),
+            (100, 60, 70),
+            (1000, 30, 200),
+            (1000, 400, 300),
+            (1 << 60, 1 << 30, 1 << 33),
+        ] {
             let mut stream = Stream::new(good);
-            let counts: Vec<u64> = (0..200_000).map(|_| hypergeometric(total, good, draws, &mut stream)).collect();
+            let counts: Vec<u64> = (0..200_000)
+                .map(|_| hypergeometric(total, good, draws, &mut stream))
+                .collect();
 
             let ln = |k: u64| {
                 let feasible = k <= good && k <= draws && draws - k <= total - good;
-                if feasible { ln_hypergeometric(k as f64, total as f64, good as f64, draws as f64).exp() } else { 0.0 }
+                if feasible {
+                    ln_hypergeometric(k as f64, total as f64, good as f64, draws as f64).exp()
+                } else {
+                    0.0
+                }
             };
             agrees(&format!("Hyp({total}, {good}, {draws})"), &counts, ln);
         }

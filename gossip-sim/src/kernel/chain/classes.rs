@@ -49,7 +49,11 @@ impl Classes {
         let law = rescaled(tail, spec.nodes);
         for (index, &(probability, fanout)) in law.iter().enumerate() {
             let last = index + 1 == law.len();
-            let nodes = if last { left } else { binomial(left.into(), (probability / share).min(1.0), stream) as u64 };
+            let nodes = if last {
+                left
+            } else {
+                binomial(left.into(), (probability / share).min(1.0), stream) as u64
+            };
             classes.push(Class { fanout, nodes, uninformed: nodes });
             left -= nodes;
             // Sum the remaining probabilities from the end, because a subtraction would lose the precision of the tail.
@@ -89,7 +93,10 @@ fn rescaled(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
     let classes = tail.classes(nodes).into_iter().flat_map(|(probability, fanout)| {
         let (fanout, whole) = (fanout as f64 * scale, (fanout as f64 * scale).floor());
         let up = fanout - whole;
-        [(probability * (1.0 - up), whole as u64), (probability * up, whole as u64 + 1)]
+        [
+            (probability * (1.0 - up), whole as u64),
+            (probability * up, whole as u64 + 1),
+        ]
     });
     classes.filter(|&(probability, _)| probability > 0.0).collect()
 }
@@ -102,11 +109,17 @@ impl Chain for Classes {
     fn round(&mut self, stream: &mut Stream) -> Traffic {
         let uninformed = self.uninformed();
         let odds = Odds::new(self.nodes, uninformed, self.loss);
-        let mut traffic =
-            Traffic { out_max: self.classes.last().map_or(0, |class| class.fanout), ..Traffic::default() };
+        let mut traffic = Traffic {
+            out_max: self.classes.last().map_or(0, |class| class.fanout),
+            ..Traffic::default()
+        };
 
         let calls = |nodes: u64, class: &Class| u128::from(nodes) * u128::from(class.fanout);
-        let pushes = self.classes.iter().map(|class| calls(class.nodes - class.uninformed, class)).sum();
+        let pushes = self
+            .classes
+            .iter()
+            .map(|class| calls(class.nodes - class.uninformed, class))
+            .sum();
         (traffic.rumor, traffic.datagrams) = (pushes, pushes);
         let balls = binomial(pushes, odds.push, stream);
         let hit = self.split(Occupancy { balls, bins: uninformed }.sample(stream), stream);
@@ -130,7 +143,12 @@ mod tests {
     fn nodes_are_dealt_out_to_the_classes_and_one_of_them_starts() {
         for nodes in [2, 100, 1_000_000_000_000_000_000] {
             let tail = HeavyTail { beta: 2.5, cap: Cap::None, budget: None };
-            let spec = Spec { strategy: Strategy::HeavyTail(tail), nodes, loss: 0.0, seed: 1 };
+            let spec = Spec {
+                strategy: Strategy::HeavyTail(tail),
+                nodes,
+                loss: 0.0,
+                seed: 1,
+            };
             let chain = Classes::new(&spec, &tail, &mut Stream::new(1));
             assert_eq!(chain.classes.iter().map(|class| class.nodes).sum::<u64>(), nodes);
             assert_eq!(chain.uninformed(), nodes - 1);
@@ -142,7 +160,9 @@ mod tests {
     fn a_rescaled_law_keeps_the_budget() {
         let tail = HeavyTail { beta: 2.5, cap: Cap::At(100), budget: Some(3.3) };
         let law = rescaled(&tail, 1000);
-        let (sum, mean) = law.iter().fold((0.0, 0.0), |(sum, mean), &(p, c)| (sum + p, mean + p * c as f64));
+        let (sum, mean) = law
+            .iter()
+            .fold((0.0, 0.0), |(sum, mean), &(p, c)| (sum + p, mean + p * c as f64));
         assert!((sum - 1.0).abs() < 1e-12 && (mean - 3.3).abs() < 1e-12, "{sum} {mean}");
     }
 }

@@ -41,7 +41,15 @@ impl Count {
         let nodes = spec.nodes;
         let loss = spec.loss;
         let fanout = u64::from(fanout);
-        Self { nodes, uninformed: nodes - 1, fanout, loss, push, pull, age: None }
+        Self {
+            nodes,
+            uninformed: nodes - 1,
+            fanout,
+            loss,
+            push,
+            pull,
+            age: None,
+        }
     }
 
     /// Creates the chain of push-pull in which the fan-out of informed nodes grows with the rumor's age. Uninformed
@@ -61,7 +69,10 @@ impl Chain for Count {
         let informed = self.nodes - self.uninformed;
         let calls = |nodes: u64, fanout: u64| u128::from(nodes) * u128::from(fanout);
         let told = self.age.map_or(self.fanout, |age| aged_fanout(self.nodes, age).into());
-        let mut traffic = Traffic { out_max: told.max(self.fanout), ..Traffic::default() };
+        let mut traffic = Traffic {
+            out_max: told.max(self.fanout),
+            ..Traffic::default()
+        };
 
         let mut hit = 0;
         if self.push {
@@ -108,9 +119,20 @@ impl Odds {
         let fail = loss * (2.0 - loss) + arrive * arrive * (uninformed as f64 - 1.0) / others;
         let answered = arrive * (nodes - uninformed) as f64 / others;
         let success = arrive * answered;
-        let ln_fail = if success < 0.5 { libm::log1p(-success) } else { libm::log(fail) };
+        let ln_fail = if success < 0.5 {
+            libm::log1p(-success)
+        } else {
+            libm::log(fail)
+        };
         let wasted = if fail > 0.0 { answered * loss / fail } else { 0.0 };
-        Self { push: arrive * uninformed as f64 / others, fail, success, ln_fail, answered, wasted: wasted.min(1.0) }
+        Self {
+            push: arrive * uninformed as f64 / others,
+            fail,
+            success,
+            ln_fail,
+            answered,
+            wasted: wasted.min(1.0),
+        }
     }
 
     /// Draws the result of the pulls of uninformed nodes with this fan-out. `hit` of these nodes receive a push in the
@@ -217,7 +239,13 @@ mod tests {
         let moments = |sums: [f64; 2]| (sums[0] / runs, sums[1] / runs - (sums[0] / runs).powi(2));
         let (mean, variance) = moments(ours);
         let (mean_drawn, variance_drawn) = moments(drawn);
-        assert!((mean - mean_drawn).abs() < 4.0 * (2.0 * variance_drawn / runs).sqrt(), "{mean} {mean_drawn}");
-        assert!((variance / variance_drawn - 1.0).abs() < 0.2, "{variance} {variance_drawn}");
+        assert!(
+            (mean - mean_drawn).abs() < 4.0 * (2.0 * variance_drawn / runs).sqrt(),
+            "{mean} {mean_drawn}"
+        );
+        assert!(
+            (variance / variance_drawn - 1.0).abs() < 0.2,
+            "{variance} {variance_drawn}"
+        );
     }
 }

@@ -127,7 +127,9 @@ impl Peaked {
 /// since the omitted terms are of the order of 1/variance.
 pub(super) fn skewed_normal(mean: f64, variance: f64, skewness: f64, most: f64, stream: &mut Stream) -> f64 {
     let z = stream.normal();
-    (mean + variance.sqrt() * (z + (z * z - 1.0) * skewness / 6.0)).round().clamp(0.0, most)
+    (mean + variance.sqrt() * (z + (z * z - 1.0) * skewness / 6.0))
+        .round()
+        .clamp(0.0, most)
 }
 
 #[cfg(test)]

@@ -41,17 +41,36 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     if spec.nodes > NODES_MAX {
         let nodes = spec.nodes;
         let strategy = spec.strategy;
-        return Err(KernelError::TooMany { nodes, max: NODES_MAX, method: "the exact chain", strategy });
+        return Err(KernelError::TooMany {
+            nodes,
+            max: NODES_MAX,
+            method: "the exact chain",
+            strategy,
+        });
     }
 
     let mut stream = Key::of_run(spec.seed, run).child(0).stream();
     match spec.strategy {
-        Strategy::Push { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, true, false), &mut stream)),
-        Strategy::Pull { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, false, true), &mut stream)),
-        Strategy::PushPull { fanout } => Ok(play(spec.nodes, count::Count::new(spec, fanout, true, true), &mut stream)),
-        Strategy::PushPullGrow => {
-            Ok(play(spec.nodes, count::Count::new(spec, grown_fanout(spec.nodes), true, true), &mut stream))
-        }
+        Strategy::Push { fanout } => Ok(play(
+            spec.nodes,
+            count::Count::new(spec, fanout, true, false),
+            &mut stream,
+        )),
+        Strategy::Pull { fanout } => Ok(play(
+            spec.nodes,
+            count::Count::new(spec, fanout, false, true),
+            &mut stream,
+        )),
+        Strategy::PushPull { fanout } => Ok(play(
+            spec.nodes,
+            count::Count::new(spec, fanout, true, true),
+            &mut stream,
+        )),
+        Strategy::PushPullGrow => Ok(play(
+            spec.nodes,
+            count::Count::new(spec, grown_fanout(spec.nodes), true, true),
+            &mut stream,
+        )),
         Strategy::PushPullAging => Ok(play(spec.nodes, count::Count::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {
             let chain = classes::Classes::new(spec, &tail, &mut stream);

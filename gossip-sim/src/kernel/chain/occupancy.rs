@@ -131,7 +131,9 @@ impl Occupancy {
         let count = binomial(trials as u128, (mean / trials).min(1.0), stream);
 
         let whole = if collisions { self.balls } else { u128::from(self.bins) };
-        whole.saturating_sub(count).clamp(1, self.balls.min(u128::from(self.bins))) as u64
+        whole
+            .saturating_sub(count)
+            .clamp(1, self.balls.min(u128::from(self.bins))) as u64
     }
 }
 
@@ -160,10 +162,19 @@ mod tests {
     #[test]
     fn the_extremes_need_no_chance() {
         let mut stream = Stream::new(1);
-        for (balls, bins, hit) in
-            [(0, 5, 0), (1, 5, 1), (5, 1, 1), (5, 0, 0), (1 << 80, 3, 3), (1 << 80, 1 << 20, 1 << 20)]
-        {
-            assert_eq!(Occupancy { balls, bins }.sample(&mut stream), hit, "{balls} balls, {bins} bins");
+        for (balls, bins, hit) in [
+            (0, 5, 0),
+            (1, 5, 1),
+            (5, 1, 1),
+            (5, 0, 0),
+            (1 << 80, 3, 3),
+            (1 << 80, 1 << 20, 1 << 20),
+        ] {
+            assert_eq!(
+                Occupancy { balls, bins }.sample(&mut stream),
+                hit,
+                "{balls} balls, {bins} bins"
+            );
         }
     }
 }

@@ -35,7 +35,11 @@ pub(super) struct OneAnswer {
 
 impl OneAnswer {
     pub(super) fn new(spec: &Spec) -> Self {
-        Self { nodes: spec.nodes, uninformed: spec.nodes - 1, loss: spec.loss }
+        Self {
+            nodes: spec.nodes,
+            uninformed: spec.nodes - 1,
+            loss: spec.loss,
+        }
     }
 }
 

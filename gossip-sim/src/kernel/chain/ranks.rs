@@ -53,10 +53,20 @@ impl Ranks {
         let mut classes = Vec::new();
         let mut first = 0;
         while first < nodes {
-            let width = if first < SINGLES { 1 } else { (first / 2).min(nodes / PARTS).clamp(1, nodes - first) };
+            let width = if first < SINGLES {
+                1
+            } else {
+                (first / 2).min(nodes / PARTS).clamp(1, nodes - first)
+            };
             let called = (share_below(first + width, nodes) - share_below(first, nodes)) / width as f64;
             let log_missed = libm::log1p(-(1.0 - loss) * called);
-            classes.push(Class { first, nodes: width, uninformed: width, called, log_missed });
+            classes.push(Class {
+                first,
+                nodes: width,
+                uninformed: width,
+                called,
+                log_missed,
+            });
             first += width;
         }
         Self { nodes, loss, classes }
@@ -72,7 +82,10 @@ impl Ranks {
 
     /// Returns the probability that a call goes to one of the nodes that `count` counts.
     fn called(&self, count: impl Fn(&Class) -> u64) -> f64 {
-        self.classes.iter().map(|class| class.called * count(class) as f64).sum()
+        self.classes
+            .iter()
+            .map(|class| class.called * count(class) as f64)
+            .sum()
     }
 }
 

@@ -15,7 +15,15 @@ pub(super) struct Aging {
 impl Aging {
     pub(super) fn new(nodes: u64) -> Self {
         let asks = Some(Fanout::Same(1));
-        Self { nodes, uniform: Uniform { fanout: Fanout::Same(1), asks, push: true, pull: true } }
+        Self {
+            nodes,
+            uniform: Uniform {
+                fanout: Fanout::Same(1),
+                asks,
+                push: true,
+                pull: true,
+            },
+        }
     }
 }
 

@@ -16,7 +16,10 @@ pub(super) struct Bits {
 impl Bits {
     /// Creates an empty set for the nodes `0..nodes`.
     pub(super) fn new(nodes: u64) -> Self {
-        Self { words: (0..nodes.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(), nodes }
+        Self {
+            words: (0..nodes.div_ceil(64)).map(|_| AtomicU64::new(0)).collect(),
+            nodes,
+        }
     }
 
     #[inline]

@@ -349,7 +349,11 @@ impl Cluster {
 
             let leader = std::mem::replace(&mut self.leader[node as usize], NONE);
             let random = leader == NONE || u64::from(leader) == node;
-            let called = if random { stream.other(node, world.nodes) } else { leader.into() };
+            let called = if random {
+                stream.other(node, world.nodes)
+            } else {
+                leader.into()
+            };
 
             done.traffic.add(sent(0, 1, 1));
             if world.arrives(stream) {

@@ -35,16 +35,26 @@ impl Tail {
         // Subtraction loses the precision of the far tail, so use the exact formula P(class > j) = r^(j+1), where r is
         // `tail.ratio()`.
         let last = classes.len() - 1;
-        let exact = thresholds.enumerate().map(|(class, _)| libm::pow(tail.ratio(), class as f64 + 1.0));
+        let exact = thresholds
+            .enumerate()
+            .map(|(class, _)| libm::pow(tail.ratio(), class as f64 + 1.0));
         let thresholds = exact.take(last).map(|share| (share * TWO_64) as u64).collect();
-        Self { key, thresholds, fanouts: classes.iter().map(|&(_, fanout)| fanout as f64 * scale).collect() }
+        Self {
+            key,
+            thresholds,
+            fanouts: classes.iter().map(|&(_, fanout)| fanout as f64 * scale).collect(),
+        }
     }
 
     /// Returns the fan-out of a node.
     #[inline]
     fn of(&self, node: u64) -> u64 {
         let hash = self.key.hash(node);
-        let class = self.thresholds.iter().take_while(|&&threshold| hash < threshold).count();
+        let class = self
+            .thresholds
+            .iter()
+            .take_while(|&&threshold| hash < threshold)
+            .count();
         let fanout = self.fanouts[class];
         let whole = fanout.floor();
         // A fractional fan-out is rounded at random, but always the same way for the same node.
@@ -88,7 +98,11 @@ mod tests {
             .sum();
 
         assert_eq!(counts.len(), classes.len());
-        assert!(chi < 29.9, "χ² = {chi} on {} degrees of freedom has p < 1e-4", classes.len() - 1);
+        assert!(
+            chi < 29.9,
+            "χ² = {chi} on {} degrees of freedom has p < 1e-4",
+            classes.len() - 1
+        );
     }
 
     #[test]

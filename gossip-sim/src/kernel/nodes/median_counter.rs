@@ -156,7 +156,11 @@ impl MedianCounter {
                 let node = word * 16 + slot;
                 let before = (old >> (slot * 4) & 15) as State;
                 let after = self.after(before, self.heard[node as usize].swap(VOTES_NONE, Relaxed));
-                let after = if self.age >= self.age_max && after != A { D } else { after };
+                let after = if self.age >= self.age_max && after != A {
+                    D
+                } else {
+                    after
+                };
 
                 learnt += u64::from(before == A && after != A && world.next.set(node));
                 active += u64::from(after != A && after != D);
@@ -173,8 +177,9 @@ impl Protocol for MedianCounter {
         self.age += 1;
         let mut done = Done::sum(world.chunks(1, |words, stream| self.calls(world, words, stream)));
         let changes = world.chunks(2, |words, _| self.advance(world, words));
-        (done.learnt, self.active) =
-            changes.into_iter().fold((0, 0), |(learnt, active), (more, on)| (learnt + more, active + on));
+        (done.learnt, self.active) = changes
+            .into_iter()
+            .fold((0, 0), |(learnt, active), (more, on)| (learnt + more, active + on));
         done
     }
 

@@ -94,7 +94,12 @@ pub fn simulate_nodes(
     if spec.nodes > max {
         let nodes = spec.nodes;
         let strategy = spec.strategy;
-        return Err(KernelError::TooMany { nodes, max, method: "the simulation of every node", strategy });
+        return Err(KernelError::TooMany {
+            nodes,
+            max,
+            method: "the simulation of every node",
+            strategy,
+        });
     }
 
     let key = Key::of_run(spec.seed, run).child(1);
@@ -106,14 +111,19 @@ pub fn simulate_nodes(
         Strategy::PushPull { fanout } => Box::new(uniform(same(fanout), true, true)),
         Strategy::PushPullGrow => Box::new(uniform(same(grown_fanout(spec.nodes)), true, true)),
         Strategy::PushPullAging => Box::new(aging::Aging::new(spec.nodes)),
-        Strategy::HeavyTail(tail) => {
-            Box::new(uniform(Fanout::Tail(Tail::new(&tail, spec.nodes, key.child(u64::MAX))), true, true))
-        }
+        Strategy::HeavyTail(tail) => Box::new(uniform(
+            Fanout::Tail(Tail::new(&tail, spec.nodes, key.child(u64::MAX))),
+            true,
+            true,
+        )),
         Strategy::MedianCounter => Box::new(median_counter::MedianCounter::new(spec.nodes)),
         Strategy::OneAnswer => Box::new(one_answer::OneAnswer::new(spec.nodes)),
-        Strategy::SqrtTree { split_max, repair } => {
-            Box::new(sqrt_tree::SqrtTree::new(spec.nodes, split_max, repair, uniform(same(1), true, true)))
-        }
+        Strategy::SqrtTree { split_max, repair } => Box::new(sqrt_tree::SqrtTree::new(
+            spec.nodes,
+            split_max,
+            repair,
+            uniform(same(1), true, true),
+        )),
         Strategy::Cluster => Box::new(cluster::Cluster::new(spec.nodes)),
         Strategy::Poisson => return Ok(poisson::simulate(spec, &mut key.stream())),
     };
@@ -132,7 +142,11 @@ pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
         Strategy::OneAnswer | Strategy::Poisson | Strategy::SqrtTree { .. } => 200_000_000,
         Strategy::Cluster => 50_000_000,
     };
-    if detail == Detail::Loads { own.min(200_000_000) } else { own }
+    if detail == Detail::Loads {
+        own.min(200_000_000)
+    } else {
+        own
+    }
 }
 
 /// Simulates rounds until the strategy has finished, or until `ROUNDS_MAX` is reached.

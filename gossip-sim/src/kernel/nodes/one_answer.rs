@@ -18,7 +18,9 @@ pub(super) struct OneAnswer {
 
 impl OneAnswer {
     pub(super) fn new(nodes: u64) -> Self {
-        Self { taken: (0..nodes).map(|_| AtomicU64::new(0)).collect() }
+        Self {
+            taken: (0..nodes).map(|_| AtomicU64::new(0)).collect(),
+        }
     }
 }
 

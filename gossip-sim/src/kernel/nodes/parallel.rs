@@ -24,7 +24,9 @@ pub(super) fn pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) ->
                     }
                     mine.push((piece, work(piece)));
                 }
-                done.lock().expect("no worker panics while it holds the lock").append(&mut mine);
+                done.lock()
+                    .expect("no worker panics while it holds the lock")
+                    .append(&mut mine);
             });
         }
     });

@@ -42,14 +42,30 @@ const TASKS: usize = 1 << 10;
 
 impl SqrtTree {
     pub(super) fn new(nodes: u64, split_max: Option<u32>, repair: bool, uniform: Uniform) -> Self {
-        let root = Task { node: 0, start: 0, length: nodes as u32, retry: false };
+        let root = Task {
+            node: 0,
+            start: 0,
+            length: nodes as u32,
+            retry: false,
+        };
         let split_max = split_max.map_or(u64::MAX, u64::from);
-        Self { split_max, repair: repair.then_some(uniform), tasks: vec![root] }
+        Self {
+            split_max,
+            repair: repair.then_some(uniform),
+            tasks: vec![root],
+        }
     }
 
     /// Performs one task. Its traffic is added to `done`, and the tasks that it creates for the next round to `later`.
     fn perform(&self, task: Task, world: &World, stream: &mut Stream, done: &mut Done, later: &mut Vec<Task>) {
-        let mut send = Send { from: task.node, retry: task.retry, world, done, later, sent: 0 };
+        let mut send = Send {
+            from: task.node,
+            retry: task.retry,
+            world,
+            done,
+            later,
+            sent: 0,
+        };
         if task.retry {
             send.range(task.start, task.length, stream);
         } else if task.length <= LEAF {

@@ -125,7 +125,10 @@ impl Uniform {
             learnt
         });
 
-        Done { traffic: sent(calls, calls, most), learnt: learnt.into_iter().sum() }
+        Done {
+            traffic: sent(calls, calls, most),
+            learnt: learnt.into_iter().sum(),
+        }
     }
 
     /// Returns the fan-outs of uninformed nodes.
@@ -137,9 +140,13 @@ impl Uniform {
     fn calls_of_informed(&self, world: &World) -> (u64, u64) {
         let sums = world.chunks(6, |words, _| {
             let informed = |word| ones(world.now.mask(word, false)).map(move |bit| word * 64 + bit);
-            words.flat_map(informed).map(|node| self.fanout.of(node)).fold((0, 0), join)
+            words
+                .flat_map(informed)
+                .map(|node| self.fanout.of(node))
+                .fold((0, 0), join)
         });
-        sums.into_iter().fold((0, 0), |(sum, most), (more, greatest)| (sum + more, most.max(greatest)))
+        sums.into_iter()
+            .fold((0, 0), |(sum, most), (more, greatest)| (sum + more, most.max(greatest)))
     }
 
     /// Simulates the pulls of one chunk of callers.
@@ -180,7 +187,10 @@ impl Uniform {
         if let Fanout::Same(fanout) = self.asks() {
             most = *fanout;
         }
-        Done { traffic: sent(answers, requests + answers, most), learnt }
+        Done {
+            traffic: sent(answers, requests + answers, most),
+            learnt,
+        }
     }
 
     /// Simulates every call of one chunk of callers, including the calls that have no effect.
@@ -240,5 +250,10 @@ fn deliver(world: &World, batch: &[u64]) -> u64 {
 /// Returns the traffic of `datagrams` datagrams, of which `rumor` carry the rumor. `most` is the maximum that one node
 /// sent of its own accord.
 pub(super) fn sent(rumor: u64, datagrams: u64, most: u64) -> Traffic {
-    Traffic { rumor: rumor.into(), datagrams: datagrams.into(), out_max: most, ..Traffic::default() }
+    Traffic {
+        rumor: rumor.into(),
+        datagrams: datagrams.into(),
+        out_max: most,
+        ..Traffic::default()
+    }
 }

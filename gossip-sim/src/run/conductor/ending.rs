@@ -34,22 +34,33 @@ impl Conductor<'_> {
     /// warning and gives up.
     fn await_catching_up(&mut self) -> Result<(), RunError> {
         let is_away = |strike: &&Strike| matches!(strike.action, Action::Sleep(_) | Action::Partition(_));
-        let away: BTreeSet<&String> = self.strikes.iter().filter(is_away).flat_map(|strike| &strike.victims).collect();
+        let away: BTreeSet<&String> = self
+            .strikes
+            .iter()
+            .filter(is_away)
+            .flat_map(|strike| &strike.victims)
+            .collect();
         let away: Vec<NodeId> = away.into_iter().map(|name| self.id(name)).collect();
         let deadline = self.now() + self.plan.events.limit.get();
 
         loop {
             let events = 0..self.cluster.observer().events();
             let misses = |id: NodeId| events.clone().any(|place| !self.knows(place, id));
-            let behind: Vec<NodeId> =
-                away.iter().copied().filter(|&id| self.hosts[id as usize].is_living() && misses(id)).collect();
+            let behind: Vec<NodeId> = away
+                .iter()
+                .copied()
+                .filter(|&id| self.hosts[id as usize].is_living() && misses(id))
+                .collect();
 
             if behind.is_empty() {
                 return Ok(());
             }
             if self.now() >= deadline {
                 let limit = self.plan.events.limit;
-                self.warn(format!("{} did not catch up with all events within {limit}", some(&behind)));
+                self.warn(format!(
+                    "{} did not catch up with all events within {limit}",
+                    some(&behind)
+                ));
                 return Ok(());
             }
 
@@ -68,7 +79,10 @@ impl Conductor<'_> {
             let mut unaware: Vec<(NodeId, Vec<NodeId>)> = Vec::new();
             for &(member, at) in &self.crashed {
                 let recorder = self.cluster.observer();
-                let lacks: Vec<NodeId> = self.awaited(at).filter(|&id| !recorder.knows_death(id, member)).collect();
+                let lacks: Vec<NodeId> = self
+                    .awaited(at)
+                    .filter(|&id| !recorder.knows_death(id, member))
+                    .collect();
                 if !lacks.is_empty() {
                     unaware.push((member, lacks));
                 }
@@ -109,7 +123,11 @@ impl Conductor<'_> {
 
     /// Returns the nodes that have neither left nor crashed.
     fn living(&self) -> Vec<NodeId> {
-        (0..).zip(&self.hosts).filter(|(_, host)| host.is_living()).map(|(id, _)| id).collect()
+        (0..)
+            .zip(&self.hosts)
+            .filter(|(_, host)| host.is_living())
+            .map(|(id, _)| id)
+            .collect()
     }
 
     /// Records the cumulative counters of all nodes that have neither left nor crashed.
@@ -134,5 +152,9 @@ fn some(ids: &[NodeId]) -> String {
     const NAMED_MAX: usize = 10;
     let names: Vec<String> = ids.iter().take(NAMED_MAX).map(|&id| node_name(id)).collect();
     let more = ids.len().saturating_sub(NAMED_MAX);
-    if more == 0 { names.join(", ") } else { format!("{} and {more} more", names.join(", ")) }
+    if more == 0 {
+        names.join(", ")
+    } else {
+        format!("{} and {more} more", names.join(", "))
+    }
 }

@@ -30,7 +30,9 @@ impl Conductor<'_> {
 
     /// Starts an event and waits until all nodes have it.
     pub(super) fn run_event(&mut self, index: u32) -> Result<(), RunError> {
-        let Some(started) = self.start_event(index)? else { return Ok(()) };
+        let Some(started) = self.start_event(index)? else {
+            return Ok(());
+        };
         self.await_events(&[started], VecDeque::from([started]))
     }
 
@@ -43,7 +45,10 @@ impl Conductor<'_> {
         let mut unmeasured = VecDeque::new();
 
         for index in 0..count {
-            self.measure_until(begin + origins::start(self.run.seed, self.key, index, every), &mut unmeasured)?;
+            self.measure_until(
+                begin + origins::start(self.run.seed, self.key, index, every),
+                &mut unmeasured,
+            )?;
             self.gauge.phase(&format!("event {} of {count}", index + 1));
 
             let event = self.start_event(index)?;
@@ -85,7 +90,10 @@ impl Conductor<'_> {
                 Ok(Some((recorder.events() - 1, start)))
             }
             other => {
-                self.warn(format!("event {index}: {} did not start it: {other:?}", node_name(origin)));
+                self.warn(format!(
+                    "event {index}: {} did not start it: {other:?}",
+                    node_name(origin)
+                ));
                 Ok(None)
             }
         }
@@ -98,7 +106,9 @@ impl Conductor<'_> {
         started: &[(usize, Duration)],
         mut unmeasured: VecDeque<(usize, Duration)>,
     ) -> Result<(), RunError> {
-        let Some(&(_, last)) = started.last() else { return Ok(()) };
+        let Some(&(_, last)) = started.last() else {
+            return Ok(());
+        };
         let events = self.plan.events.clone();
         self.measure_until(last + events.quiet.get(), &mut unmeasured)?;
 
@@ -123,7 +133,10 @@ impl Conductor<'_> {
     /// joined, and have not left or crashed since.
     pub(super) fn awaited(&self, start: Duration) -> impl Iterator<Item = NodeId> + '_ {
         let there = move |host: &Host| host.is_living() && host.since <= start && host.state != State::Joining;
-        (0..).zip(&self.hosts).filter(move |(_, host)| there(host)).map(|(id, _)| id)
+        (0..)
+            .zip(&self.hosts)
+            .filter(move |(_, host)| there(host))
+            .map(|(id, _)| id)
     }
 
     /// Returns true if node `id` has the event at `place`.
@@ -207,7 +220,10 @@ impl Conductor<'_> {
     fn measure_event(&mut self, place: usize, start: Duration) {
         let sleepers = self.sleepers(place, start);
         let awake: Vec<NodeId> = self.awaited(start).filter(|id| !sleepers.contains(id)).collect();
-        let times = self.cluster.observer_mut().take_times(place, start, &awake, self.plan.events.limit.get());
+        let times = self
+            .cluster
+            .observer_mut()
+            .take_times(place, start, &awake, self.plan.events.limit.get());
         self.measured.events.extend(times);
     }
 
@@ -216,10 +232,18 @@ impl Conductor<'_> {
     fn sleepers(&self, place: usize, start: Duration) -> BTreeSet<NodeId> {
         let mut sleepers = BTreeSet::new();
         for strike in &self.strikes {
-            let (Action::Sleep(sleep), from) = (strike.action, self.run_start + strike.at) else { continue };
+            let (Action::Sleep(sleep), from) = (strike.action, self.run_start + strike.at) else {
+                continue;
+            };
             if from <= self.now() && from + sleep.duration.get() >= start {
                 let had_it = |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
-                sleepers.extend(strike.victims.iter().map(|name| self.id(name)).filter(|id| !had_it(*id)));
+                sleepers.extend(
+                    strike
+                        .victims
+                        .iter()
+                        .map(|name| self.id(name))
+                        .filter(|id| !had_it(*id)),
+                );
             }
         }
         sleepers

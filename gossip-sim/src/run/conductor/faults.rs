@@ -68,13 +68,20 @@ impl Conductor<'_> {
 
     /// Records that a fault was ordered for node `id`, as the master of real nodes would.
     fn order(&mut self, fault: u32, text: &str, id: NodeId) {
-        self.tell(RecordBody::FaultOrdered { fault, text: text.to_owned(), target: node_name(id) });
+        self.tell(RecordBody::FaultOrdered {
+            fault,
+            text: text.to_owned(),
+            target: node_name(id),
+        });
     }
 
     /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `until` has the state that
     /// the victims enter, and the time at which that state ends.
     fn impair(&mut self, strike: &Strike, victims: &[NodeId], until: Option<(State, Duration)>) {
-        let model = self.extended.model(self.run, strike, self.hosts.len() as NodeId).expect("it affects datagrams");
+        let model = self
+            .extended
+            .model(self.run, strike, self.hosts.len() as NodeId)
+            .expect("it affects datagrams");
         let model = model.map(|&peer| Endpoint(peer.into()));
 
         for &id in victims {
@@ -95,7 +102,11 @@ impl Conductor<'_> {
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
-        if self.extended.traffic(&self.key.setting).is_some_and(|traffic| traffic.exclusive) {
+        if self
+            .extended
+            .traffic(&self.key.setting)
+            .is_some_and(|traffic| traffic.exclusive)
+        {
             self.reconfigure(id, self.config.clone());
         }
         if let Err(error) = self.cluster.command(id, Command::Leave) {
@@ -125,7 +136,11 @@ impl Conductor<'_> {
     /// Restarts a crashed node and lets it join again. Without a snapshot, it has lost all events.
     pub(super) fn restart(&mut self, id: NodeId, snapshot: bool) {
         let now = self.now();
-        let how = if snapshot { Restart::FromSnapshot } else { Restart::Fresh };
+        let how = if snapshot {
+            Restart::FromSnapshot
+        } else {
+            Restart::Fresh
+        };
         let recorder = self.cluster.observer_mut();
         recorder.born(now, id);
         if !snapshot {
@@ -164,7 +179,11 @@ impl Conductor<'_> {
             return;
         }
 
-        let mut rng = stream(self.run.seed, self.key, &format!("churn/{fault}/{:?}/{number}", arrival.turn));
+        let mut rng = stream(
+            self.run.seed,
+            self.key,
+            &format!("churn/{fault}/{:?}/{number}", arrival.turn),
+        );
         let id = free[below(&mut rng, free.len())];
         if arrival.turn == Turn::Leave {
             return self.leave(fault, text, id);

@@ -32,7 +32,11 @@ impl Conductor<'_> {
         self.gauge.phase("joining");
 
         let burst = self.plan.cluster.start == Start::Burst;
-        let interval = if burst { Duration::ZERO } else { START_INTERVAL.min(START_SPAN_MAX / size) };
+        let interval = if burst {
+            Duration::ZERO
+        } else {
+            START_INTERVAL.min(START_SPAN_MAX / size)
+        };
         for id in 0..size {
             self.run_to(interval * id)?;
             self.start(id, None);
@@ -50,8 +54,11 @@ impl Conductor<'_> {
         let mut fewest = ask.len();
         loop {
             let cluster = &self.cluster;
-            let behind: Vec<NodeId> =
-                ask.iter().copied().filter(|&id| cluster.node(id).live_members() != size).collect();
+            let behind: Vec<NodeId> = ask
+                .iter()
+                .copied()
+                .filter(|&id| cluster.node(id).live_members() != size)
+                .collect();
             fewest = fewest.min(behind.len());
             self.advance(Stage::Converging, 1.0 - fewest as f64 / f64::from(size));
 
@@ -84,7 +91,9 @@ impl Conductor<'_> {
         let limit = self.plan.cluster.convergence_limit;
 
         loop {
-            let busy = (0..self.key.size).filter(|&id| self.cluster.node(id).member_updates_pending() > 0).count();
+            let busy = (0..self.key.size)
+                .filter(|&id| self.cluster.node(id).member_updates_pending() > 0)
+                .count();
             if busy == 0 {
                 return Ok(());
             }
@@ -101,7 +110,9 @@ impl Conductor<'_> {
 
     /// Starts the application traffic, if the setting has any.
     pub(super) fn start_traffic(&mut self) {
-        let Some(traffic) = self.extended.traffic(&self.key.setting) else { return };
+        let Some(traffic) = self.extended.traffic(&self.key.setting) else {
+            return;
+        };
         if let Some(config) = traffic.config(&self.config) {
             (0..self.key.size).for_each(|id| self.reconfigure(id, config.clone()));
         }
@@ -110,7 +121,10 @@ impl Conductor<'_> {
 
     /// Gives a node a new configuration, and records a warning if the node refuses it.
     pub(super) fn reconfigure(&mut self, id: NodeId, config: Config) {
-        if let Err(error) = self.cluster.command(id, Command::Reconfigure { config: Box::new(config) }) {
+        if let Err(error) = self
+            .cluster
+            .command(id, Command::Reconfigure { config: Box::new(config) })
+        {
             self.warn(format!("{} keeps its configuration: {error}", node_name(id)));
         }
     }
@@ -165,8 +179,12 @@ impl Conductor<'_> {
             below(&mut rng, 2 * drift as usize + 1) as i32 - drift as i32
         };
 
-        let options =
-            StartOptions { seed: Some(node_seed(self.seed, &name)), drift_ppm, members, ..StartOptions::default() };
+        let options = StartOptions {
+            seed: Some(node_seed(self.seed, &name)),
+            drift_ppm,
+            members,
+            ..StartOptions::default()
+        };
         let now = self.now();
         self.cluster.observer_mut().born(now, id);
         self.cluster.start_at(id, &self.config, &options);
@@ -179,8 +197,9 @@ impl Conductor<'_> {
 
     /// Lets a node join through seed nodes, which are drawn from the running nodes with an id below `members`.
     pub(super) fn join(&mut self, id: NodeId, members: NodeId) {
-        let members: Vec<NodeId> =
-            (0..members).filter(|&other| other != id && self.hosts[other as usize].is_living()).collect();
+        let members: Vec<NodeId> = (0..members)
+            .filter(|&other| other != id && self.hosts[other as usize].is_living())
+            .collect();
         let seeds = schedule::seeds(self.run.seed, &node_name(id), members.len());
         let seeds: Vec<NodeId> = seeds.into_iter().map(|index| members[index]).collect();
         self.cluster.join(id, &seeds);

@@ -148,7 +148,9 @@ impl<'a> Conductor<'a> {
     ) -> Result<Self, RunError> {
         let plan = &extended.plan;
         let key = &run.key;
-        let setting = plan.setting(&key.setting).expect("runs are made from the plan's settings");
+        let setting = plan
+            .setting(&key.setting)
+            .expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
 
         let mut cluster = Cluster::new(seed, recorder);
@@ -179,7 +181,10 @@ impl<'a> Conductor<'a> {
 
     /// Conducts the whole run. If it fails, the records up to the error are still written.
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
-        let result = self.conduct().and_then(|()| self.await_faults()).and_then(|()| self.end_run());
+        let result = self
+            .conduct()
+            .and_then(|()| self.await_faults())
+            .and_then(|()| self.end_run());
         if let Err(error) = &result {
             self.tell(RecordBody::Warning { text: error.to_string() });
         }
@@ -188,7 +193,10 @@ impl<'a> Conductor<'a> {
         result?;
         written?;
 
-        Ok(RunDone { virtual_time: self.cluster.now(), steps: self.cluster.stats().steps })
+        Ok(RunDone {
+            virtual_time: self.cluster.now(),
+            steps: self.cluster.stats().steps,
+        })
     }
 
     /// Conducts the run only until its last event is complete, and returns the measured times and traffic.
@@ -199,8 +207,10 @@ impl<'a> Conductor<'a> {
 
     /// Forms the cluster, goes through the prelude, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
-        self.strikes =
-            self.extended.strikes(self.run, &self.names).map_err(|error| RunError::Plan(error.to_string()))?;
+        self.strikes = self
+            .extended
+            .strikes(self.run, &self.names)
+            .map_err(|error| RunError::Plan(error.to_string()))?;
 
         match self.plan.cluster.start {
             Start::Joined | Start::Burst => self.form()?,
@@ -219,7 +229,12 @@ impl<'a> Conductor<'a> {
 
         let before = self.cluster.observer().reading(self.now());
         let mut faults = self.extended.describe_faults(&self.key.setting);
-        faults.extend(self.setting.network.as_ref().map(|network| format!("network: {network}")));
+        faults.extend(
+            self.setting
+                .network
+                .as_ref()
+                .map(|network| format!("network: {network}")),
+        );
         self.tell(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.count_living();
 

@@ -26,19 +26,35 @@ pub(super) fn all() -> Vec<Room> {
     let below = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
 
     let rooms = [
-        ("free memory of this machine", field(&machine, "MemAvailable:").map(|kib| kib << 10), 0),
-        ("limit of the container or job", cgroup(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup")), 0),
+        (
+            "free memory of this machine",
+            field(&machine, "MemAvailable:").map(|kib| kib << 10),
+            0,
+        ),
+        (
+            "limit of the container or job",
+            cgroup(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup")),
+            0,
+        ),
         ("ulimit -v", below("Max address space", "VmSize:"), THREAD_ADDRESSES),
         ("ulimit -d", below("Max data size", "VmData:"), 0),
     ];
 
-    rooms.into_iter().filter_map(|(name, bytes, per_thread)| Some(Room { name, bytes: bytes?, per_thread })).collect()
+    rooms
+        .into_iter()
+        .filter_map(|(name, bytes, per_thread)| Some(Room { name, bytes: bytes?, per_thread }))
+        .collect()
 }
 
 /// Returns the number that follows `name` at the start of a line. Returns `None` if there is no such line, or if the
 /// value is not a number, such as `unlimited`.
 fn field(text: &str, name: &str) -> Option<u64> {
-    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+    text.lines()
+        .find_map(|line| line.strip_prefix(name))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 /// Returns the smallest amount of available memory among the control groups of the process and their ancestors, for
@@ -61,7 +77,10 @@ fn cgroup(root: &Path, groups: &str) -> Option<u64> {
             let used = read("memory.stat").and_then(|stat| field(&stat, used)).unwrap_or(0);
             Some(field(&read(limit)?, "")?.saturating_sub(used))
         };
-        Path::new(group.trim_start_matches('/')).ancestors().filter_map(room).min()
+        Path::new(group.trim_start_matches('/'))
+            .ancestors()
+            .filter_map(room)
+            .min()
     };
 
     groups.lines().filter_map(of_line).min()

@@ -44,7 +44,9 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
         (Ok(mut as_sh), Ok(literal)) => {
             let same: HashSet<_> = as_sh.variables.iter().collect();
             let changed = literal.iter().filter(|(_, variable)| !same.contains(variable));
-            as_sh.warnings.extend(changed.map(|&(line, _)| Note { line, text: DIFFERS }));
+            as_sh
+                .warnings
+                .extend(changed.map(|&(line, _)| Note { line, text: DIFFERS }));
             as_sh.warnings.sort_by_key(|note| note.line);
             Ok(as_sh)
         }
@@ -54,9 +56,13 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
 /// Reads one assignment per line. The only change to a value is that a pair of matching quotes around it is removed.
 fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
     let read = |(line, text): (usize, &str)| {
-        let assignment = text.split_once('=').filter(|(name, value)| is_name(name) && !value.contains('\0'));
+        let assignment = text
+            .split_once('=')
+            .filter(|(name, value)| is_name(name) && !value.contains('\0'));
         let (name, value) = assignment.ok_or(Note { line, text: NO_ASSIGNMENT })?;
-        let inner = ['"', '\''].iter().find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
+        let inner = ['"', '\'']
+            .iter()
+            .find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
         Ok((line, (name.to_owned(), inner.unwrap_or(value).to_owned())))
     };
 
@@ -92,13 +98,19 @@ mod tests {
             (r#"A="Ops" <ops@example.org>"#, r#""Ops" <ops@example.org>"#, None),
             ("A=\"", "\"", None),
         ] {
-            let warning = Note { line: 2, text: if as_sh.is_some() { DIFFERS } else { ONLY_LITERAL } };
+            let warning = Note {
+                line: 2,
+                text: if as_sh.is_some() { DIFFERS } else { ONLY_LITERAL },
+            };
             assert_eq!(
                 read(format!("# secrets\n{text}\n")),
                 Some((as_sh.unwrap_or(literal).to_owned(), Some(warning)))
             );
 
-            assert_eq!(read(format!("{text}\n#Hearsay: SH")), as_sh.map(|value| (value.to_owned(), None)));
+            assert_eq!(
+                read(format!("{text}\n#Hearsay: SH")),
+                as_sh.map(|value| (value.to_owned(), None))
+            );
             for bytes in encodings(&format!("# hearsay: literal\n{text}\n")) {
                 assert_eq!(read(bytes), Some((literal.to_owned(), None)), "{text}");
             }

@@ -9,12 +9,22 @@ use super::{parse_as_sh as parse, *};
 
 /// Parses a valid file, and returns the values of its variables.
 fn values(text: &str) -> Vec<String> {
-    parse(text.as_bytes()).unwrap().variables.into_iter().map(|(_, value)| value).collect()
+    parse(text.as_bytes())
+        .unwrap()
+        .variables
+        .into_iter()
+        .map(|(_, value)| value)
+        .collect()
 }
 
 /// Parses a valid file, and returns the line number and the text of each warning.
 fn warnings(text: &str) -> Vec<(usize, &'static str)> {
-    parse(text.as_bytes()).unwrap().warnings.iter().map(|note| (note.line, note.text)).collect()
+    parse(text.as_bytes())
+        .unwrap()
+        .warnings
+        .iter()
+        .map(|note| (note.line, note.text))
+        .collect()
 }
 
 /// Returns a text as other systems save it: with CRLF, with CR, in UTF-16 of both byte orders, and in UTF-8 with a byte
@@ -23,7 +33,13 @@ pub(super) fn encodings(text: &str) -> [Vec<u8>; 5] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf_16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
     let ends = |end| text.replace('\n', end).into_bytes();
-    [ends("\r\n"), ends("\r"), utf_16(u16::to_le_bytes), utf_16(u16::to_be_bytes), windows.clone().into_bytes()]
+    [
+        ends("\r\n"),
+        ends("\r"),
+        utf_16(u16::to_le_bytes),
+        utf_16(u16::to_be_bytes),
+        windows.clone().into_bytes(),
+    ]
 }
 
 /// A seeded source of random choices. The field is the state of a linear congruential generator.
@@ -33,7 +49,10 @@ impl Draw {
     /// Returns a number from 0 to `bound - 1`.
     fn below(&mut self, bound: usize) -> usize {
         // These are the constants of Knuth's MMIX generator.
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % bound
     }
 
@@ -49,10 +68,15 @@ impl Draw {
     /// Returns a random part of a word in single or double quotes, in which sh expands nothing.
     fn quoted(&mut self) -> String {
         if self.below(2) == 0 {
-            return format!("'{}'", self.text(&["a", " ", "#", "\"", "\\", "$a", "`", "\n", "é", "=", ";"], 6));
+            return format!(
+                "'{}'",
+                self.text(&["a", " ", "#", "\"", "\\", "$a", "`", "\n", "é", "=", ";"], 6)
+            );
         }
 
-        let parts = ["a", " ", " #", "'", "\\\"", "\\\\", "\\$a", "\\`", "\\n", "\\\n", "\n", "é", "\\'", "\t", "~"];
+        let parts = [
+            "a", " ", " #", "'", "\\\"", "\\\\", "\\$a", "\\`", "\\n", "\\\n", "\n", "é", "\\'", "\t", "~",
+        ];
         format!("\"{}\"", self.text(&parts, 6))
     }
 }
@@ -65,7 +89,10 @@ fn unquoted_values_are_literal() {
     assert_eq!(warnings(text), []);
 
     let text = "A='1\n2'\nB=x # rotated\n";
-    assert_eq!((values(text), warnings(text)), (vec!["1\n2".to_owned(), "x # rotated".to_owned()], vec![(3, HASH)]));
+    assert_eq!(
+        (values(text), warnings(text)),
+        (vec!["1\n2".to_owned(), "x # rotated".to_owned()], vec![(3, HASH)])
+    );
 }
 
 #[test]
@@ -77,8 +104,15 @@ fn quoted_values_follow_sh_and_expand_nothing() {
 
 #[test]
 fn enclosed_values_of_5318529_still_open() {
-    for (text, value) in [("A='it's'\nB='x'", "it's"), ("A=\"C:\\\"", "C:\\"), ("A=\"a \"b c\" d\"", "a \"b c\" d")] {
-        assert_eq!((values(text)[0].as_str(), warnings(text)), (value, vec![(1, INNER_QUOTES)]));
+    for (text, value) in [
+        ("A='it's'\nB='x'", "it's"),
+        ("A=\"C:\\\"", "C:\\"),
+        ("A=\"a \"b c\" d\"", "a \"b c\" d"),
+    ] {
+        assert_eq!(
+            (values(text)[0].as_str(), warnings(text)),
+            (value, vec![(1, INNER_QUOTES)])
+        );
     }
     assert_eq!(warnings("A='it's'\nB='it's'"), [(1, SPANS)]);
 }
@@ -108,7 +142,11 @@ fn quoted_values_are_those_of_the_real_sh() {
     let mut print = "printf '%s\\0'".to_owned();
 
     for number in 0..1000 {
-        text += &format!("{}V{number}={}", draw.pick(&["", "export ", "  ", "# it's\n", "\n"]), draw.quoted());
+        text += &format!(
+            "{}V{number}={}",
+            draw.pick(&["", "export ", "  ", "# it's\n", "\n"]),
+            draw.quoted()
+        );
         for _ in 0..draw.below(3) {
             text += draw.pick(&["", "", "a", "\\'", "\\ ", "#", "\\\n", "\\\\"]);
             text += &draw.quoted();
@@ -117,16 +155,25 @@ fn quoted_values_are_those_of_the_real_sh() {
         print += &format!(" \"$V{number}\"");
     }
 
-    let output = Command::new("sh").arg("-c").arg(format!("{text}{print}")).output().unwrap();
+    let output = Command::new("sh")
+        .arg("-c")
+        .arg(format!("{text}{print}"))
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     let expected: Vec<&str> = str::from_utf8(&output.stdout).unwrap().split_terminator('\0').collect();
-    assert_eq!((expected.len(), values(&text)), (1000, expected.iter().map(|&it| it.to_owned()).collect()));
+    assert_eq!(
+        (expected.len(), values(&text)),
+        (1000, expected.iter().map(|&it| it.to_owned()).collect())
+    );
 }
 
 #[test]
 fn any_text_means_the_same_in_every_encoding() {
     let mut draw = Draw(2);
-    let parts = ["\nA=", "\nA=", "export ", "\"", "'", "\\", "\n", " ", "#", "é", "😀", "\u{a0}", "=", "A", ";"];
+    let parts = [
+        "\nA=", "\nA=", "export ", "\"", "'", "\\", "\n", " ", "#", "é", "😀", "\u{a0}", "=", "A", ";",
+    ];
     let mut accepted = 0;
 
     for _ in 0..5000 {
@@ -148,12 +195,18 @@ fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
     let alphabet = b"AA==\"'\\\n\r #\0\xff\xfe\xc3\xa9";
 
     for _ in 0..50_000 {
-        let bytes: Vec<u8> = (0..draw.below(12)).map(|_| alphabet[draw.below(alphabet.len())]).collect();
+        let bytes: Vec<u8> = (0..draw.below(12))
+            .map(|_| alphabet[draw.below(alphabet.len())])
+            .collect();
         let lines = 1 + bytes.iter().filter(|byte| b"\r\n".contains(byte)).count();
         let is_valid = |(name, value): &(String, String)| is_name(name) && !value.contains(['\0', '\r']);
 
         // The reading with the fallback must accept every file that the reading as sh accepts.
-        assert!(super::parse(&bytes).is_ok() || parse(&bytes).is_err(), "{}", bytes.escape_ascii());
+        assert!(
+            super::parse(&bytes).is_ok() || parse(&bytes).is_err(),
+            "{}",
+            bytes.escape_ascii()
+        );
         match parse(&bytes) {
             Ok(file) => assert!(file.variables.iter().all(is_valid), "{}", bytes.escape_ascii()),
             Err(note) => assert!((1..=lines).contains(&note.line), "{}", bytes.escape_ascii()),

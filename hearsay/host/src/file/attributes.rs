@@ -28,7 +28,11 @@ const OTHER: u8 = 0x20;
 /// copied ACL is adjusted to `mode`.
 pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
     let failed = |name: &[u8], error: Errno| {
-        io::Error::other(format!("cannot keep its attribute {}: {}", name.escape_ascii(), io::Error::from(error)))
+        io::Error::other(format!(
+            "cannot keep its attribute {}: {}",
+            name.escape_ascii(),
+            io::Error::from(error)
+        ))
     };
 
     let mut names = list(old)?;
@@ -62,7 +66,12 @@ pub(super) fn allowed_in(folder: &Path) -> u32 {
 
     // `apply_mode` describes the layout of an ACL.
     let (entries, _) = acl.get(4..length).unwrap_or_default().as_chunks::<8>();
-    let bits = |tag| entries.iter().find(|entry| entry[0] == tag).map(|entry| u32::from(entry[2] & 7));
+    let bits = |tag| {
+        entries
+            .iter()
+            .find(|entry| entry[0] == tag)
+            .map(|entry| u32::from(entry[2] & 7))
+    };
     bits(OWNER).unwrap_or(7) << 6 | bits(MASK).or(bits(GROUP)).unwrap_or(7) << 3 | bits(OTHER).unwrap_or(7)
 }
 
@@ -73,7 +82,11 @@ fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {
         Err(Errno::NOTSUP) => 0,
         length => length?,
     };
-    Ok(names[..length].split(|&byte| byte == 0).filter(|name| !name.is_empty()).map(<[u8]>::to_vec).collect())
+    Ok(names[..length]
+        .split(|&byte| byte == 0)
+        .filter(|name| !name.is_empty())
+        .map(<[u8]>::to_vec)
+        .collect())
 }
 
 fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
@@ -90,8 +103,15 @@ fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
 /// all little-endian.
 fn apply_mode(acl: &mut [u8], mode: u32) {
     let (entries, _) = acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
-    let group = if entries.iter().any(|entry| entry[0] == MASK) { MASK } else { GROUP };
+    let group = if entries.iter().any(|entry| entry[0] == MASK) {
+        MASK
+    } else {
+        GROUP
+    };
     for (tag, shift) in [(OWNER, 6), (group, 3), (OTHER, 0)] {
-        entries.iter_mut().filter(|entry| entry[0] == tag).for_each(|entry| entry[2] = (mode >> shift & 7) as u8);
+        entries
+            .iter_mut()
+            .filter(|entry| entry[0] == tag)
+            .for_each(|entry| entry[2] = (mode >> shift & 7) as u8);
     }
 }

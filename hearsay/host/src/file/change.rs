@@ -79,7 +79,11 @@ impl<'a> Change<'a> {
             (true, None) => WayBack::Remove,
         };
 
-        let journal = Journal { id: names::random()?, way_back, content: wanted.content.digest() };
+        let journal = Journal {
+            id: names::random()?,
+            way_back,
+            content: wanted.content.digest(),
+        };
         self.lock.write(&serde_json::to_vec(&journal)?)?;
         let journal = self.journal.insert(journal);
 
@@ -100,7 +104,9 @@ impl<'a> Change<'a> {
 
     /// Makes the new file final: removes the backup and releases the lock.
     pub(super) fn commit(self) -> io::Result<()> {
-        self.journal.iter().try_for_each(|journal| journal.discard(self.target))?;
+        self.journal
+            .iter()
+            .try_for_each(|journal| journal.discard(self.target))?;
         self.lock.release()?;
         self.target.sync()
     }
@@ -108,7 +114,9 @@ impl<'a> Change<'a> {
     /// Restores the state before `install`. If somebody has written to the file since, that content is saved, and its
     /// path is returned. After an error the journal stays, so that the next change can undo this one.
     pub(super) fn undo(self) -> Result<Option<PathBuf>, String> {
-        let Self { target, lock, journal: Some(journal), is_installed } = self else { return Ok(None) };
+        let Self { target, lock, journal: Some(journal), is_installed } = self else {
+            return Ok(None);
+        };
 
         let undo = || {
             let mut written = None;
@@ -124,7 +132,11 @@ impl<'a> Change<'a> {
 
         undo().map_err(|error| {
             let [_, kept] = journal.paths(target);
-            let from = if kept.exists() { format!(" from {}", kept.display()) } else { String::new() };
+            let from = if kept.exists() {
+                format!(" from {}", kept.display())
+            } else {
+                String::new()
+            };
             format!("cannot bring back {}{from}: {error}", target.path.display())
         })
     }
@@ -138,7 +150,9 @@ pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Opti
         return Ok(None);
     }
 
-    let journal = serde_json::from_slice(journal).ok().filter(|journal: &Journal| names::is_part(&journal.id));
+    let journal = serde_json::from_slice(journal)
+        .ok()
+        .filter(|journal: &Journal| names::is_part(&journal.id));
     let journal = journal.ok_or_else(|| io::Error::other("it has an unknown content"))?;
     journal.undo_unless_written(target)
 }
@@ -160,12 +174,23 @@ impl Journal {
         if is_open && now.is_none_or(|now| now == self.content) {
             self.restore(target)?;
         } else if is_open && now != digest(&kept)? {
-            let old = if kept.exists() { format!(": the former file is {}", kept.display()) } else { String::new() };
-            warning = Some(format!("{} was written after an unchecked change, and stays{old}", target.path.display()));
+            let old = if kept.exists() {
+                format!(": the former file is {}", kept.display())
+            } else {
+                String::new()
+            };
+            warning = Some(format!(
+                "{} was written after an unchecked change, and stays{old}",
+                target.path.display()
+            ));
         }
 
         // After a warning the backup stays, because the warning refers the user to it.
-        if warning.is_some() { remove(&new) } else { self.discard(target) }?;
+        if warning.is_some() {
+            remove(&new)
+        } else {
+            self.discard(target)
+        }?;
         Ok(warning)
     }
 
@@ -178,7 +203,12 @@ impl Journal {
 
         // Some file systems have no hard links, so the backup is a copy.
         let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
-        create(&new, copy, Some(old), &Wanted { mode: None, owner: Default::default(), ..*wanted })?;
+        create(
+            &new,
+            copy,
+            Some(old),
+            &Wanted { mode: None, owner: Default::default(), ..*wanted },
+        )?;
         fs::rename(&new, &kept)
     }
 
@@ -232,17 +262,25 @@ pub(super) fn create(
     fill(&mut file)?;
 
     let created = file.metadata()?;
-    let given = (wanted.owner.uid.unwrap_or(created.uid()), wanted.owner.gid.unwrap_or(created.gid()));
+    let given = (
+        wanted.owner.uid.unwrap_or(created.uid()),
+        wanted.owner.gid.unwrap_or(created.gid()),
+    );
     let (uid, gid) = old.map_or(given, |old| wanted.owner_after(old));
     // Writing and `chown` clear capabilities and set-id bits, so both come before the attributes and the mode.
     if (uid, gid) != (created.uid(), created.gid()) {
         fchown(&file, Some(uid), Some(gid)).map_err(|error| {
-            io::Error::other(format!("cannot give it to {}:{}: {error}", user_name(uid), group_name(gid)))
+            io::Error::other(format!(
+                "cannot give it to {}:{}: {error}",
+                user_name(uid),
+                group_name(gid)
+            ))
         })?;
     }
 
     let mode = wanted.mode_after(old);
-    old.iter().try_for_each(|old| attributes::copy(&old.file, &file, mode))?;
+    old.iter()
+        .try_for_each(|old| attributes::copy(&old.file, &file, mode))?;
     if file.metadata()?.mode() & 0o7777 != mode {
         file.set_permissions(Permissions::from_mode(mode))?;
     }
@@ -253,7 +291,9 @@ pub(super) fn create(
     let is_mode_free = old.is_none() && wanted.mode.is_none();
     if (result.uid(), result.gid()) != (uid, gid) || (result.mode() & 0o7777 != mode && !is_mode_free) {
         let owner = format!("{}:{}", user_name(uid), group_name(gid));
-        return Err(io::Error::other(format!("the file system does not take the mode {mode:03o} and owner {owner}")));
+        return Err(io::Error::other(format!(
+            "the file system does not take the mode {mode:03o} and owner {owner}"
+        )));
     }
 
     file.sync_all()?;
@@ -275,7 +315,9 @@ pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
         return Ok(None);
     }
     if let Ok(target) = fs::read_link(path) {
-        return Ok(Some(Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into()));
+        return Ok(Some(
+            Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into(),
+        ));
     }
 
     let irregular = || io::Error::other(format!("{} is no regular file", path.display()));

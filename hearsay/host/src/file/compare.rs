@@ -18,9 +18,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Returns a unified diff between the old file, if there is one, and a text.
 pub(super) fn with_text(path: &str, old: Option<&Old>, text: &str) -> Result<String, String> {
-    let Some(old) = old else { return Ok(difference("/dev/null", "", path, text)) };
+    let Some(old) = old else {
+        return Ok(difference("/dev/null", "", path, text));
+    };
     if old.metadata.len() > OLD_MAX {
-        return Err(format!("{path} has {} bytes, and is compared up to {OLD_MAX}", old.metadata.len()));
+        return Err(format!(
+            "{path} has {} bytes, and is compared up to {OLD_MAX}",
+            old.metadata.len()
+        ));
     }
 
     let content = old.read().map_err(|error| format!("cannot read {path}: {error}"))?;
@@ -39,11 +44,16 @@ pub(super) fn with_artifact(
     let (size, content) = transfer::peek(task, artifact, if before > Some(OLD_MAX) { 0 } else { OLD_MAX })?;
     let text = content.and_then(|bytes| String::from_utf8(bytes).ok());
 
-    Ok(match (text.filter(|text| !text.contains('\0') && before <= Some(OLD_MAX)), before) {
-        (Some(text), _) => with_text(path, old, &text)?,
-        (None, Some(before)) => format!("the content differs: {before} bytes become {size} bytes\n"),
-        (None, None) => format!("a new file of {size} bytes\n"),
-    })
+    Ok(
+        match (
+            text.filter(|text| !text.contains('\0') && before <= Some(OLD_MAX)),
+            before,
+        ) {
+            (Some(text), _) => with_text(path, old, &text)?,
+            (None, Some(before)) => format!("the content differs: {before} bytes become {size} bytes\n"),
+            (None, None) => format!("a new file of {size} bytes\n"),
+        },
+    )
 }
 
 /// Completes `text`, which describes the change of content, with the changes of mode and owner.
@@ -55,7 +65,11 @@ pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>)
         }
         if wanted.owner != Owner::default() {
             let user = wanted.owner.uid.map(user_name).unwrap_or_default();
-            let group = wanted.owner.gid.map(|gid| format!(":{}", group_name(gid))).unwrap_or_default();
+            let group = wanted
+                .owner
+                .gid
+                .map(|gid| format!(":{}", group_name(gid)))
+                .unwrap_or_default();
             text += &format!("owner becomes {user}{group}\n");
         }
         return text + &format!("would create (mode {mode:03o})\n");
@@ -66,12 +80,25 @@ pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>)
     }
     if old.owner() != wanted.owner_after(old) {
         let name = |(uid, gid)| format!("{}:{}", user_name(uid), group_name(gid));
-        text += &format!("owner {} becomes {}\n", name(old.owner()), name(wanted.owner_after(old)));
+        text += &format!(
+            "owner {} becomes {}\n",
+            name(old.owner()),
+            name(wanted.owner_after(old))
+        );
     }
 
-    if text.is_empty() { "no change\n".to_owned() } else { text }
+    if text.is_empty() {
+        "no change\n".to_owned()
+    } else {
+        text
+    }
 }
 
 fn difference(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
-    TextDiff::configure().timeout(PATIENCE).diff_lines(old, new).unified_diff().header(old_path, new_path).to_string()
+    TextDiff::configure()
+        .timeout(PATIENCE)
+        .diff_lines(old, new)
+        .unified_diff()
+        .header(old_path, new_path)
+        .to_string()
 }

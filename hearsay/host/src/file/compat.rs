@@ -30,7 +30,9 @@ pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
     let [new, old] = [".new", ".old"].map(|end| {
         let file = target.path.file_name().unwrap_or_default();
         let number = order.file_name().unwrap_or_default();
-        let name: OsString = [".".as_ref(), file, ".".as_ref(), number, end.as_ref()].into_iter().collect();
+        let name: OsString = [".".as_ref(), file, ".".as_ref(), number, end.as_ref()]
+            .into_iter()
+            .collect();
         target.path.with_file_name(name)
     });
     let absent = order.join("absent");
@@ -52,6 +54,10 @@ pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
     };
 
     undo().map_err(|error: io::Error| {
-        format!("cannot bring back {} from {}: {error}", target.path.display(), old.display())
+        format!(
+            "cannot bring back {} from {}: {error}",
+            target.path.display(),
+            old.display()
+        )
     })
 }

@@ -90,7 +90,9 @@ impl Lock {
 
         clear().map_err(|error: io::Error| {
             let path = path.display();
-            io::Error::other(format!("cannot clear the lock {path}: {error}. Check the file, and remove the lock"))
+            io::Error::other(format!(
+                "cannot clear the lock {path}: {error}. Check the file, and remove the lock"
+            ))
         })
     }
 

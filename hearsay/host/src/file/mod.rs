@@ -69,7 +69,11 @@ pub(super) fn run(
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
     let work = |task: &mut Task<'_>| write(file, artifact, owner, with_parents, task);
-    if with_parents { parents::around(&file.to, file.dry_run, task, work) } else { work(task) }
+    if with_parents {
+        parents::around(&file.to, file.dry_run, task, work)
+    } else {
+        work(task)
+    }
 }
 
 /// Does the work of `run` once the parent folders have been dealt with.
@@ -92,7 +96,11 @@ fn write(
     };
 
     // In a dry run, the missing parent folders have not been created.
-    let old = if with_parents && !target.folder().exists() { None } else { target.open()? };
+    let old = if with_parents && !target.folder().exists() {
+        None
+    } else {
+        target.open()?
+    };
     if file.dry_run {
         let difference = match artifact {
             None => compare::with_text(&file.to, old.as_ref(), text)?,
@@ -104,7 +112,10 @@ fn write(
     }
 
     // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock.
-    let settled = || old.as_ref().filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old));
+    let settled = || {
+        old.as_ref()
+            .filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old))
+    };
     if let Some(old) = file.check.is_none().then(settled).flatten() {
         return keep(file, old, task);
     }
@@ -112,7 +123,13 @@ fn write(
     let lock = match wait_for_lock(&target, task, |journal| change::undo_abandoned(&target, journal))? {
         Ok(lock) => lock,
         // The folder may be read-only. That is no error if the file is already as wanted.
-        Err(error) => return keep(file, settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?, task),
+        Err(error) => {
+            return keep(
+                file,
+                settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?,
+                task,
+            );
+        }
     };
 
     // The file is opened again, because another task may have changed it before the lock was taken.
@@ -166,7 +183,10 @@ fn wait_for_lock(
         if task.time_left().is_zero() {
             let lock = Lock::path(target);
             let seconds = task.order.timeout_seconds;
-            let reason = format!("another task still holds {} after {seconds} s: try again later", lock.display());
+            let reason = format!(
+                "another task still holds {} after {seconds} s: try again later",
+                lock.display()
+            );
             return Err(reason.into());
         }
     }
@@ -174,7 +194,10 @@ fn wait_for_lock(
 
 /// Handles a file that is already as wanted: runs the check, and reports the file as unchanged.
 fn keep(file: &File, old: &Old, task: &mut Task<'_>) -> Result<(), Stop> {
-    check(file, task).map_err(|stop| Stop { reason: format!("{}: {} is as before", stop.reason, file.to), ..stop })?;
+    check(file, task).map_err(|stop| Stop {
+        reason: format!("{}: {} is as before", stop.reason, file.to),
+        ..stop
+    })?;
     task.say(&format!("unchanged (mode {:03o})", old.mode()));
     Ok(())
 }
@@ -218,17 +241,26 @@ fn replace(
         }
     };
 
-    change.commit().map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
+    change
+        .commit()
+        .map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
     if old.is_some_and(Old::has_other_names) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
     }
-    task.say(&format!("changed ({}mode {mode:03o})", if old.is_some() { "" } else { "new file, " }));
+    task.say(&format!(
+        "changed ({}mode {mode:03o})",
+        if old.is_some() { "" } else { "new file, " }
+    ));
     Ok(())
 }
 
 /// Runs the user's check command, if there is one, and fails unless it exits with 0.
 fn check(file: &File, task: &mut Task<'_>) -> Result<(), Stop> {
-    match file.check.as_deref().map_or(Ok(0), |check| Launch::new(&["sh", "-c", check]).run(task))? {
+    match file
+        .check
+        .as_deref()
+        .map_or(Ok(0), |check| Launch::new(&["sh", "-c", check]).run(task))?
+    {
         0 => Ok(()),
         code => Err(format!("the check ended with exit code {code}").into()),
     }

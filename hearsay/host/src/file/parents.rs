@@ -21,7 +21,11 @@ pub(super) fn around(
     task: &mut Task<'_>,
     work: impl FnOnce(&mut Task<'_>) -> Result<(), Stop>,
 ) -> Result<(), Stop> {
-    let missing: Vec<&Path> = Path::new(to).ancestors().skip(1).take_while(|path| stored::is_missing(path)).collect();
+    let missing: Vec<&Path> = Path::new(to)
+        .ancestors()
+        .skip(1)
+        .take_while(|path| stored::is_missing(path))
+        .collect();
     let mut created = Vec::new();
 
     let end = missing.into_iter().rev().try_for_each(|path| {
@@ -40,5 +44,6 @@ pub(super) fn around(
         }
     });
 
-    end.and_then(|()| work(task)).inspect_err(|_| created.iter().rev().for_each(|path| drop(fs::remove_dir(path))))
+    end.and_then(|()| work(task))
+        .inspect_err(|_| created.iter().rev().for_each(|path| drop(fs::remove_dir(path))))
 }

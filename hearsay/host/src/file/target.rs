@@ -65,9 +65,9 @@ impl Target {
         match fs::canonicalize(path) {
             Ok(path) => Ok(Self { path }),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("cannot find {path}: {error}")),
-            Err(_) if Path::new(path).is_symlink() => {
-                Err(format!("{path} is a symbolic link to nothing: remove it, or name another path"))
-            }
+            Err(_) if Path::new(path).is_symlink() => Err(format!(
+                "{path} is a symbolic link to nothing: remove it, or name another path"
+            )),
             Err(_) => Ok(Self { path: path.into() }),
         }
     }
@@ -94,17 +94,24 @@ impl Target {
         let path = self.path.display();
         let opened = fs::metadata(&self.path).and_then(|found| {
             // The type is checked first, because merely opening a device may have side effects.
-            if found.is_file() { Old::open(&self.path) } else { Ok(None) }
+            if found.is_file() {
+                Old::open(&self.path)
+            } else {
+                Ok(None)
+            }
         });
 
         match opened {
             Ok(Some(old)) => Ok(Some(old)),
             Ok(None) => Err(format!("{path} is no regular file: name another path")),
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(format!("cannot read {path}: {error}. Let the agent read it, or move it away"))
-            }
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!(
+                "cannot read {path}: {error}. Let the agent read it, or move it away"
+            )),
             Err(_) if self.folder().exists() => Ok(None),
-            Err(_) => Err(format!("there is no folder {}: create it first, or add --parents", self.folder().display())),
+            Err(_) => Err(format!(
+                "there is no folder {}: create it first, or add --parents",
+                self.folder().display()
+            )),
         }
     }
 

@@ -27,20 +27,28 @@ const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// Actions and options that need an agent on the machine itself are refused.
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, Stop> {
     match work.action.view() {
-        ActionView::Command(_) if work.options.stdout_only => {
-            Err("`stdout_only` needs an agent on the host itself, and this one is reached by SSH".to_owned().into())
-        }
+        ActionView::Command(_) if work.options.stdout_only => Err(
+            "`stdout_only` needs an agent on the host itself, and this one is reached by SSH"
+                .to_owned()
+                .into(),
+        ),
         ActionView::Command(exec) => run_command(&Remote::read(data)?, exec, &work.options, task),
-        ActionView::File(_) if work.options.parents => {
-            Err("`parents` needs an agent on the host itself, and this one is reached by SSH".to_owned().into())
-        }
+        ActionView::File(_) if work.options.parents => Err(
+            "`parents` needs an agent on the host itself, and this one is reached by SSH"
+                .to_owned()
+                .into(),
+        ),
         ActionView::File(file) => put(&Remote::read(data)?, file, None, work.options.owner.as_deref(), task),
         ActionView::Step(step @ Step::Put(_), _) if !work.options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
-        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => {
-            put(&Remote::read(data)?, &step.file, Some(&step.artifact), step.owner.as_deref(), task)
-        }
+        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => put(
+            &Remote::read(data)?,
+            &step.file,
+            Some(&step.artifact),
+            step.owner.as_deref(),
+            task,
+        ),
         ActionView::Reboot => restart(&Remote::read(data)?, task),
         ActionView::Step(step, _) => {
             Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
@@ -50,12 +58,21 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
 
 /// Runs a command or a script through `exec.sh`, and returns its exit code.
 fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
-    let mut variables = exec.env_file.as_ref().map_or(Ok(Vec::new()), |path| read_secrets(remote, path, task))?;
-    variables
-        .extend(options.variables().chain(&task.order.variables).map(|(name, value)| (name.clone(), value.clone())));
+    let mut variables = exec
+        .env_file
+        .as_ref()
+        .map_or(Ok(Vec::new()), |path| read_secrets(remote, path, task))?;
+    variables.extend(
+        options
+            .variables()
+            .chain(&task.order.variables)
+            .map(|(name, value)| (name.clone(), value.clone())),
+    );
     // The remote wrapper sets this variable to mark the task's processes, so it must not be overridden.
     variables.retain(|(name, _)| name != "HEARSAY_TASK");
-    let exports = variables.iter().map(|(name, value)| format!("export {}\n", quote(&format!("{name}={value}"))));
+    let exports = variables
+        .iter()
+        .map(|(name, value)| format!("export {}\n", quote(&format!("{name}={value}"))));
 
     let mut words: Vec<String> = exec.command.iter().map(|word| quote(word)).collect();
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
@@ -63,7 +80,13 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
         let text = base::text::strip_mark(text);
         let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
-        words.splice(..1, interpreter.into_iter().map(quote).chain([r#""$dir/run/$script""#.to_owned()]));
+        words.splice(
+            ..1,
+            interpreter
+                .into_iter()
+                .map(quote)
+                .chain([r#""$dir/run/$script""#.to_owned()]),
+        );
         files.push(("script", text.as_bytes()));
         file_name = script::file_name(name);
     }
@@ -72,12 +95,23 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         assign("user", options.user.as_deref().unwrap_or_default()),
         assign("cwd", options.cwd.as_deref().unwrap_or("/")),
         assign("script", file_name),
-        format!("set_variables() {{ :\n{}}}\nset -- {}\n", exports.collect::<String>(), words.join(" ")),
+        format!(
+            "set_variables() {{ :\n{}}}\nset -- {}\n",
+            exports.collect::<String>(),
+            words.join(" ")
+        ),
         include_str!("exec.sh").to_owned(),
     ];
 
     let need = options.user.as_deref().map(Need::User);
-    Script { text: text.concat(), files, need, ..Script::default() }.run(remote, task, None)?.code()
+    Script {
+        text: text.concat(),
+        files,
+        need,
+        ..Script::default()
+    }
+    .run(remote, task, None)?
+    .code()
 }
 
 /// Reads an env file on the remote machine, and returns its variables. They pass through this process, but are never
@@ -85,7 +119,11 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
 fn read_secrets(remote: &Remote, path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, Stop> {
     let text = format!("{}[ -f \"$path\" ] && exec cat \"$path\"\n", assign("path", path));
     let mut bytes = Vec::new();
-    let mut script = Script { text, need: Some(Need::Read(path)), ..Script::default() };
+    let mut script = Script {
+        text,
+        need: Some(Need::Read(path)),
+        ..Script::default()
+    };
 
     match script.run(remote, task, Some(&mut bytes))? {
         End::Code(0) if bytes.len() <= CAPTURED_MAX => Ok(exec::parse_secrets(path, &bytes, task)?),
@@ -111,17 +149,29 @@ fn put(
 
     let text = [
         assign("to", &file.to),
-        assign("mode", &file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default()),
+        assign(
+            "mode",
+            &file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default(),
+        ),
         assign("owner", owner),
         assign("check", file.check.as_deref().unwrap_or_default()),
         assign("dry_run", if file.dry_run { "1" } else { "" }),
-        assign("size", &content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default()),
+        assign(
+            "size",
+            &content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default(),
+        ),
         include_str!("file.sh").to_owned(),
     ];
 
     let files = vec![("content", file.content.as_deref().unwrap_or_default().as_bytes())];
     let need = Some(Need::Write { to: &file.to, owner });
-    let mut script = Script { text: text.concat(), files, content, need, refusal: None };
+    let mut script = Script {
+        text: text.concat(),
+        files,
+        content,
+        need,
+        refusal: None,
+    };
     let code = script.run(remote, task, None)?.code()?;
 
     // The script's error message may begin in the middle of a line, if the output of the user's check lacks a final
@@ -152,7 +202,11 @@ fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
 
     // The shutdown may close the connection or kill the command with a signal. So only an exit code from 1 to 127
     // counts as a failure.
-    let mut script = Script { text: "exec reboot\n".to_owned(), need: Some(Need::Reboot), ..Script::default() };
+    let mut script = Script {
+        text: "exec reboot\n".to_owned(),
+        need: Some(Need::Reboot),
+        ..Script::default()
+    };
     if let End::Code(code @ 1..128) = script.run(remote, task, None)? {
         script.refusal.iter().for_each(|refusal| task.warn(refusal));
         return Ok(code);

@@ -44,7 +44,9 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
     }
 
     let save = |data: &Path| {
-        remote.save(data).map_err(|error| Error::Failed(format!("cannot use the folder {}: {error}", data.display())))
+        remote
+            .save(data)
+            .map_err(|error| Error::Failed(format!("cannot use the folder {}: {error}", data.display())))
     };
     // The machine id is needed only for an enrolment. The SSH settings are saved before that, because their file marks
     // the data folder as one for a remote machine.
@@ -68,7 +70,9 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
             () = session::run(&identity, String::new(), &host) => {}
             () = watch(&remote, &proxy) => {}
         }
-        host.send(Input::Disconnected).await.map_err(|_| Error::failed("the thread of the orders has ended"))?;
+        host.send(Input::Disconnected)
+            .await
+            .map_err(|_| Error::failed("the thread of the orders has ended"))?;
     }
 }
 

@@ -63,7 +63,11 @@ impl Connection {
         let mut command = remote.command();
         command.envs(task.as_ref().map(|task| (MARK, task.folder.path())));
         let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
-        let ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let ssh = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn();
         let mut ssh = ssh.map_err(|error| format!("cannot run `ssh`: {error}. Install OpenSSH's client"))?;
 
         let (input, parts) = channel();
@@ -75,10 +79,21 @@ impl Connection {
         let input = Some(input);
         let said = Vec::new();
         let held = Vec::new();
-        let mut this = Self { ssh, input, is_aborted, output, errors, said, token, held };
+        let mut this = Self {
+            ssh,
+            input,
+            is_aborted,
+            output,
+            errors,
+            said,
+            token,
+            held,
+        };
 
         let write = move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &aborted)));
-        std::thread::Builder::new().spawn(write).map_err(|error| format!("cannot start a thread: {error}"))?;
+        std::thread::Builder::new()
+            .spawn(write)
+            .map_err(|error| format!("cannot start a thread: {error}"))?;
 
         this.greet(&format!("cannot log in to {}", remote.destination), task)?;
         Ok(this)
@@ -87,7 +102,10 @@ impl Connection {
     /// Defines the function `report` in a new remote shell, and waits for its first report. An error message begins
     /// with `failure`.
     pub(super) fn greet(&mut self, failure: &str, task: Option<&mut Task<'_>>) -> Result<(), Stop> {
-        self.send(format!("report() {{ printf '\\001%s %s\\n' {} \"$1\"; }}; report ready\n", self.token));
+        self.send(format!(
+            "report() {{ printf '\\001%s %s\\n' {} \"$1\"; }}; report ready\n",
+            self.token
+        ));
         self.await_report(failure, task).map(drop)
     }
 
@@ -143,7 +161,10 @@ impl Connection {
     /// follows it, if there is a complete one.
     pub(super) fn read(&mut self, until: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
         let time = until.saturating_duration_since(Instant::now());
-        let sources = [self.output.as_ref().map(AsFd::as_fd), self.errors.as_ref().map(AsFd::as_fd)];
+        let sources = [
+            self.output.as_ref().map(AsFd::as_fd),
+            self.errors.as_ref().map(AsFd::as_fd),
+        ];
         let [has_output, has_errors] = task.map_or_else(|| wait(time, sources), |task| task.wait(time, sources));
 
         if has_output {
@@ -201,9 +222,15 @@ fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result
 
 /// Like [`Task::wait`], for callers that have no task. Returns for each source whether it is readable.
 fn wait(time: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
-    let time = Timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
-    let mut all: Vec<_> =
-        sources.iter().flatten().map(|&source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+    let time = Timespec {
+        tv_sec: time.as_secs().cast_signed(),
+        tv_nsec: time.subsec_nanos().into(),
+    };
+    let mut all: Vec<_> = sources
+        .iter()
+        .flatten()
+        .map(|&source| PollFd::from_borrowed_fd(source, PollFlags::IN))
+        .collect();
     let _ = poll(&mut all, Some(&time));
 
     let mut ready = all.iter().map(|source| !source.revents().is_empty());
@@ -248,7 +275,11 @@ mod tests {
                 report
             });
 
-            assert_eq!((&output[..], report.as_deref()), (&b"a\x01to\n\x01"[..], Some("17")), "{size}");
+            assert_eq!(
+                (&output[..], report.as_deref()),
+                (&b"a\x01to\n\x01"[..], Some("17")),
+                "{size}"
+            );
         }
     }
 }

@@ -60,8 +60,14 @@ struct Remote {
 
 impl Remote {
     fn new(destination: String, config: Option<PathBuf>) -> Self {
-        let variables = VARIABLES.iter().filter_map(|&name| Some((name.to_owned(), std::env::var(name).ok()?)));
-        Self { destination, config, variables: variables.collect() }
+        let variables = VARIABLES
+            .iter()
+            .filter_map(|&name| Some((name.to_owned(), std::env::var(name).ok()?)));
+        Self {
+            destination,
+            config,
+            variables: variables.collect(),
+        }
     }
 
     fn read(data: &Path) -> Result<Self, String> {

@@ -23,7 +23,10 @@ impl Probe {
     /// Logs in and runs `probe.sh`. Fails if the machine does not answer, or lacks a tool.
     pub(super) fn run(remote: &Remote, mut task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
         let mut connection = Connection::open(remote, task.as_deref_mut())?;
-        connection.send(format!("{}probe 2>/dev/null </dev/null; report done; exit\n", include_str!("probe.sh")));
+        connection.send(format!(
+            "{}probe 2>/dev/null </dev/null; report done; exit\n",
+            include_str!("probe.sh")
+        ));
 
         let until = Instant::now() + PATIENCE;
         let mut answer = Vec::new();
@@ -49,7 +52,11 @@ impl Probe {
 
     fn parse(answer: &str) -> Self {
         let lines = answer.lines().filter_map(|line| line.split_once('='));
-        Self(lines.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect())
+        Self(
+            lines
+                .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
+                .collect(),
+        )
     }
 
     fn text(&self, name: &str) -> &str {

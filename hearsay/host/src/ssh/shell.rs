@@ -19,7 +19,11 @@ pub(super) fn print(bytes: &[u8]) -> String {
     for (i, &byte) in bytes.iter().enumerate() {
         // `%`, `\` and `'` are special in the quoted format, and a leading `-` would be taken for an option.
         let is_plain = (byte.is_ascii_graphic() || byte == b' ') && !br"%\'".contains(&byte) && (i, byte) != (0, b'-');
-        let _ = if is_plain { format.write_char(byte.into()) } else { write!(format, "\\{byte:03o}") };
+        let _ = if is_plain {
+            format.write_char(byte.into())
+        } else {
+            write!(format, "\\{byte:03o}")
+        };
     }
     format!("printf '{format}'")
 }
@@ -29,7 +33,11 @@ mod tests {
     use super::*;
 
     fn run(script: &str) -> Vec<u8> {
-        std::process::Command::new("sh").args(["-c", script]).output().unwrap().stdout
+        std::process::Command::new("sh")
+            .args(["-c", script])
+            .output()
+            .unwrap()
+            .stdout
     }
 
     #[test]

@@ -49,7 +49,10 @@ impl Need<'_> {
         let destination = &remote.destination;
         // Nothing else may be sent before the report, because the old shell reads ahead and would take the root shell's
         // input.
-        connection.send(format!("token={token}\n{variables}{}become_root {condition}\n", include_str!("sudo.sh")));
+        connection.send(format!(
+            "token={token}\n{variables}{}become_root {condition}\n",
+            include_str!("sudo.sh")
+        ));
         let failure = format!("cannot become root on {destination}");
         let (said, report) = connection.await_report(&failure, Some(task))?;
 
@@ -58,7 +61,11 @@ impl Need<'_> {
             "refused" => {
                 let said = text::clean(said.trim().lines().next_back().unwrap_or("sudo fails"), QUOTE_MAX);
                 let reason = format!("{failure} ({said}): let that login run `sudo sh` without a password");
-                if matches!(self, Self::User(_)) { Err(reason.into()) } else { Ok(Some(reason)) }
+                if matches!(self, Self::User(_)) {
+                    Err(reason.into())
+                } else {
+                    Ok(Some(reason))
+                }
             }
             _ => Ok(None),
         }

@@ -57,9 +57,9 @@ impl End {
     /// it for its own errors.
     pub(super) fn code(self) -> Result<i32, Stop> {
         match self {
-            Self::Code(255) => {
-                Err("outcome unknown: exit code 255, which is also that of a failed ssh".to_owned().into())
-            }
+            Self::Code(255) => Err("outcome unknown: exit code 255, which is also that of a failed ssh"
+                .to_owned()
+                .into()),
             Self::Code(code) => Ok(code),
             Self::Lost(reason) => Err(format!("outcome unknown: {reason}").into()),
         }
@@ -122,19 +122,23 @@ impl Script<'_> {
             (Some("short"), None) => {
                 Err(format!("only a part of the file has reached {destination}: try again").into())
             }
-            (Some("left") | None, Some(Stop { outcome, reason })) => {
-                Err(Stop { outcome, reason: format!("{reason}, but its processes on {destination} may still run") })
-            }
+            (Some("left") | None, Some(Stop { outcome, reason })) => Err(Stop {
+                outcome,
+                reason: format!("{reason}, but its processes on {destination} may still run"),
+            }),
             (_, Some(stop)) => Err(stop),
-            (code, None) => {
-                Ok(code.and_then(|code| code.parse().ok()).map_or_else(|| End::Lost(connection.trouble()), End::Code))
-            }
+            (code, None) => Ok(code
+                .and_then(|code| code.parse().ok())
+                .map_or_else(|| End::Lost(connection.trouble()), End::Code)),
         }
     }
 
     /// Returns an error with this reason, to which sudo's reason is added if sudo has refused.
     pub(super) fn explain(&self, reason: &str) -> Stop {
-        self.refusal.as_ref().map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}")).into()
+        self.refusal
+            .as_ref()
+            .map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}"))
+            .into()
     }
 
     /// Returns the whole text for the remote shell. Nothing runs before its last line, so a truncated text has no
@@ -146,12 +150,18 @@ impl Script<'_> {
         let body = format!("{lock}exec 4<&-\ndir=$1\n{}", self.text);
 
         let files = self.files.iter().copied().chain([("body", body.as_bytes())]);
-        let files: Vec<String> = files.map(|(name, bytes)| format!("{} >{name}", shell::print(bytes))).collect();
+        let files: Vec<String> = files
+            .map(|(name, bytes)| format!("{} >{name}", shell::print(bytes)))
+            .collect();
         let files = files.join(" &&\n");
         let seconds = (task.time_left() + MARGIN).as_secs();
 
         let wrapper = include_str!("wrapper.sh");
-        let bytes = self.content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default();
+        let bytes = self
+            .content
+            .as_ref()
+            .map(|(_, size)| size.to_string())
+            .unwrap_or_default();
         let variables = format!("token={token} seconds={seconds} exclusive={exclusive} bytes={bytes}");
         format!("{variables}\nwrite_files() {{\n{files}\n}}\n{wrapper}main\n")
     }
@@ -159,8 +169,19 @@ impl Script<'_> {
 
 /// Waits until this task may log in, and returns a locked file that reserves its turn until it is dropped.
 fn wait_for_turn(task: &mut Task<'_>) -> Result<Option<File>, Stop> {
-    let data = task.folder.path().parent().and_then(Path::parent).unwrap_or(Path::new("/"));
-    let open = |number| File::options().append(true).create(true).open(data.join(format!("login.{number}"))).ok();
+    let data = task
+        .folder
+        .path()
+        .parent()
+        .and_then(Path::parent)
+        .unwrap_or(Path::new("/"));
+    let open = |number| {
+        File::options()
+            .append(true)
+            .create(true)
+            .open(data.join(format!("login.{number}")))
+            .ok()
+    };
     // If no lock file can be opened, as on a full disk, there is no limit and the result is `None`.
     let mut files: Vec<File> = (0..LOGINS_MAX).filter_map(open).collect();
 

@@ -55,7 +55,11 @@ impl Component {
     /// Returns the components in the agent's folder, sorted by name.
     pub(super) fn all(data: &Path) -> io::Result<Vec<Self>> {
         let names = list(&data.join("components"))?;
-        Ok(names.iter().filter(|name| check_folder_name(name).is_ok()).map(|name| Self::new(data, name)).collect())
+        Ok(names
+            .iter()
+            .filter(|name| check_folder_name(name).is_ok())
+            .map(|name| Self::new(data, name))
+            .collect())
     }
 
     pub(super) fn name(&self) -> String {
@@ -102,7 +106,12 @@ impl Component {
     /// Creates the component's folders, lock files and health file in advance, so that later steps need no disk space
     /// for them.
     pub(super) fn create(&self) -> Result<(), String> {
-        for folder in [self.data().join("components"), self.path.clone(), self.root(), self.releases()] {
+        for folder in [
+            self.data().join("components"),
+            self.path.clone(),
+            self.root(),
+            self.releases(),
+        ] {
             create_folder(&folder, 0o755)?;
         }
         create_folder(&self.path.join("state"), 0o700)?;
@@ -110,14 +119,20 @@ impl Component {
         for file in [self.agent_lock(), self.recovery_lock(), self.change_lock()] {
             lock::open(&file)?;
         }
-        if self.state("health").exists() { Ok(()) } else { self.write_verdict(&Verdict::default()) }
+        if self.state("health").exists() {
+            Ok(())
+        } else {
+            self.write_verdict(&Verdict::default())
+        }
     }
 
     pub(super) fn records(&self) -> Result<Vec<Record>, String> {
         let folder = self.path.join("state");
         let names = list(&folder).map_err(cannot("read", &folder))?;
         let files = names.iter().filter(|name| name.ends_with(".json"));
-        files.filter_map(|name| read_record(&folder.join(name)).transpose()).collect()
+        files
+            .filter_map(|name| read_record(&folder.join(name)).transpose())
+            .collect()
     }
 
     pub(super) fn write(&self, record: &Record) -> Result<(), String> {
@@ -160,8 +175,14 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
         return Ok(None);
     };
 
-    if json["format"].as_u64().is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
-        return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
+    if json["format"]
+        .as_u64()
+        .is_some_and(|format| format > FORMAT_WITH_OPTIONS.into())
+    {
+        return Err(format!(
+            "a newer version of Hearsay wrote {}: upgrade this agent",
+            path.display()
+        ));
     }
     serde_json::from_value(json).map_err(|error| unreadable(error.to_string()))
 }
@@ -185,7 +206,9 @@ pub(super) fn create_folder(path: &Path, mode: u32) -> Result<(), String> {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
         created => created.and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode))),
     };
-    created.and_then(|()| sync_folder(path.parent().unwrap_or(path))).map_err(cannot("create", path))
+    created
+        .and_then(|()| sync_folder(path.parent().unwrap_or(path)))
+        .map_err(cannot("create", path))
 }
 
 /// Deletes a file, or a folder with all its content. A missing path is no error.

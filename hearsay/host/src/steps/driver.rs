@@ -60,7 +60,13 @@ impl Files {
         let name = name(release);
         let store = at.component.releases().join(ticket.as_str());
         let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
-        Self { name, new: store.join("new.ko"), old: store.join("old.ko"), target, preview: store.join("root") }
+        Self {
+            name,
+            new: store.join("new.ko"),
+            old: store.join("old.ko"),
+            target,
+            preview: store.join("root"),
+        }
     }
 
     /// Renames the file at `target` if it is neither the old nor the new module, because somebody else has put it there
@@ -74,7 +80,11 @@ impl Files {
         let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
         let kept = names.find(|name| !name.exists()).unwrap_or_default();
         fs::rename(target, &kept).map_err(cannot("set aside", target))?;
-        say(&format!("warning: another module was at {}, and is kept as {}", target.display(), kept.display()));
+        say(&format!(
+            "warning: another module was at {}, and is kept as {}",
+            target.display(),
+            kept.display()
+        ));
         Ok(())
     }
 
@@ -128,9 +138,21 @@ impl Kind for Driver {
         }
 
         // Most modules that come with the kernel have no version of their own.
-        let version = |old: &Identity| if old.version.is_empty() { kernel.clone() } else { old.version.clone() };
-        let previous = ours.map(|record| record.release.version.clone()).or_else(|| old.as_ref().map(version));
-        Ok(findings(previous, is_identical, &Details { kernel, old, new: identity }))
+        let version = |old: &Identity| {
+            if old.version.is_empty() {
+                kernel.clone()
+            } else {
+                old.version.clone()
+            }
+        };
+        let previous = ours
+            .map(|record| record.release.version.clone())
+            .or_else(|| old.as_ref().map(version));
+        Ok(findings(
+            previous,
+            is_identical,
+            &Details { kernel, old, new: identity },
+        ))
     }
 
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -150,7 +172,12 @@ impl Kind for Driver {
         at.shell.say(&format!("loading {}", files.name));
         // Unlike an argument, the variable also reaches the modprobe that an `install` rule of `modprobe.d` runs.
         let options = format!("--dirname \"{}\"", files.preview.display());
-        at.shell.run("modprobe", tool("modprobe", &["--", &files.name]).env("MODPROBE_OPTIONS", options)).map(drop)
+        at.shell
+            .run(
+                "modprobe",
+                tool("modprobe", &["--", &files.name]).env("MODPROBE_OPTIONS", options),
+            )
+            .map(drop)
     }
 
     fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -166,7 +193,10 @@ impl Kind for Driver {
         if is_same(Path::new(found.trim()), &target) {
             return Ok(());
         }
-        Err(format!("the next boot would load {}: remove it, or update its package", found.trim()))
+        Err(format!(
+            "the next boot would load {}: remove it, or update its package",
+            found.trim()
+        ))
     }
 
     fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -182,19 +212,32 @@ impl Kind for Driver {
 
         // An earlier restore may have stopped just before depmod, so the index is checked even if no file has changed
         // now. Without an old file, it is rebuilt only if it does not lead to an existing module.
-        let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
+        let found = at
+            .shell
+            .ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
         let is_indexed = !old.exists() && found.is_ok_and(|file| Path::new(file.trim()).exists());
         if !is_indexed && Path::new("/lib/modules").join(&details.kernel).exists() {
             at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
         }
 
         // If another kernel is running by now, it has never loaded the new module.
-        if details.kernel == kernel() { module::restore(&mut at.shell, &name, details.old.as_ref()) } else { Ok(()) }
+        if details.kernel == kernel() {
+            module::restore(&mut at.shell, &name, details.old.as_ref())
+        } else {
+            Ok(())
+        }
     }
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let Details { old, new, .. } = details(record)?;
-        module::check(&name(&record.release), &if side == Side::New { new } else { old.unwrap_or_default() })?;
+        module::check(
+            &name(&record.release),
+            &if side == Side::New {
+                new
+            } else {
+                old.unwrap_or_default()
+            },
+        )?;
         // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
         // one.
         if side == Side::New && record.phase == Phase::Installing {
@@ -211,19 +254,29 @@ fn name(release: &Release) -> String {
 
 /// Fails unless a connection to the control server can be opened. `data` is the agent's data folder.
 pub(super) fn reach(data: &Path) -> Result<(), String> {
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())?;
     let connected = runtime.block_on(async { timeout(REACH_TIME, transfer::connect(data)).await });
     // Do not wait for blocking tasks, because a DNS lookup that hangs must not delay the restore.
     runtime.shutdown_background();
-    connected.map_err(|_| "no answer".to_owned())?.map(drop).map_err(|status| status.message().to_owned())
+    connected
+        .map_err(|_| "no answer".to_owned())?
+        .map(drop)
+        .map_err(|status| status.message().to_owned())
 }
 
 /// Fails unless the new file is a kernel module with the expected name, and fits the running kernel.
 fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
     let mut magic = [0; 4];
-    if File::open(new).and_then(|mut file| file.read_exact(&mut magic)).is_err() || magic != *b"\x7fELF" {
+    if File::open(new)
+        .and_then(|mut file| file.read_exact(&mut magic))
+        .is_err()
+        || magic != *b"\x7fELF"
+    {
         return Err(
-            "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned()
+            "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned(),
         );
     }
 
@@ -234,13 +287,17 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
         if !has_fitting_symbols(at, name, new, &vermagic) {
             return Err(format!("{difference}: rebuild it"));
         }
-        at.warn(&format!("{difference}: the kernel judges it by the versions of its symbols"));
+        at.warn(&format!(
+            "{difference}: the kernel judges it by the versions of its symbols"
+        ));
     }
 
     // Modules for old kernels have no field `name`, so an empty name is accepted.
     match canonical(&field(&mut at.shell, new.as_ref(), "name")?) {
         found if found.is_empty() || found == *name => Ok(()),
-        found => Err(format!("the file has the module {found}, not {name}: add --module {found}")),
+        found => Err(format!(
+            "the file has the module {found}, not {name}: add --module {found}"
+        )),
     }
 }
 
@@ -248,15 +305,21 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
 /// same features and matching symbol versions, which are compared with one of the kernel's own modules.
 fn has_fitting_symbols(at: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
     let loaded = fs::read_to_string("/proc/modules").unwrap_or_default();
-    let mut names = [name].into_iter().chain(loaded.lines().filter_map(|line| line.split(' ').next()));
+    let mut names = [name]
+        .into_iter()
+        .chain(loaded.lines().filter_map(|line| line.split(' ').next()));
     let find = |name| at.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
-    let Some(model) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else { return false };
+    let Some(model) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else {
+        return false;
+    };
 
     let features = |vermagic: &str| vermagic.split_once(' ').map(|(_, rest)| rest.trim().to_owned());
     let is_alike =
         field(&mut at.shell, model.as_ref(), "vermagic").is_ok_and(|own| features(&own) == features(vermagic));
     let [ours, theirs] = [new, &model].map(|file| {
-        at.shell.ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file)).unwrap_or_default()
+        at.shell
+            .ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file))
+            .unwrap_or_default()
     });
 
     is_alike && vermagic.contains(" modversions") && symbols_agree(&ours, &theirs)
@@ -265,8 +328,11 @@ fn has_fitting_symbols(at: &mut Bench, name: &str, new: &Path, vermagic: &str) -
 /// Returns whether two lists of symbol versions agree on all symbols that both have. Each line has a checksum and a
 /// symbol. A list without `module_layout` never agrees, because every module with symbol versions has that symbol.
 fn symbols_agree(ours: &str, theirs: &str) -> bool {
-    let differs =
-        |line: &str| theirs.lines().any(|other| other != line && other.split('\t').nth(1) == line.split('\t').nth(1));
+    let differs = |line: &str| {
+        theirs
+            .lines()
+            .any(|other| other != line && other.split('\t').nth(1) == line.split('\t').nth(1))
+    };
     [ours, theirs].iter().all(|list| list.contains("module_layout")) && !ours.lines().any(differs)
 }
 
@@ -287,21 +353,32 @@ fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kerne
         let is_index = |entry: &str| {
             entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
         };
-        for entry in list(&real)?.iter().filter(|entry| *entry != "updates" && !is_index(entry)) {
+        for entry in list(&real)?
+            .iter()
+            .filter(|entry| *entry != "updates" && !is_index(entry))
+        {
             symlink(real.join(entry), copy.join(entry))?;
         }
-        for entry in list(&real.join("updates"))?.iter().filter(|entry| **entry != format!("{name}.ko")) {
+        for entry in list(&real.join("updates"))?
+            .iter()
+            .filter(|entry| **entry != format!("{name}.ko"))
+        {
             symlink(real.join("updates").join(entry), copy.join("updates").join(entry))?;
         }
         fs::hard_link(new, copy.join(format!("updates/{name}.ko")))
     };
     link().map_err(cannot("create", &copy))?;
 
-    at.shell.run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
-    let found = at.shell.ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
+    at.shell
+        .run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
+    let found = at
+        .shell
+        .ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
     if !is_same(Path::new(found.trim()), new) {
         let other = found.trim().replacen(&*partial.to_string_lossy(), "", 1);
-        return Err(format!("modprobe would prefer {other}: remove it, or update its package"));
+        return Err(format!(
+            "modprobe would prefer {other}: remove it, or update its package"
+        ));
     }
 
     fs::rename(&partial, preview).map_err(cannot("create", preview))
@@ -332,7 +409,13 @@ mod tests {
     fn only_a_module_of_somebody_else_is_set_aside() {
         let folder = tempfile::tempdir().unwrap();
         let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
-        let files = Files { name: "a".to_owned(), new, old, target, preview: PathBuf::new() };
+        let files = Files {
+            name: "a".to_owned(),
+            new,
+            old,
+            target,
+            preview: PathBuf::new(),
+        };
         fs::write(&files.new, "new").unwrap();
 
         for content in ["new", "one", "two"] {
@@ -347,7 +430,11 @@ mod tests {
     #[test]
     fn shared_symbols_must_have_the_same_versions() {
         let ours = "0x01\tmodule_layout\n0x02\tprintk\n";
-        let theirs = ["0x01\tmodule_layout\n0x03\tkfree\n", "0x01\tmodule_layout\n0x04\tprintk\n", ""];
+        let theirs = [
+            "0x01\tmodule_layout\n0x03\tkfree\n",
+            "0x01\tmodule_layout\n0x04\tprintk\n",
+            "",
+        ];
         assert_eq!(theirs.map(|theirs| symbols_agree(ours, theirs)), [true, false, false]);
     }
 }

@@ -55,11 +55,18 @@ pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: boo
     }
 
     let Some(check) = &release.check else { return Ok(()) };
-    let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(&release.version);
+    let version = record
+        .findings
+        .previous
+        .as_ref()
+        .filter(|_| side == Side::Old)
+        .unwrap_or(&release.version);
 
     let mut command = Command::new("/bin/sh");
     command.args(["-c", "--", check]).current_dir("/");
-    command.env("HEARSAY_VERSION", version).env("HEARSAY_ROOT", at.component.root());
+    command
+        .env("HEARSAY_VERSION", version)
+        .env("HEARSAY_ROOT", at.component.root());
     if release.kind == Kind::Container {
         // A check with `docker exec` must reach the engine that has the container.
         command.envs(tool_settings::of_program("docker"));
@@ -73,7 +80,9 @@ pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: boo
 /// installed a version of it, or if an installation or restore of it is unfinished.
 fn check_other(at: &mut Bench, other: Component) -> Result<(), String> {
     let records = other.records()?;
-    let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else { return Ok(()) };
+    let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
+        return Ok(());
+    };
 
     let own = std::mem::replace(&mut at.component, other);
     let health = check(at, record, Side::New, true);
@@ -87,11 +96,17 @@ pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> 
     let own = at.component.name();
 
     let mut healthy = Vec::new();
-    for other in Component::all(&data).map_err(cannot("read", &data))?.into_iter().filter(|it| it.name() != own) {
+    for other in Component::all(&data)
+        .map_err(cannot("read", &data))?
+        .into_iter()
+        .filter(|it| it.name() != own)
+    {
         let name = other.name();
         match check_other(at, other) {
             Ok(()) => healthy.push(name),
-            Err(reason) => at.warn(&format!("{name} is unhealthy before the patch, and is not checked: {reason}")),
+            Err(reason) => at.warn(&format!(
+                "{name} is unhealthy before the patch, and is not checked: {reason}"
+            )),
         }
     }
 

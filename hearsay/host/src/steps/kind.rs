@@ -105,7 +105,10 @@ pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
         release::Kind::Dnf => Ok(&packages::DNF),
         release::Kind::Container => Ok(&container::Containers),
         release::Kind::Driver => Ok(&driver::Driver),
-        other => Err(format!("this agent cannot install the kind {}: upgrade it", other.name())),
+        other => Err(format!(
+            "this agent cannot install the kind {}: upgrade it",
+            other.name()
+        )),
     }
 }
 
@@ -138,7 +141,12 @@ impl Bench {
     /// the update that the notes are for, and without it no notes are saved.
     pub(super) fn new(component: Component, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
         let shell = Shell::new(component.path(), Output::new(component.state("output.log"), has_task))?;
-        Ok(Self { notes: Notes::new(component.data(), ticket), component, shell, guard: None })
+        Ok(Self {
+            notes: Notes::new(component.data(), ticket),
+            component,
+            shell,
+            guard: None,
+        })
     }
 
     /// Warns the person who started the update of an effect that they may not expect, in the log and in the notes.
@@ -171,7 +179,9 @@ impl Bench {
 pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String> {
     let kind = release.kind.name();
     match programs.iter().find(|program| !has(program)) {
-        Some(program) => Err(format!("this host has no {program}, which the kind {kind} needs: install it")),
+        Some(program) => Err(format!(
+            "this host has no {program}, which the kind {kind} needs: install it"
+        )),
         None if !geteuid().is_root() => Err(format!("the kind {kind} needs an agent that runs as root")),
         None => Ok(()),
     }
@@ -201,6 +211,10 @@ pub(super) fn details<T: DeserializeOwned>(record: &Record) -> Result<T, String>
 
 /// Returns the error with which `confirm` reports that the component has changed since the update was prepared.
 pub(super) fn changed(record: &Record) -> String {
-    let what = if record.release.is_patch() { "a package" } else { &record.release.name };
+    let what = if record.release.is_patch() {
+        "a package"
+    } else {
+        &record.release.name
+    };
     format!("{what} has changed here since the update was prepared: start a new one")
 }

@@ -16,7 +16,13 @@ use super::cannot;
 
 /// Opens a lock file, and creates it if it is missing.
 pub(super) fn open(path: &Path) -> Result<File, String> {
-    File::options().write(true).create(true).truncate(false).mode(0o600).open(path).map_err(cannot("open", path))
+    File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)
+        .map_err(cannot("open", path))
 }
 
 /// Takes a lock without waiting, and holds it until the returned file is dropped. Returns `None` if another process

@@ -108,7 +108,10 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
 
 /// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder.
 fn run(step: &Step, order: &Path) -> Result<(), Failure> {
-    let data = order.ancestors().nth(2).ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
+    let data = order
+        .ancestors()
+        .nth(2)
+        .ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
     let site = |name: &str, ticket| Site::new(Component::new(data, name), Some((order, ticket)));
 
     match step {
@@ -122,9 +125,18 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
             }
             finish(installer::prepare(&mut site(&release.name, ticket)?, ticket, &release))
         }
-        Step::Install(target) => finish(installer::install(&mut site(&target.name, &target.ticket)?, &target.ticket)),
-        Step::Verify(target) => finish(installer::verify(&mut site(&target.name, &target.ticket)?, &target.ticket)),
-        Step::Restore(target) => finish(installer::restore(&mut site(&target.name, &target.ticket)?, &target.ticket)),
+        Step::Install(target) => finish(installer::install(
+            &mut site(&target.name, &target.ticket)?,
+            &target.ticket,
+        )),
+        Step::Verify(target) => finish(installer::verify(
+            &mut site(&target.name, &target.ticket)?,
+            &target.ticket,
+        )),
+        Step::Restore(target) => finish(installer::restore(
+            &mut site(&target.name, &target.ticket)?,
+            &target.ticket,
+        )),
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),
         _ => Err(format!("this version cannot {step}").into()),

@@ -27,7 +27,11 @@ impl Identity {
     pub(super) fn of_loaded(name: &str) -> Option<Self> {
         let build = fs::read(folder(name).join("notes/.note.gnu.build-id")).unwrap_or_default();
         let build = build.iter().map(|byte| format!("{byte:02x}")).collect();
-        let identity = Self { version: attribute(name, "version"), source: attribute(name, "srcversion"), build };
+        let identity = Self {
+            version: attribute(name, "version"),
+            source: attribute(name, "srcversion"),
+            build,
+        };
         (attribute(name, "initstate") == "live").then_some(identity)
     }
 
@@ -55,12 +59,18 @@ fn folder(name: &str) -> PathBuf {
 
 /// Reads one of a loaded module's files in `/sys/module`. Returns an empty string if the file is missing.
 fn attribute(name: &str, file: &str) -> String {
-    fs::read_to_string(folder(name).join(file)).unwrap_or_default().trim().to_owned()
+    fs::read_to_string(folder(name).join(file))
+        .unwrap_or_default()
+        .trim()
+        .to_owned()
 }
 
 /// Returns a field of a module's file, as `modinfo` prints it.
 pub(super) fn field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String, String> {
-    Ok(shell.ask("modinfo", tool("modinfo", &["-F", name]).arg(module))?.trim().to_owned())
+    Ok(shell
+        .ask("modinfo", tool("modinfo", &["-F", name]).arg(module))?
+        .trim()
+        .to_owned())
 }
 
 /// Fails if this host cannot replace the module. Returns the identity of the loaded module, if it is loaded.
@@ -81,7 +91,11 @@ pub(super) fn refuse_used(name: &str, services: &[String]) -> Result<(), String>
         return Ok(());
     }
 
-    let by = if holders.is_empty() { String::new() } else { format!(" by {}", holders.join(", ")) };
+    let by = if holders.is_empty() {
+        String::new()
+    } else {
+        format!(" by {}", holders.join(", "))
+    };
     Err(format!(
         "the module {name} is in use{by}: name its users with --service, or update its package without --module and \
          use `hearsay reboot`"

@@ -18,8 +18,11 @@ pub(super) struct Notes {
 impl Notes {
     /// Continues the report that an earlier step of the update with this ticket has begun, or begins a new one.
     pub(super) fn new(data: &Path, ticket: Option<&Ticket>) -> Self {
-        let resume =
-            |ticket: &Ticket| read(data).filter(|it| it.ticket == *ticket).unwrap_or(Report::new(ticket.clone()));
+        let resume = |ticket: &Ticket| {
+            read(data)
+                .filter(|it| it.ticket == *ticket)
+                .unwrap_or(Report::new(ticket.clone()))
+        };
         Self { path: path(data), report: ticket.map(resume) }
     }
 

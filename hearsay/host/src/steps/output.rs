@@ -42,16 +42,23 @@ impl Output {
     /// Copies the last lines that daemons wrote during this step to the task's log, because they often say why a daemon
     /// has exited.
     pub(super) fn repeat_daemons(&mut self) {
-        let Some(log) = self.has_task.then(|| fs::read(&self.file).ok()).flatten() else { return };
+        let Some(log) = self.has_task.then(|| fs::read(&self.file).ok()).flatten() else {
+            return;
+        };
 
         // If the log is shorter than when the step began, it was rotated, and all of it is new.
-        let new = usize::try_from(self.known).ok().and_then(|known| log.get(known..)).unwrap_or(&log);
+        let new = usize::try_from(self.known)
+            .ok()
+            .and_then(|known| log.get(known..))
+            .unwrap_or(&log);
         let text = String::from_utf8_lossy(&new[new.len().saturating_sub(REPEATED_BYTES)..]);
         let lines: Vec<&str> = text.lines().collect();
 
         if !lines.is_empty() {
             self.say(&format!("last output of daemons, from {}:", self.file.display()));
-            lines[lines.len().saturating_sub(REPEATED_LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
+            lines[lines.len().saturating_sub(REPEATED_LINES)..]
+                .iter()
+                .for_each(|line| self.say(&format!("  {line}")));
         }
     }
 
@@ -84,7 +91,13 @@ impl Output {
     pub(super) fn keeper(&self, pipe: PipeReader) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0("hearsay").args(["step", DRAIN]).arg(&self.file);
-        command.env_clear().current_dir("/").process_group(0).stdin(pipe).stdout(Stdio::null()).stderr(Stdio::null());
+        command
+            .env_clear()
+            .current_dir("/")
+            .process_group(0)
+            .stdin(pipe)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         command
     }
 }
@@ -119,6 +132,9 @@ pub(super) fn print(bytes: &[u8]) {
 
 /// Joins a text into one line, with a space in place of line breaks and control characters.
 pub(super) fn one_line(text: &str) -> String {
-    let words = text.split(base::terminal::is_unsafe).map(str::trim).filter(|part| !part.is_empty());
+    let words = text
+        .split(base::terminal::is_unsafe)
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
     words.collect::<Vec<_>>().join(" ")
 }

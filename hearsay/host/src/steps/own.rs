@@ -50,7 +50,12 @@ pub(super) fn complete(release: &Release, groups: &str) -> Release {
 /// server may be restarting for an update of its own.
 pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), String> {
     let (token, _) = identity::credentials(data)?;
-    let port = token.server.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or_default();
+    let port = token
+        .server
+        .rsplit(':')
+        .next()
+        .and_then(|port| port.parse().ok())
+        .unwrap_or_default();
     // The agent's lock file contains its process id.
     let find = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
 
@@ -83,7 +88,12 @@ fn connections(pid: &str, port: u16) -> Vec<String> {
         }
         _ => None,
     };
-    tables.concat().lines().filter_map(socket).filter(|socket| own.contains(&socket.into())).collect()
+    tables
+        .concat()
+        .lines()
+        .filter_map(socket)
+        .filter(|socket| own.contains(&socket.into()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -100,7 +110,11 @@ mod tests {
         let groups = "0::/system.slice/hearsay-host.service\n";
         assert_eq!(complete(&complete(&own, groups), groups).services, [UNIT]);
         assert_eq!(complete(&own, "0::/system.slice/other.service\n"), own);
-        assert!(complete(&Release::new("web", "2", Kind::Apt), groups).services.is_empty());
+        assert!(
+            complete(&Release::new("web", "2", Kind::Apt), groups)
+                .services
+                .is_empty()
+        );
     }
 
     #[test]

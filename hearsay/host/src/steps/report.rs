@@ -29,7 +29,11 @@ pub(crate) fn read(data: &Path) -> Facts {
 
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
-        facts.unchanged.extend(identical.filter(|_| previous.len() <= COMPONENTS_MAX).map(|it| it.ticket.clone()));
+        facts.unchanged.extend(
+            identical
+                .filter(|_| previous.len() <= COMPONENTS_MAX)
+                .map(|it| it.ticket.clone()),
+        );
         previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
     }
 
@@ -52,7 +56,15 @@ pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Com
         }
         Err(error) => {
             let version = "unknown".to_owned();
-            (Vec::new(), Some(component::Component::new(component.name(), version, Health::Inconsistent, Some(error))))
+            (
+                Vec::new(),
+                Some(component::Component::new(
+                    component.name(),
+                    version,
+                    Health::Inconsistent,
+                    Some(error),
+                )),
+            )
         }
     };
 

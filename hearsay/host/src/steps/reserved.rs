@@ -36,7 +36,9 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     let mut content = serde_json::to_vec(value)?;
 
-    let length = fs::metadata(path).ok().and_then(|file| usize::try_from(file.len()).ok());
+    let length = fs::metadata(path)
+        .ok()
+        .and_then(|file| usize::try_from(file.len()).ok());
     let length = length.filter(|&length| length >= content.len());
     content.resize(length.unwrap_or((content.len() + GROWTH).next_multiple_of(4096)), b' ');
 
@@ -75,7 +77,12 @@ fn spare(path: &Path) -> PathBuf {
 
 /// Writes a file in place and syncs it. The file is not truncated first, so that it keeps its disk blocks.
 fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut file = File::options().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(path)?;
     file.write_all(content)?;
     file.set_len(content.len() as u64)?;
     file.sync_all()

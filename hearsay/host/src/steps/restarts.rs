@@ -32,7 +32,9 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
     let mut stale = Stale::find();
     let units = chosen(at, record, &stale)?;
     neighbours.require(&units);
-    neighbours.save(at, record).unwrap_or_else(|error| at.shell.say(&format!("warning: {error}")));
+    neighbours
+        .save(at, record)
+        .unwrap_or_else(|error| at.shell.say(&format!("warning: {error}")));
 
     let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
     if !restarted.is_empty() {
@@ -43,14 +45,20 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
 
     let staleness = stale.describe();
     if !staleness.stale.is_empty() {
-        at.shell.say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
+        at.shell
+            .say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
     }
-    staleness.reboot.iter().for_each(|reason| at.shell.say(&format!("a reboot is needed: {reason}")));
+    staleness
+        .reboot
+        .iter()
+        .for_each(|reason| at.shell.say(&format!("a reboot is needed: {reason}")));
     if stale.hidden > 0 && rustix::process::geteuid().is_root() {
         at.warn("the agent may not examine some processes, so further ones may use replaced files");
     }
 
-    let _ = at.notes.change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
+    let _ = at
+        .notes
+        .change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
     Ok(())
 }
 
@@ -70,7 +78,9 @@ fn stale_after_restart(restarted: &[String]) -> Stale {
 /// Returns the running units that a patch restarts: those that it names, and with `restart_stale` the stale ones that
 /// are safe to restart. If the patch changes no package, a named unit is restarted only if it is stale.
 fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
-    let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else { return Ok(Vec::new()) };
+    let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else {
+        return Ok(Vec::new());
+    };
 
     let named = services::show(&mut at.shell, &choice.restart)?;
     for unit in named.iter().filter(|unit| !unit.is_active()) {
@@ -79,11 +89,19 @@ fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, S
 
     let stale_units = stale.units();
     let is_due = |unit: &Unit| !record.findings.is_identical || stale.has(&unit.name);
-    let mut units: Vec<Unit> = named.into_iter().filter(|unit| unit.is_active() && is_due(unit)).collect();
+    let mut units: Vec<Unit> = named
+        .into_iter()
+        .filter(|unit| unit.is_active() && is_due(unit))
+        .collect();
 
-    let further =
-        stale_units.into_iter().filter(|name| choice.restart_stale && units.iter().all(|it| it.name != *name));
+    let further = stale_units
+        .into_iter()
+        .filter(|name| choice.restart_stale && units.iter().all(|it| it.name != *name));
     let further = services::show(&mut at.shell, &Vec::from_iter(further.map(str::to_owned)))?;
-    units.extend(further.into_iter().filter(|unit| unit.is_active() && !unit.is_job() && !unit.is("Type", "oneshot")));
+    units.extend(
+        further
+            .into_iter()
+            .filter(|unit| unit.is_active() && !unit.is_job() && !unit.is("Type", "oneshot")),
+    );
     Ok(units)
 }

@@ -26,13 +26,25 @@ pub(super) struct Unit {
 
 impl Unit {
     pub(super) fn parse(paragraph: &str) -> Option<Self> {
-        let field = |key: &str| paragraph.lines().find_map(|line| line.strip_prefix(key)).map(str::to_owned);
-        Some(Self { name: field("Id=")?, state: field("ActiveState=")?, properties: paragraph.to_owned() })
+        let field = |key: &str| {
+            paragraph
+                .lines()
+                .find_map(|line| line.strip_prefix(key))
+                .map(str::to_owned)
+        };
+        Some(Self {
+            name: field("Id=")?,
+            state: field("ActiveState=")?,
+            properties: paragraph.to_owned(),
+        })
     }
 
     /// Returns the words of a property.
     pub(super) fn list(&self, property: &str) -> impl Iterator<Item = &str> + use<'_> {
-        let value = self.properties.lines().find_map(|line| line.strip_prefix(property)?.strip_prefix('='));
+        let value = self
+            .properties
+            .lines()
+            .find_map(|line| line.strip_prefix(property)?.strip_prefix('='));
         value.unwrap_or_default().split_whitespace()
     }
 
@@ -47,7 +59,8 @@ impl Unit {
 
     /// Returns whether `name` is the unit's name or one of its aliases, with or without `.service`.
     pub(super) fn is_called(&self, name: &str) -> bool {
-        self.names().any(|own| own == name || own.strip_suffix(".service") == Some(name))
+        self.names()
+            .any(|own| own == name || own.strip_suffix(".service") == Some(name))
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -98,7 +111,11 @@ impl Unit {
     pub(super) fn judge(&self, has_restarted: bool) -> Result<(), String> {
         let Self { name, state, .. } = self;
         if !self.is_active() {
-            return Err(if self.exists() { format!("{name} is {state}") } else { format!("there is no unit {name}") });
+            return Err(if self.exists() {
+                format!("{name} is {state}")
+            } else {
+                format!("there is no unit {name}")
+            });
         }
         if has_restarted {
             return Err(format!("{name} ended, and systemd restarted it"));
@@ -132,17 +149,30 @@ pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String
 
 /// Stops those of the named units that are not stopped already.
 pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
-    let units = show(shell, names)?.into_iter().filter(|unit| !matches!(&*unit.state, "inactive" | "failed"));
-    change(shell, "stop", "stopping", &units.map(|unit| unit.name).collect::<Vec<_>>())
+    let units = show(shell, names)?
+        .into_iter()
+        .filter(|unit| !matches!(&*unit.state, "inactive" | "failed"));
+    change(
+        shell,
+        "stop",
+        "stopping",
+        &units.map(|unit| unit.name).collect::<Vec<_>>(),
+    )
 }
 
 /// Starts units, after reloading systemd's configuration, because their files may have changed.
 pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     if !names.is_empty() {
-        shell.run("systemctl daemon-reload", &mut tool("systemctl", &["--no-ask-password", "daemon-reload"]))?;
+        shell.run(
+            "systemctl daemon-reload",
+            &mut tool("systemctl", &["--no-ask-password", "daemon-reload"]),
+        )?;
         // A version that crashed may have used up the unit's limit of starts, which `reset-failed` clears. The error is
         // ignored, because the command fails for a unit that never ran.
-        let _ = shell.ask("systemctl", tool("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names));
+        let _ = shell.ask(
+            "systemctl",
+            tool("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names),
+        );
     }
     change(shell, "start", "starting", names)
 }
@@ -155,12 +185,16 @@ fn change(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Resul
 
     shell.say(&format!("{doing} {}", names.join(", ")));
     let name = format!("systemctl {verb} {}", names.join(" "));
-    shell.run(&name, tool("systemctl", &["--no-ask-password", verb, "--"]).args(names)).map(drop)
+    shell
+        .run(&name, tool("systemctl", &["--no-ask-password", verb, "--"]).args(names))
+        .map(drop)
 }
 
 /// Starts those of the named units that exist and are not running.
 pub(super) fn start_stopped(shell: &mut Shell, names: &[String]) -> Result<(), String> {
-    let stopped = show(shell, names)?.into_iter().filter(|unit| unit.exists() && !unit.is_wanted());
+    let stopped = show(shell, names)?
+        .into_iter()
+        .filter(|unit| unit.exists() && !unit.is_wanted());
     start(shell, &stopped.map(|unit| unit.name).collect::<Vec<_>>())
 }
 
@@ -171,7 +205,10 @@ pub(super) fn restart(shell: &mut Shell, names: &[String]) -> Result<(), String>
 /// Fails unless all units are active, and systemd has restarted none of them since the last check.
 pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &Restarts) -> Result<(), String> {
     // All verdicts are collected first, so that the counter of every unit is saved even if an earlier unit fails.
-    let verdicts: Vec<_> = show(shell, names)?.iter().map(|unit| unit.judge(restarts.note(unit))).collect();
+    let verdicts: Vec<_> = show(shell, names)?
+        .iter()
+        .map(|unit| unit.judge(restarts.note(unit)))
+        .collect();
     verdicts.into_iter().collect()
 }
 
@@ -186,7 +223,10 @@ impl Restarts {
     /// Saves the restart counter of a unit. Returns whether the unit has been restarted since the counter was last
     /// saved.
     pub(super) fn note(&self, unit: &Unit) -> bool {
-        self.count(&unit.name, unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0))
+        self.count(
+            &unit.name,
+            unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0),
+        )
     }
 
     /// Works like [`note`](Self::note) for anything with a name and a counter of automatic restarts.
@@ -211,13 +251,22 @@ pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, Str
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    parse(names, &shell.ask("systemctl show", tool("systemctl", &["show", PROPERTIES, "--"]).args(names))?)
+    parse(
+        names,
+        &shell.ask(
+            "systemctl show",
+            tool("systemctl", &["show", PROPERTIES, "--"]).args(names),
+        )?,
+    )
 }
 
 /// Returns all loaded units of the types to which systemd can pass on a stop.
 pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
     let types = ["*.service", "*.socket", "*.target", "*.timer", "*.path", "*.mount"];
-    let text = shell.ask("systemctl show", tool("systemctl", &["show", PROPERTIES, "--"]).args(types))?;
+    let text = shell.ask(
+        "systemctl show",
+        tool("systemctl", &["show", PROPERTIES, "--"]).args(types),
+    )?;
     Ok(text.split("\n\n").filter_map(Unit::parse).collect())
 }
 
@@ -225,7 +274,10 @@ pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
 fn parse(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
     let mut paragraphs = text.split("\n\n");
     let silent = |name| format!("systemd says nothing about {name}: is it running?");
-    names.iter().map(|name| paragraphs.next().and_then(Unit::parse).ok_or_else(|| silent(name))).collect()
+    names
+        .iter()
+        .map(|name| paragraphs.next().and_then(Unit::parse).ok_or_else(|| silent(name)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -243,7 +295,10 @@ mod tests {
         let restarts = Restarts(folder.path().join("restarts"));
 
         assert_eq!(units[0].judge(restarts.note(&units[0])), Ok(()));
-        assert_eq!([2, 3, 3, 0, 1].map(|count| restarts.count("a", count)), [false, true, false, false, true]);
+        assert_eq!(
+            [2, 3, 3, 0, 1].map(|count| restarts.count("a", count)),
+            [false, true, false, false, true]
+        );
         assert_eq!(units[0].judge(true).unwrap_err(), "a ended, and systemd restarted it");
         assert_eq!(units[1].judge(false).unwrap_err(), "there is no unit b");
         assert_eq!(units[2].judge(false).unwrap_err(), "c is failed");
@@ -257,9 +312,18 @@ mod tests {
             (unit.has_unwatched_daemon(), unit.has_exited())
         };
 
-        assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=running"), (true, false));
+        assert_eq!(
+            judge("Type=forking RemainAfterExit=yes SubState=running"),
+            (true, false)
+        );
         assert_eq!(judge("Type=forking RemainAfterExit=yes SubState=exited"), (false, true));
-        assert_eq!(judge("Type=oneshot RemainAfterExit=yes SubState=exited"), (false, false));
-        assert_eq!(judge("Type=forking RemainAfterExit=no SubState=running"), (false, false));
+        assert_eq!(
+            judge("Type=oneshot RemainAfterExit=yes SubState=exited"),
+            (false, false)
+        );
+        assert_eq!(
+            judge("Type=forking RemainAfterExit=no SubState=running"),
+            (false, false)
+        );
     }
 }

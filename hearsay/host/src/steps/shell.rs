@@ -81,9 +81,18 @@ impl Shell {
         // As a subreaper, this process becomes the parent of its commands' orphans, so it can find and kill them.
         set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
 
-        let random = SysRng.try_next_u64().map_err(|error| format!("cannot draw a random number: {error}"))?;
+        let random = SysRng
+            .try_next_u64()
+            .map_err(|error| format!("cannot draw a random number: {error}"))?;
         let mark = format!("{}/{random:016x}/", folder.display());
-        Ok(Self { output, mark, count: 0, limit: Duration::ZERO, deadline: Instant::now(), input: None })
+        Ok(Self {
+            output,
+            mark,
+            count: 0,
+            limit: Duration::ZERO,
+            deadline: Instant::now(),
+            input: None,
+        })
     }
 
     pub(super) fn mark(&self) -> &str {
@@ -119,7 +128,9 @@ impl Shell {
                 return Ok(taken);
             }
             if Instant::now() >= end {
-                return Err(format!("another program keeps the lock of {program}: wait for it, or raise --timeout"));
+                return Err(format!(
+                    "another program keeps the lock of {program}: wait for it, or raise --timeout"
+                ));
             }
 
             if std::mem::take(&mut is_first) {
@@ -167,7 +178,10 @@ impl Shell {
         // After a timeout, or if a quiet command has left processes that hold its output, all its processes are killed.
         // Otherwise a helper process takes over each pipe that a daemon still has open.
         if status.is_none() || mode == Mode::Quiet && rest[0].is_some() {
-            let below = processes::below(pid).ok().filter(|_| status.is_none()).unwrap_or_default();
+            let below = processes::below(pid)
+                .ok()
+                .filter(|_| status.is_none())
+                .unwrap_or_default();
             let marked = processes::of_step(&mark).unwrap_or_default();
             let _ = kill_process_group(pid, Signal::KILL);
             kill([below, marked].concat(), || processes::of_step(&mark))?;
@@ -179,7 +193,13 @@ impl Shell {
         }
 
         let [out, error] = streams.map(|stream| String::from_utf8_lossy(&stream.bytes).into_owned());
-        let late = || format!("{name} did not end within {}{}", duration::format(self.limit), quote(&out));
+        let late = || {
+            format!(
+                "{name} did not end within {}{}",
+                duration::format(self.limit),
+                quote(&out)
+            )
+        };
         Ok(Ended { status: status.ok_or_else(late)?, out, error })
     }
 
@@ -187,9 +207,13 @@ impl Shell {
     fn watch(&mut self, pid: Pid, streams: &mut [Stream; 2], mode: Mode) -> Option<ExitStatus> {
         let exit = processes::watch_exit(pid).ok();
         loop {
-            let pipes = streams.iter().filter_map(|stream| stream.pipe.as_ref().map(PipeReader::as_fd));
+            let pipes = streams
+                .iter()
+                .filter_map(|stream| stream.pipe.as_ref().map(PipeReader::as_fd));
             let sources = pipes.chain(exit.as_ref().map(|exit| exit.as_fd()));
-            let mut sources: Vec<_> = sources.map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN)).collect();
+            let mut sources: Vec<_> = sources
+                .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
+                .collect();
             let _ = poll(&mut sources, Timespec::try_from(LOOK).ok().as_ref());
 
             streams.iter_mut().for_each(|stream| stream.read(self, mode));
@@ -207,12 +231,17 @@ fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
     let (out, writer) = io::pipe()?;
     let error = if mode == Mode::Asked { Some(io::pipe()?) } else { None };
     let (error, error_writer) = error.unzip();
-    command.stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?).stdout(writer);
+    command
+        .stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?)
+        .stdout(writer);
 
     let child = command.process_group(0).spawn();
     // The command still owns the writing ends of the pipes, and replacing them closes them in this process.
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    Ok((Pid::from_child(&child?), [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() })))
+    Ok((
+        Pid::from_child(&child?),
+        [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() }),
+    ))
 }
 
 impl Stream {
@@ -224,7 +253,9 @@ impl Stream {
         }
 
         let mut bytes = vec![0; ioctl_fionread(&*pipe).map_or(1, |length| length.max(1) as usize)];
-        let Ok(length @ 1..) = pipe.read(&mut bytes) else { return self.pipe = None };
+        let Ok(length @ 1..) = pipe.read(&mut bytes) else {
+            return self.pipe = None;
+        };
 
         if mode == Mode::Shown {
             shell.output.write(&bytes[..length]);
@@ -247,11 +278,18 @@ impl Stream {
 impl Ended {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
     pub(super) fn success(self, name: &str) -> Result<String, String> {
-        let last = quote(if self.error.trim().is_empty() { &self.out } else { &self.error });
+        let last = quote(if self.error.trim().is_empty() {
+            &self.out
+        } else {
+            &self.error
+        });
         match (self.status.code(), self.status.signal()) {
             (Some(0), _) => Ok(self.out),
             (Some(code), _) => Err(format!("{name} exited with code {code}{last}")),
-            (_, signal) => Err(format!("{name} was ended by signal {}{last}", signal.unwrap_or_default())),
+            (_, signal) => Err(format!(
+                "{name} was ended by signal {}{last}",
+                signal.unwrap_or_default()
+            )),
         }
     }
 }
@@ -259,13 +297,17 @@ impl Ended {
 /// Returns `": "` followed by the last non-empty line of the output, or an empty string if there is no such line.
 fn quote(output: &str) -> String {
     let line = output.lines().rev().map(one_line).find(|line| !line.is_empty());
-    line.map(|line| format!(": {}", text::clean(&line, QUOTE_MAX))).unwrap_or_default()
+    line.map(|line| format!(": {}", text::clean(&line, QUOTE_MAX)))
+        .unwrap_or_default()
 }
 
 /// Reaps all children that have ended. Returns the status of `command` if it is among them.
 fn reap(command: Option<Pid>) -> Option<ExitStatus> {
     let ended = std::iter::from_fn(|| wait(WaitOptions::NOHANG).ok().flatten());
-    ended.filter(|&(pid, _)| Some(pid) == command).last().map(|(_, status)| ExitStatus::from_raw(status.as_raw()))
+    ended
+        .filter(|&(pid, _)| Some(pid) == command)
+        .last()
+        .map(|(_, status)| ExitStatus::from_raw(status.as_raw()))
 }
 
 /// Kills the processes in `left` and all that `find` returns, and repeats that until they are gone. Fails if one
@@ -293,7 +335,11 @@ pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Pro
 /// agent's proxy or Docker settings if the tool needs them.
 pub(super) fn tool(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
-    command.args(arguments).env("LC_ALL", "C").envs(tool_settings::of_program(program)).current_dir("/");
+    command
+        .args(arguments)
+        .env("LC_ALL", "C")
+        .envs(tool_settings::of_program(program))
+        .current_dir("/");
     command
 }
 

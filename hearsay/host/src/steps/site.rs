@@ -51,7 +51,12 @@ impl Site {
     /// update, unless the agent started the step by itself.
     pub(super) fn new(component: Component, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
         let at = Bench::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
-        Ok(Self { at, order: order.map(|(folder, _)| folder.to_owned()), begin: Instant::now(), locks: Vec::new() })
+        Ok(Self {
+            at,
+            order: order.map(|(folder, _)| folder.to_owned()),
+            begin: Instant::now(),
+            locks: Vec::new(),
+        })
     }
 
     /// Releases the locks before the process ends.
@@ -102,7 +107,14 @@ impl Site {
         let neighbours = Neighbours::load(&self.at, record);
 
         // The scripts of a package may have started services that were not running before the update.
-        let stopped = Vec::from_iter(record.release.services.iter().filter(|name| !running.contains(name)).cloned());
+        let stopped = Vec::from_iter(
+            record
+                .release
+                .services
+                .iter()
+                .filter(|name| !running.contains(name))
+                .cloned(),
+        );
         services::stop(&mut self.at.shell, &stopped)?;
         neighbours.stop_idle(&mut self.at)?;
 
@@ -119,7 +131,11 @@ impl Site {
 
         // If the old version was healthy, the installer waits for its health check, which includes the neighbours.
         // Otherwise the neighbours have to be awaited here.
-        if record.was_healthy { Ok(()) } else { health::await_neighbours(&mut self.at, record) }
+        if record.was_healthy {
+            Ok(())
+        } else {
+            health::await_neighbours(&mut self.at, record)
+        }
     }
 
     /// Starts the agent's unit after a failure, if the update has stopped it. Without its agent, nobody could repair
@@ -169,7 +185,9 @@ impl Surroundings for Site {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.order.as_ref().is_some_and(|order| Folder::new(&Machine, order.clone()).is_cancelled())
+        self.order
+            .as_ref()
+            .is_some_and(|order| Folder::new(&Machine, order.clone()).is_cancelled())
     }
 
     async fn lock(&mut self) -> Result<bool, String> {
@@ -179,7 +197,9 @@ impl Surroundings for Site {
             return Ok(true);
         }
 
-        let Some(agent) = self.take_agent_lock()? else { return Ok(false) };
+        let Some(agent) = self.take_agent_lock()? else {
+            return Ok(false);
+        };
         self.locks.push(agent);
 
         // While this second lock is held, an unfinished record is not reported as inconsistent. So the lock is only
@@ -210,15 +230,21 @@ impl Surroundings for Site {
         let kind = kind::of(new)?;
         let others = report::read(self.at.component.data()).components.unwrap_or_default();
         if !new.is_patch() && others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
-            return Err(format!("this host has {COMPONENTS_MAX} components, which is the limit: combine some"));
+            return Err(format!(
+                "this host has {COMPONENTS_MAX} components, which is the limit: combine some"
+            ));
         }
 
         self.at.component.create()?;
         self.at.shell.allow(new.timeout);
 
         let old = current.iter().flat_map(|record| &record.release.services);
-        let names: Vec<String> =
-            new.services.iter().chain(old.filter(|name| !new.services.contains(name))).cloned().collect();
+        let names: Vec<String> = new
+            .services
+            .iter()
+            .chain(old.filter(|name| !new.services.contains(name)))
+            .cloned()
+            .collect();
         let [running, stopped] = services::running(&mut self.at.shell, &names)?;
 
         let findings = kind.prepare(&mut self.at, ticket, new, current);
@@ -231,7 +257,8 @@ impl Surroundings for Site {
         findings.details["running"] = running.into();
         if findings.previous.is_some() && !findings.is_identical {
             for unit in stopped.iter().filter(|unit| new.services.contains(unit)) {
-                self.at.warn(&format!("{unit} does not run, and --service will start it"));
+                self.at
+                    .warn(&format!("{unit} does not run, and --service will start it"));
             }
         }
 
@@ -244,9 +271,15 @@ impl Surroundings for Site {
     }
 
     async fn prune(&mut self, kept: &[&Record]) -> Result<(), String> {
-        let versions = kept.iter().flat_map(|record| record.old_release.iter().chain([&record.release]));
+        let versions = kept
+            .iter()
+            .flat_map(|record| record.old_release.iter().chain([&record.release]));
         let artifacts = versions.filter_map(|release| release.artifact.as_ref().map(short));
-        let needed: BTreeSet<&str> = kept.iter().map(|record| record.ticket.as_str()).chain(artifacts).collect();
+        let needed: BTreeSet<&str> = kept
+            .iter()
+            .map(|record| record.ticket.as_str())
+            .chain(artifacts)
+            .collect();
 
         let releases = self.at.component.releases();
         for name in list(&releases).map_err(cannot("read", &releases))? {
@@ -259,7 +292,8 @@ impl Surroundings for Site {
             }
         }
 
-        kept.first().map_or(Ok(()), |record| kind::of(&record.release)?.prune(&mut self.at, kept))
+        kept.first()
+            .map_or(Ok(()), |record| kind::of(&record.release)?.prune(&mut self.at, kept))
     }
 
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
@@ -314,7 +348,9 @@ impl Surroundings for Site {
         let now = self.find_neighbours(record)?;
         let neighbours = Neighbours::load(&self.at, record).for_rollback(&mut self.at, record, now)?;
         // If the disk is full, the neighbours that were saved before the update are used instead.
-        neighbours.save(&self.at, record).unwrap_or_else(|error| self.say(&format!("warning: {error}")));
+        neighbours
+            .save(&self.at, record)
+            .unwrap_or_else(|error| self.say(&format!("warning: {error}")));
         Ok(())
     }
 
@@ -334,7 +370,8 @@ impl Surroundings for Site {
         if let Err(error) = services::stop(&mut self.at.shell, &record.release.services) {
             self.say(&format!("warning: {error}"));
         }
-        kind.restore(&mut self.at, record).inspect_err(|_| self.revive_agent(record))?;
+        kind.restore(&mut self.at, record)
+            .inspect_err(|_| self.revive_agent(record))?;
         self.at.guard = None;
 
         self.restore_units(record)?;
@@ -342,6 +379,11 @@ impl Surroundings for Site {
     }
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        health::check(&mut self.at, record, side, self.order.is_none() && !record.is_unfinished())
+        health::check(
+            &mut self.at,
+            record,
+            side,
+            self.order.is_none() && !record.is_unfinished(),
+        )
     }
 }

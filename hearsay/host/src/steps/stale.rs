@@ -54,7 +54,11 @@ impl Stale {
 
     /// Returns the stale units that may be restarted even if a patch does not name them.
     pub(super) fn units(&self) -> BTreeSet<&str> {
-        self.users.iter().filter_map(|user| user.unit.as_deref()).filter(|unit| !is_delicate(unit)).collect()
+        self.users
+            .iter()
+            .filter_map(|user| user.unit.as_deref())
+            .filter(|unit| !is_delicate(unit))
+            .collect()
     }
 
     /// Returns whether a unit has a stale process.
@@ -64,13 +68,26 @@ impl Stale {
 
     /// Returns the names of the stale units and processes, and the reason for a reboot if one is needed.
     pub(super) fn describe(&self) -> Staleness {
-        let name = |user: &User| user.unit.clone().unwrap_or_else(|| format!("{} (pid {})", user.name, user.pid));
+        let name = |user: &User| {
+            user.unit
+                .clone()
+                .unwrap_or_else(|| format!("{} (pid {})", user.name, user.pid))
+        };
         // Process 1 and the delicate units are not restarted automatically, so they are a reason for a reboot.
-        let lasting = self.users.iter().filter(|user| user.pid == 1 || user.unit.as_deref().is_some_and(is_delicate));
+        let lasting = self
+            .users
+            .iter()
+            .filter(|user| user.pid == 1 || user.unit.as_deref().is_some_and(is_delicate));
         let lasting = Vec::from_iter(lasting.map(name).collect::<BTreeSet<_>>());
 
         let mut staleness = Staleness::default();
-        staleness.stale = self.users.iter().map(name).collect::<BTreeSet<_>>().into_iter().collect();
+        staleness.stale = self
+            .users
+            .iter()
+            .map(name)
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .collect();
         staleness.reboot = new_kernel()
             .or_else(requested_reboot)
             .or_else(|| (!lasting.is_empty()).then(|| format!("replaced files are in use by {}", lasting.join(", "))));
@@ -90,10 +107,18 @@ pub(super) fn kernel() -> String {
 /// Returns a reason for a reboot if a kernel was installed since the boot.
 fn new_kernel() -> Option<String> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
-    let boot: i64 = statistics.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+    let boot: i64 = statistics
+        .lines()
+        .find_map(|line| line.strip_prefix("btime "))?
+        .parse()
+        .ok()?;
 
     let is_new = |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|it| it.ctime() > boot);
-    let name = list(Path::new("/boot")).ok()?.into_iter().filter(|it| it.starts_with("vmlinuz-")).rfind(is_new)?;
+    let name = list(Path::new("/boot"))
+        .ok()?
+        .into_iter()
+        .filter(|it| it.starts_with("vmlinuz-"))
+        .rfind(is_new)?;
     Some(format!("{name} was installed after the boot of Linux {}", kernel()))
 }
 
@@ -102,5 +127,7 @@ fn requested_reboot() -> Option<String> {
     let packages = fs::read_to_string("/run/reboot-required.pkgs").unwrap_or_default();
     let packages = Vec::from_iter(packages.lines().collect::<BTreeSet<_>>()).join(", ");
     let by = if packages.is_empty() { "a package" } else { &packages };
-    Path::new("/run/reboot-required").exists().then(|| format!("requested by {by}"))
+    Path::new("/run/reboot-required")
+        .exists()
+        .then(|| format!("requested by {by}"))
 }

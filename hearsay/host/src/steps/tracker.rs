@@ -51,7 +51,16 @@ impl Components {
     pub(crate) fn new(data: &Path, host: String) -> Self {
         let (tracker, children, known) = Default::default();
         let members = Members::new(data, host.clone());
-        Self { data: data.to_owned(), host, tracker, children, known, read_at: None, is_blocked: false, members }
+        Self {
+            data: data.to_owned(),
+            host,
+            tracker,
+            children,
+            known,
+            read_at: None,
+            is_blocked: false,
+            members,
+        }
     }
 
     /// Makes the next call of [`work`](Self::work) read all components again.
@@ -72,7 +81,12 @@ impl Components {
         if self.read_at.is_none_or(|at| now >= at + FACTS) {
             self.read_at = Some(now);
             let present = Component::all(&self.data).unwrap_or_default();
-            for name in present.iter().map(Component::name).chain(self.known.keys().cloned()).collect::<Vec<_>>() {
+            for name in present
+                .iter()
+                .map(Component::name)
+                .chain(self.known.keys().cloned())
+                .collect::<Vec<_>>()
+            {
                 has_changed |= self.read(&name, now);
             }
         }
@@ -90,14 +104,28 @@ impl Components {
     /// Returns the longest time that the caller may wait before it calls [`work`](Self::work) again, or `None` if
     /// nothing is scheduled.
     pub(crate) fn patience(&self, now: Duration) -> Option<Duration> {
-        let due = if self.is_blocked { Some(now + LOOK) } else { self.tracker.due() };
-        due.into_iter().chain(self.members.due()).min().map(|due| due.saturating_sub(now))
+        let due = if self.is_blocked {
+            Some(now + LOOK)
+        } else {
+            self.tracker.due()
+        };
+        due.into_iter()
+            .chain(self.members.due())
+            .min()
+            .map(|due| due.saturating_sub(now))
     }
 
     /// Returns `Ready` when a child process has ended.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let has_ended = self.children.values_mut().any(|(_, child)| pin!(child.wait()).poll(context).is_ready());
-        if has_ended { Poll::Ready(()) } else { self.members.poll(context) }
+        let has_ended = self
+            .children
+            .values_mut()
+            .any(|(_, child)| pin!(child.wait()).poll(context).is_ready());
+        if has_ended {
+            Poll::Ready(())
+        } else {
+            self.members.poll(context)
+        }
     }
 
     /// Returns whether a step holds the lock for installing. All components share that lock, so the name does not
@@ -109,7 +137,9 @@ impl Components {
     /// Collects the child processes that have ended, and reads their components again. Returns whether the facts have
     /// changed.
     fn reap(&mut self, now: Duration) -> bool {
-        let ended = self.children.extract_if(.., |_, (_, child)| !matches!(child.try_wait(), Ok(None)));
+        let ended = self
+            .children
+            .extract_if(.., |_, (_, child)| !matches!(child.try_wait(), Ok(None)));
         let mut has_changed = false;
         for (name, (duty, mut child)) in ended.collect::<Vec<_>>() {
             let code = child.try_wait().ok().flatten().and_then(|status| status.code());
@@ -166,16 +196,30 @@ impl Components {
 /// order from the server.
 pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("hearsay").args(["step", verb]).arg(folder).current_dir("/");
-    command.env_clear().envs(environment()).envs(step_settings()).env("HEARSAY_HOST", host);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+    command
+        .arg0("hearsay")
+        .args(["step", verb])
+        .arg(folder)
+        .current_dir("/");
+    command
+        .env_clear()
+        .envs(environment())
+        .envs(step_settings())
+        .env("HEARSAY_HOST", host);
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
 }
 
 /// Checks the health of a component, and saves the verdict. It takes no lock, so that it never delays a step.
 pub(super) fn check(component: &Component) -> Result<(), Failure> {
     alone(component, |site, component| {
         let records = component.records()?;
-        let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else { return Ok(()) };
+        let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
+            return Ok(());
+        };
         let result = finish(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
 
         // The result is discarded if a step began during the check, because that step may have caused the failure.
@@ -185,7 +229,11 @@ pub(super) fn check(component: &Component) -> Result<(), Failure> {
 
         let before = component.verdict();
         let verdict = before.after(&records, result);
-        Ok(if verdict == before { Ok(()) } else { component.write_verdict(&verdict) }?)
+        Ok(if verdict == before {
+            Ok(())
+        } else {
+            component.write_verdict(&verdict)
+        }?)
     })
 }
 

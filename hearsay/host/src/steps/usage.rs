@@ -29,7 +29,10 @@ pub(super) struct User {
 /// Returns all processes, or with `only_services` those of system services. Kernel threads, processes in containers,
 /// and Hearsay's own runner and step processes are left out.
 pub(super) fn all(only_services: bool) -> Vec<User> {
-    let pids = fs::read_dir("/proc").into_iter().flatten().filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+    let pids = fs::read_dir("/proc")
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
     pids.filter_map(|pid| read(pid, only_services)).collect()
 }
 
@@ -43,7 +46,13 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
 
     let status = file("status").ok()?;
     let line = file("cmdline").ok()?;
-    let field = |key: &str| status.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim();
+    let field = |key: &str| {
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(key))
+            .unwrap_or_default()
+            .trim()
+    };
     let words: Vec<&str> = line.split('\0').collect();
     let is_order = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")
         && matches!(words.get(1), Some(&("runner" | "step")));
@@ -57,17 +66,31 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
     let unit = unit.filter(|unit| !own::is_unit(unit) || words.get(1) == Some(&"agent"));
 
     let maps = file("maps");
-    let is_hidden = maps.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-    let mut user = User { pid, name: field("Name:").to_owned(), unit, is_hidden, ..User::default() };
+    let is_hidden = maps
+        .as_ref()
+        .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+    let mut user = User {
+        pid,
+        name: field("Name:").to_owned(),
+        unit,
+        is_hidden,
+        ..User::default()
+    };
     user.add_maps(&maps.unwrap_or_default());
-    user.files.extend(line.split(['\0', ' ']).filter(|word| word.starts_with('/')).map(str::to_owned));
+    user.files.extend(
+        line.split(['\0', ' '])
+            .filter(|word| word.starts_with('/'))
+            .map(str::to_owned),
+    );
     Some(user)
 }
 
 impl User {
     /// Adds the executable files from the content of `/proc/PID/maps`, and notes whether one of them was replaced.
     fn add_maps(&mut self, maps: &str) {
-        let executable = maps.lines().filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
+        let executable = maps
+            .lines()
+            .filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
         for path in executable.filter_map(|line| Some(&line[line.find('/')?..])) {
             let deleted = path.strip_suffix(" (deleted)");
             self.is_stale |= deleted.is_some() && INSTALLED.iter().any(|folder| path.starts_with(folder));
@@ -78,14 +101,20 @@ impl User {
 
 /// Returns the system service that the content of `/proc/PID/cgroup` names, if any.
 fn unit_of(groups: &str) -> Option<String> {
-    let mut below = groups.lines().filter_map(|line| Some(line.split_once("/system.slice/")?.1));
-    below.find_map(|path| path.split('/').find(|part| part.ends_with(".service"))).map(str::to_owned)
+    let mut below = groups
+        .lines()
+        .filter_map(|line| Some(line.split_once("/system.slice/")?.1));
+    below
+        .find_map(|path| path.split('/').find(|part| part.ends_with(".service")))
+        .map(str::to_owned)
 }
 
 /// Returns a path without a leading `/usr`, so that paths can be compared. Packages list `/lib/x` for a file that
 /// processes know as `/usr/lib/x`.
 pub(super) fn merged(path: &str) -> &str {
-    path.strip_prefix("/usr").filter(|rest| rest.starts_with('/')).unwrap_or(path)
+    path.strip_prefix("/usr")
+        .filter(|rest| rest.starts_with('/'))
+        .unwrap_or(path)
 }
 
 #[cfg(test)]
@@ -100,9 +129,15 @@ mod tests {
             user.is_stale
         };
 
-        assert!(is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)"));
-        assert!(!is_stale("r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3"));
-        assert!(!is_stale("r--p 0 00:2c 936006    /usr/lib/locale/locale-archive (deleted)"));
+        assert!(is_stale(
+            "r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)"
+        ));
+        assert!(!is_stale(
+            "r-xp 0 00:2c 936006    /usr/lib/x86_64-linux-gnu/libssl.so.3"
+        ));
+        assert!(!is_stale(
+            "r--p 0 00:2c 936006    /usr/lib/locale/locale-archive (deleted)"
+        ));
         assert!(!is_stale("r-xs 0 00:01 7         /memfd:jit (deleted)"));
     }
 
@@ -110,7 +145,14 @@ mod tests {
     fn a_process_belongs_to_its_system_service() {
         let groups = "1:cpu:/\n0::/system.slice/system-postgresql.slice/postgresql@15-main.service/workers\n";
         assert_eq!(unit_of(groups).unwrap(), "postgresql@15-main.service");
-        assert_eq!(unit_of("0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n"), None);
-        assert!(all(false).iter().any(|user| user.pid == std::process::id() && !user.files.is_empty()));
+        assert_eq!(
+            unit_of("0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n"),
+            None
+        );
+        assert!(
+            all(false)
+                .iter()
+                .any(|user| user.pid == std::process::id() && !user.files.is_empty())
+        );
     }
 }

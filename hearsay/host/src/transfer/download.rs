@@ -37,7 +37,14 @@ pub(super) async fn download(
 ) -> Result<(), String> {
     let admit = Some(admit);
     let attempts = Attempts::new();
-    let mut download = Download { artifact, into, admit, received: 0, hash: Sha256::new(), attempts };
+    let mut download = Download {
+        artifact,
+        into,
+        admit,
+        received: 0,
+        hash: Sha256::new(),
+        attempts,
+    };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
 
     while let Err(trouble) = download.attempt(data, say).await {
@@ -54,9 +61,15 @@ pub(super) async fn download(
 /// Fails unless the file system of `file` has room for `bytes` more bytes. `path` is only for the message.
 pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
     // Some file systems report no sizes. There, a full disk is only noticed when writing fails.
-    let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
+    let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else {
+        return Ok(());
+    };
 
-    let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
+    let blocks = if rustix::process::geteuid().is_root() {
+        disk.f_bfree
+    } else {
+        disk.f_bavail
+    };
     let free = blocks.saturating_mul(disk.f_frsize);
     let needed = bytes.saturating_add(RESERVE.min(bytes));
 
@@ -64,7 +77,9 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
         let path = path.display();
         let needed = needed.div_ceil(1 << 20);
         let free = free >> 20;
-        return Err(format!("{path} needs {needed} MiB, and its disk has {free} MiB free: make room"));
+        return Err(format!(
+            "{path} needs {needed} MiB, and its disk has {free} MiB free: make room"
+        ));
     }
     Ok(())
 }
@@ -93,7 +108,9 @@ impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
             }
 
             if self.received == offset {
-                return Err(Trouble::Final("the server ends it early: see the server's log".to_owned()));
+                return Err(Trouble::Final(
+                    "the server ends it early: see the server's log".to_owned(),
+                ));
             }
         }
     }
@@ -101,7 +118,9 @@ impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
     /// Writes and hashes a received piece. `size` is the size of the whole artifact.
     fn take(&mut self, size: u64, data: &[u8]) -> Result<(), String> {
         self.admit.take().map_or(Ok(()), |admit| admit(size))?;
-        self.into.write_all(data).map_err(|error| format!("cannot write it: {error}"))?;
+        self.into
+            .write_all(data)
+            .map_err(|error| format!("cannot write it: {error}"))?;
         self.hash.update(data);
         self.received += data.len() as u64;
         Ok(())

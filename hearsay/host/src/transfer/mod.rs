@@ -54,9 +54,14 @@ impl Interceptor for Key {
 /// Connects to the server with the credentials in the agent's data folder.
 pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
     let (token, key) = identity::credentials(data).map_err(Status::failed_precondition)?;
-    let key = key.parse().map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
+    let key = key
+        .parse()
+        .map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
     let unreachable = |status: Status| Status::new(status.code(), format!("{}: {}", token.server, status.message()));
-    Ok(TransferClient::with_interceptor(session::channel(&token).await.map_err(unreachable)?, Key(key)))
+    Ok(TransferClient::with_interceptor(
+        session::channel(&token).await.map_err(unreachable)?,
+        Key(key),
+    ))
 }
 
 /// Downloads an artifact that a running task of this host uses. The file `to` appears only once its content is verified
@@ -75,7 +80,9 @@ pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnM
 /// Downloads an artifact into an open file, and stops if the task is cancelled or times out. `path` is only for
 /// messages. After an error, the file's content is invalid.
 pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
-    supervise(task, async |data, say| download(data, artifact, file, |size| check_room(file, size, path), say).await)
+    supervise(task, async |data, say| {
+        download(data, artifact, file, |size| check_room(file, size, path), say).await
+    })
 }
 
 /// Returns the size of an artifact, and its content if it has at most `max` bytes.
@@ -90,7 +97,11 @@ pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(
         };
 
         let end = download(data, artifact, &mut content, admit, say).await;
-        if size > max { Ok((size, None)) } else { end.map(|()| (size, Some(content))) }
+        if size > max {
+            Ok((size, None))
+        } else {
+            end.map(|()| (size, Some(content)))
+        }
     })
 }
 
@@ -100,7 +111,12 @@ fn supervise<T>(
     task: &mut Task<'_>,
     work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
 ) -> Result<T, Stop> {
-    let data = task.folder.path().ancestors().nth(2).ok_or_else(|| "the order is in no agent's folder".to_owned())?;
+    let data = task
+        .folder
+        .path()
+        .ancestors()
+        .nth(2)
+        .ok_or_else(|| "the order is in no agent's folder".to_owned())?;
     let (sender, lines) = std::sync::mpsc::channel();
     let mut say = |line: &str| drop(sender.send(line.to_owned()));
 
@@ -182,7 +198,9 @@ impl Attempts {
             }
             Trouble::Passing(_) if self.is_told => {}
             Trouble::Passing(reason) => {
-                say(&format!("the transfer is interrupted, and retried for {seconds} s: {reason}"));
+                say(&format!(
+                    "the transfer is interrupted, and retried for {seconds} s: {reason}"
+                ));
             }
         }
 

@@ -51,7 +51,11 @@ pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
     let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
     let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
 
-    packer.skipped.iter().take(NAMED_MAX).for_each(|what| task.warn(&format!("skipped {what}")));
+    packer
+        .skipped
+        .iter()
+        .take(NAMED_MAX)
+        .for_each(|what| task.warn(&format!("skipped {what}")));
     if packer.skipped.len() > NAMED_MAX {
         task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_MAX));
     }
@@ -70,7 +74,8 @@ fn is_gone(error: &io::Error) -> bool {
 impl Packer<'_> {
     fn skip(&mut self, path: &Path, reason: &str) {
         let path = self.selection.base.join(path);
-        self.skipped.push(format!("{}: {reason}", base::terminal::escape(&path.to_string_lossy())));
+        self.skipped
+            .push(format!("{}: {reason}", base::terminal::escape(&path.to_string_lossy())));
     }
 
     fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {
@@ -85,12 +90,27 @@ impl Packer<'_> {
         task.check_stop()?;
         let place = self.selection.base.join(folder);
         let entries = fs::read_dir(&place).and_then(|it| it.map(|entry| Ok(folder.join(entry?.file_name()))).collect());
-        entries.or_else(|error| if is_gone(&error) { Ok(Vec::new()) } else { Err(unreadable(&place, &error)) })
+        entries.or_else(|error| {
+            if is_gone(&error) {
+                Ok(Vec::new())
+            } else {
+                Err(unreadable(&place, &error))
+            }
+        })
     }
 
     fn check_count(&self, count: usize) -> Result<(), Stop> {
-        let refusal = || format!("{} has more than {ENTRIES_MAX} entries: get a part, or exclude some", self.get.path);
-        if count > ENTRIES_MAX { Err(refusal().into()) } else { Ok(()) }
+        let refusal = || {
+            format!(
+                "{} has more than {ENTRIES_MAX} entries: get a part, or exclude some",
+                self.get.path
+            )
+        };
+        if count > ENTRIES_MAX {
+            Err(refusal().into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the paths that the request itself names: its single path, or all matches of its pattern.
@@ -120,7 +140,11 @@ impl Packer<'_> {
 
         while let Some((path, is_followed)) = open.pop() {
             let place = self.selection.base.join(&path);
-            match if is_followed { fs::metadata(&place) } else { fs::symlink_metadata(&place) } {
+            match if is_followed {
+                fs::metadata(&place)
+            } else {
+                fs::symlink_metadata(&place)
+            } {
                 Err(error) if is_gone(&error) => self.skip(&path, "it has vanished, or is a link to nothing"),
                 Err(error) => return Err(unreadable(&place, &error)),
                 Ok(found) if self.is_excluded(&path, found.is_dir()) => {}
@@ -137,7 +161,11 @@ impl Packer<'_> {
         }
 
         if entries.is_empty() {
-            let remedy = if self.get.recursive { "" } else { ". Folders need --recursive" };
+            let remedy = if self.get.recursive {
+                ""
+            } else {
+                ". Folders need --recursive"
+            };
             return Err(format!("no file matches {}{remedy}", self.get.path).into());
         }
 
@@ -157,8 +185,15 @@ impl Packer<'_> {
 
         let path = task.folder.path().join("archive");
         let cannot_write = |error: io::Error| format!("cannot write {}: {error}", path.display());
-        let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(&path);
-        let file = file.and_then(|file| fs::remove_file(&path).map(|()| file)).map_err(cannot_write)?;
+        let file = File::options()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path);
+        let file = file
+            .and_then(|file| fs::remove_file(&path).map(|()| file))
+            .map_err(cannot_write)?;
         // Each entry gets 1024 bytes for its tar header and its padding.
         check_room(&file, bytes + 1024 * entries.len() as u64, &path)?;
 
@@ -173,7 +208,9 @@ impl Packer<'_> {
             }
         }
 
-        let file = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
+        let file = archive
+            .into_inner()
+            .and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
         Ok(file.map_err(cannot_write)?)
     }
 }
@@ -198,7 +235,11 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     }
 
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    let flags = if entry.is_followed { flags } else { flags | OFlags::NOFOLLOW };
+    let flags = if entry.is_followed {
+        flags
+    } else {
+        flags | OFlags::NOFOLLOW
+    };
     let file = File::from(rustix::fs::open(place, flags, Mode::empty())?);
     let before = file.metadata()?;
     let changed = || io::Error::other("it changed while it was read: try again, or exclude it");
@@ -209,7 +250,9 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     header.set_entry_type(EntryType::Regular);
     if before.len() <= SMALL_MAX {
         let mut content = Vec::new();
-        (&file).take(if before.len() == 0 { SMALL_MAX + 1 } else { before.len() }).read_to_end(&mut content)?;
+        (&file)
+            .take(if before.len() == 0 { SMALL_MAX + 1 } else { before.len() })
+            .read_to_end(&mut content)?;
         if content.len() as u64 > SMALL_MAX {
             return Err(io::Error::other("it is long and has no length: get it by itself"));
         }

@@ -38,8 +38,13 @@ struct Upload<'a> {
 /// Uploads the file or archive that `get` names, and retries after temporary failures.
 pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
     let archive = get.is_archive().then(|| pack(get, task)).transpose()?;
-    let mut upload =
-        Upload { path: &get.path, archive, order: task.order.number, furthest: 0, attempts: Attempts::new() };
+    let mut upload = Upload {
+        path: &get.path,
+        archive,
+        order: task.order.number,
+        furthest: 0,
+        attempts: Attempts::new(),
+    };
 
     let size = supervise(task, async |data, say| {
         loop {
@@ -58,8 +63,10 @@ impl Upload<'_> {
     /// Makes one attempt to send the whole file, and returns its size. `data` is the agent's data folder.
     async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
         let again = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
-        let archive =
-            self.archive.as_ref().map(|it| again(it).map_err(|error| format!("cannot read the archive: {error}")));
+        let archive = self
+            .archive
+            .as_ref()
+            .map(|it| again(it).map_err(|error| format!("cannot read the archive: {error}")));
         let file = archive.unwrap_or_else(|| open(self.path)).map_err(Trouble::Final)?;
 
         let mut client = self.attempts.wait(connect(data)).await?;
@@ -95,18 +102,27 @@ impl Upload<'_> {
             let size = before.len();
             let mode = before.mode();
             let mut message = UploadRequest { order, size, mode, ..UploadRequest::default() };
-            let length = source.by_ref().take(CHUNK).read_to_end(&mut message.data).map_err(unreadable)?;
+            let length = source
+                .by_ref()
+                .take(CHUNK)
+                .read_to_end(&mut message.data)
+                .map_err(unreadable)?;
             hash.update(&message.data);
 
             if length == 0 {
                 let digest = hash.clone().finalize().into();
                 if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
-                    return Err(Trouble::Final(format!("{path} changed while it was read: get a copy of it")));
+                    return Err(Trouble::Final(format!(
+                        "{path} changed while it was read: get a copy of it"
+                    )));
                 }
                 message.sha256 = Digest::from(digest).to_string();
             }
 
-            let is_taken = self.attempts.wait(async { Ok(sender.send(message).await.is_ok()) }).await?;
+            let is_taken = self
+                .attempts
+                .wait(async { Ok(sender.send(message).await.is_ok()) })
+                .await?;
             sent += length as u64;
             if !is_taken || length == 0 {
                 return Ok(is_taken.then_some(sent));
@@ -159,13 +175,19 @@ fn ended_early() -> Trouble {
 /// may have side effects.
 fn open(path: &str) -> Result<File, String> {
     let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
-    let hint = if has_wildcard(path) { ". For a pattern, add --glob" } else { "" };
+    let hint = if has_wildcard(path) {
+        ". For a pattern, add --glob"
+    } else {
+        ""
+    };
     match fs::metadata(path).map_err(|error| unreadable(error) + hint)? {
         found if found.is_dir() => Err(format!("{path} is a folder: add --recursive")),
         found if !found.is_file() => Err(format!("{path} is no regular file")),
         _ => {
             let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-            rustix::fs::open(path, flags, Mode::empty()).map(File::from).map_err(|error| unreadable(error.into()))
+            rustix::fs::open(path, flags, Mode::empty())
+                .map(File::from)
+                .map_err(|error| unreadable(error.into()))
         }
     }
 }

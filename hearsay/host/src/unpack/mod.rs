@@ -50,7 +50,11 @@ pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
 
     // Leave a tenth of the free space, because other programs need the disk as well.
-    let room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: disk.f_bavail * disk.f_frsize / 10 * 9 };
+    let room = Room {
+        bytes: BYTES_MAX,
+        entries: ENTRIES_MAX,
+        disk: disk.f_bavail * disk.f_frsize / 10 * 9,
+    };
     let mut tree = Tree::new(folder, room, links);
     extract(file, &mut tree)?;
 
@@ -62,15 +66,17 @@ pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result
 /// Detects the archive's format from its first bytes, and extracts it into `tree`.
 fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
     let mut source = BufReader::with_capacity(BUFFER, source);
-    let start = source.fill_buf().map_err(|error| format!("cannot read the archive: {error}"))?;
+    let start = source
+        .fill_buf()
+        .map_err(|error| format!("cannot read the archive: {error}"))?;
     let other = OTHER_FORMATS.iter().find(|(magic, _)| start.starts_with(magic));
 
     match (start, other) {
         _ if start.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
         ([], _) => Err(format!("the archive is an empty file: {REMEDY}")),
-        (_, Some((_, format))) => {
-            Err(format!("the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REMEDY}"))
-        }
+        (_, Some((_, format))) => Err(format!(
+            "the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REMEDY}"
+        )),
         // A zip file begins with the header of an entry, or with the end record if it is empty.
         ([b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..], _) => zip::extract(source, tree),
         // These are the magic bytes of gzip.
@@ -79,9 +85,11 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
             tar::extract(XzReader::new_mem_limit(source, true, DICTIONARY_MAX), tree, false)
         }
         // This is zstd. A parallel compressor begins with a skippable frame, which has its own magic bytes.
-        ([0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..], _) => {
-            tar::extract(zstd::Decoder::with_buffer(source).map_err(|error| damaged(&error))?, tree, false)
-        }
+        ([0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..], _) => tar::extract(
+            zstd::Decoder::with_buffer(source).map_err(|error| damaged(&error))?,
+            tree,
+            false,
+        ),
         _ => tar::extract(source, tree, false),
     }
 }

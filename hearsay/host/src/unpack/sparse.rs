@@ -35,7 +35,10 @@ fn invalid() -> io::Error {
 }
 
 fn number(digits: &[u8]) -> io::Result<u64> {
-    str::from_utf8(digits).ok().and_then(|text| text.parse().ok()).ok_or_else(invalid)
+    str::from_utf8(digits)
+        .ok()
+        .and_then(|text| text.parse().ok())
+        .ok_or_else(invalid)
 }
 
 impl Header {
@@ -71,22 +74,34 @@ impl Header {
         content: &mut impl Read,
         stored: u64,
     ) -> io::Result<(u64, PathBuf, Parts)> {
-        let (numbers, map_bytes) = if self.has_map_in_content { read_map(content)? } else { (self.numbers, 0) };
-        let (pairs, []) = numbers.as_chunks::<2>() else { return Err(invalid()) };
+        let (numbers, map_bytes) = if self.has_map_in_content {
+            read_map(content)?
+        } else {
+            (self.numbers, 0)
+        };
+        let (pairs, []) = numbers.as_chunks::<2>() else {
+            return Err(invalid());
+        };
 
         // The parts must be in order, must not overlap, and must lie within the file. Together with the map, they must
         // fill the entry exactly.
         let mut end = 0;
         let mut sum = map_bytes;
         for &[offset, length] in pairs {
-            let next = offset.checked_add(length).filter(|&next| offset >= end && next <= self.size);
+            let next = offset
+                .checked_add(length)
+                .filter(|&next| offset >= end && next <= self.size);
             (end, sum) = (next.ok_or_else(invalid)?, sum.saturating_add(length));
         }
         if sum != stored {
             return Err(invalid());
         }
 
-        Ok((self.size, self.name.unwrap_or(name), pairs.iter().map(|&[offset, length]| (offset, length)).collect()))
+        Ok((
+            self.size,
+            self.name.unwrap_or(name),
+            pairs.iter().map(|&[offset, length]| (offset, length)).collect(),
+        ))
     }
 }
 

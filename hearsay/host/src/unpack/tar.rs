@@ -28,7 +28,8 @@ impl Read for Metered<'_> {
         let length = self.reader.read(buffer).inspect_err(|_| self.has_failed = true)?;
         self.has_ended |= length == 0 && !buffer.is_empty();
         let rest = self.allowance.get().checked_sub(length as u64);
-        self.allowance.set(rest.ok_or_else(|| io::Error::other("the header of an entry has more than 1 MiB"))?);
+        self.allowance
+            .set(rest.ok_or_else(|| io::Error::other("the header of an entry has more than 1 MiB"))?);
         Ok(length)
     }
 }
@@ -40,7 +41,12 @@ impl Read for Metered<'_> {
 pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
     let allowance = Cell::new(HEADERS_MAX);
     let reader = Box::new(BufReader::with_capacity(BUFFER, source));
-    let mut archive = Archive::new(Metered { reader, allowance: &allowance, has_ended: false, has_failed: false });
+    let mut archive = Archive::new(Metered {
+        reader,
+        allowance: &allowance,
+        has_ended: false,
+        has_failed: false,
+    });
 
     let mut is_first = true;
     let mut unreadable = None;
@@ -92,8 +98,18 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
             // The `tar` crate itself reads sparse files in GNU's own format, and fills their holes with zeros.
             let size = entry.size();
             let modified = entry.header().mtime().ok();
-            let stored = if kind.is_gnu_sparse() { entry.header().entry_size()? } else { size };
-            let whole = Content { size, parts: vec![(0, size)], stored, mode, modified };
+            let stored = if kind.is_gnu_sparse() {
+                entry.header().entry_size()?
+            } else {
+                size
+            };
+            let whole = Content {
+                size,
+                parts: vec![(0, size)],
+                stored,
+                mode,
+                modified,
+            };
 
             let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
             match sparse::Header::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
@@ -101,7 +117,12 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
                     let (size, name, parts) = header.complete(name, entry, stored)?;
                     tree.add_file(
                         &name,
-                        &Content { size, stored: parts.iter().map(|it| it.1).sum(), parts, ..whole },
+                        &Content {
+                            size,
+                            stored: parts.iter().map(|it| it.1).sum(),
+                            parts,
+                            ..whole
+                        },
                         entry,
                     )
                 }

@@ -17,7 +17,11 @@ use super::tree::BLOCK;
 use super::*;
 
 /// The full limits on bytes and entries, with unlimited disk space.
-const ROOM: Room = Room { bytes: BYTES_MAX, entries: ENTRIES_MAX, disk: u64::MAX };
+const ROOM: Room = Room {
+    bytes: BYTES_MAX,
+    entries: ENTRIES_MAX,
+    disk: u64::MAX,
+};
 
 /// Returns a tar archive. Each entry is given by its type, its name, and its content or link target.
 fn pack(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
@@ -26,7 +30,11 @@ fn pack(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
         let mut header = Header::new_gnu();
         // The header's bytes are written directly, because the setters refuse the unsafe names that these tests need.
         header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
-        let (target, content) = if kind.is_symlink() || kind.is_hard_link() { (text, "") } else { ("", text) };
+        let (target, content) = if kind.is_symlink() || kind.is_hard_link() {
+            (text, "")
+        } else {
+            ("", text)
+        };
         header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
 
         header.set_entry_type(kind);
@@ -65,7 +73,11 @@ fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
 
 /// Runs a line of shell in a folder, and returns its output, or `None` if the program is not installed.
 fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
-    let ended = Command::new("sh").args(["-c", line]).current_dir(folder).output().unwrap();
+    let ended = Command::new("sh")
+        .args(["-c", line])
+        .current_dir(folder)
+        .output()
+        .unwrap();
     (ended.status.code() != Some(127)).then_some(ended.stdout)
 }
 
@@ -98,17 +110,30 @@ fn ordinary_archives_are_unpacked_without_dangerous_modes() {
 
     // An archive may consist of several gzip members or zstd frames, and gzip may be followed by padding.
     let halves = [gzip(&plain[..1000]), gzip(&plain[1000..]), vec![0; 100]].concat();
-    let zipped = pack_zip(&[("bin/", ""), ("bin/app", "new"), ("copy", "new"), ("lib/app", "->../bin/app")]);
-    let frames = [&plain[..1000], &plain[1000..]].map(|half| zstd::encode_all(half, 3).unwrap()).concat();
+    let zipped = pack_zip(&[
+        ("bin/", ""),
+        ("bin/app", "new"),
+        ("copy", "new"),
+        ("lib/app", "->../bin/app"),
+    ]);
+    let frames = [&plain[..1000], &plain[1000..]]
+        .map(|half| zstd::encode_all(half, 3).unwrap())
+        .concat();
     let source = TempDir::new().unwrap();
     fs::write(source.path().join("plain"), &plain).unwrap();
 
-    for archive in [gzip(&plain), halves, zipped, frames, plain].into_iter().chain(output(source.path(), "xz <plain")) {
+    for archive in [gzip(&plain), halves, zipped, frames, plain]
+        .into_iter()
+        .chain(output(source.path(), "xz <plain"))
+    {
         let folder = TempDir::new().unwrap();
         extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
         for name in ["bin/app", "copy", "lib/app"] {
             assert_eq!(fs::read_to_string(folder.path().join(name)).unwrap(), "new");
-            assert_eq!(fs::metadata(folder.path().join(name)).unwrap().permissions().mode() & 0o7777, 0o755);
+            assert_eq!(
+                fs::metadata(folder.path().join(name)).unwrap().permissions().mode() & 0o7777,
+                0o755
+            );
         }
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 3);
     }
@@ -159,7 +184,11 @@ fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
         (&[(link, "log", target), (EntryType::Directory, "log/", "")], false),
     ] {
         let unpacked = extract_into(&pack(entries), TempDir::new().unwrap().path(), ROOM, Links::Anywhere);
-        assert_eq!((unpacked.is_ok(), fs::read_dir(target).unwrap().count()), (is_accepted, 0), "{entries:?}");
+        assert_eq!(
+            (unpacked.is_ok(), fs::read_dir(target).unwrap().count()),
+            (is_accepted, 0),
+            "{entries:?}"
+        );
     }
 }
 
@@ -169,11 +198,15 @@ fn sparse_archives(size: u64) -> (TempDir, Vec<Vec<u8>>) {
     let folder = TempDir::new().unwrap();
     let file = File::create(folder.path().join("holes")).unwrap();
     file.set_len(size).unwrap();
-    [1 << 20, 3 << 20].into_iter().for_each(|offset| file.write_all_at(b"data", offset).unwrap());
+    [1 << 20, 3 << 20]
+        .into_iter()
+        .for_each(|offset| file.write_all_at(b"data", offset).unwrap());
 
     let pax = ["0.0", "0.1", "1.0"].map(|version| format!("tar --format=pax --sparse-version={version} -S"));
     let programs = pax.iter().map(String::as_str).chain(["tar --format=gnu -S", "bsdtar"]);
-    let archives = programs.filter_map(|program| output(folder.path(), &format!("{program} -cf - holes"))).collect();
+    let archives = programs
+        .filter_map(|program| output(folder.path(), &format!("{program} -cf - holes")))
+        .collect();
     (folder, archives)
 }
 
@@ -200,7 +233,9 @@ fn damaged_archives_stay_within_the_folder_and_the_limits() {
     let mut state = 1_u64;
     // A linear congruential generator with the constants of Knuth's MMIX.
     let mut draw = |limit: usize| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        state = state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (state >> 33) as usize % limit
     };
 
@@ -213,10 +248,16 @@ fn damaged_archives_stay_within_the_folder_and_the_limits() {
         let outer = TempDir::new().unwrap();
         fs::create_dir(outer.path().join("in")).unwrap();
         // The result does not matter, since a damaged archive may still be valid.
-        let _ = extract_into(&archive, &outer.path().join("in"), Room { bytes: 8 << 20, ..ROOM }, Links::Inside);
+        let _ = extract_into(
+            &archive,
+            &outer.path().join("in"),
+            Room { bytes: 8 << 20, ..ROOM },
+            Links::Inside,
+        );
 
-        let sizes =
-            fs::read_dir(outer.path().join("in")).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len());
+        let sizes = fs::read_dir(outer.path().join("in"))
+            .unwrap()
+            .map(|entry| entry.unwrap().metadata().unwrap().len());
         assert!(sizes.max() <= Some(8 << 20) && fs::read_dir(outer.path()).unwrap().count() == 1);
     }
 }
@@ -255,8 +296,11 @@ fn limits_are_checked_before_an_entry_is_written() {
     assert!(refusal(&two, Room { disk: BLOCK, ..ROOM }).contains("free disk"));
 
     let name = "x".repeat(2 << 20);
-    let long =
-        pack(&[(EntryType::Regular, "a", ""), (EntryType::GNULongName, "b", &name), (EntryType::Regular, "c", "")]);
+    let long = pack(&[
+        (EntryType::Regular, "a", ""),
+        (EntryType::GNULongName, "b", &name),
+        (EntryType::Regular, "c", ""),
+    ]);
     assert!(refusal(&long, ROOM).contains("more than 1 MiB"));
 
     let zipped = pack_zip(&[("a", "12345"), ("b", "12345")]);
@@ -275,8 +319,12 @@ fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
     let framed = zstd::encode_all(&plain[..], 3).unwrap();
     let zipped = pack_zip(&[("a", "1")]);
     // The first entry of the plain archive takes 1024 bytes: one block for its header and one for its content.
-    for cut in [&plain[..1024], &packed[..packed.len() - 6], &framed[..framed.len() - 1], &zipped[..zipped.len() - 30]]
-    {
+    for cut in [
+        &plain[..1024],
+        &packed[..packed.len() - 6],
+        &framed[..framed.len() - 1],
+        &zipped[..zipped.len() - 30],
+    ] {
         assert!(refusal(cut, ROOM).contains("damaged or incomplete"));
     }
 }

@@ -46,9 +46,14 @@ impl Room {
     /// if that exceeds a limit.
     fn take(&mut self, size: u64, stored: u64) -> io::Result<()> {
         let beyond = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
-        self.entries = self.entries.checked_sub(1).ok_or_else(|| beyond(format!("{ENTRIES_MAX} entries: split it")))?;
-        self.bytes =
-            self.bytes.checked_sub(size).ok_or_else(|| beyond(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
+        self.entries = self
+            .entries
+            .checked_sub(1)
+            .ok_or_else(|| beyond(format!("{ENTRIES_MAX} entries: split it")))?;
+        self.bytes = self
+            .bytes
+            .checked_sub(size)
+            .ok_or_else(|| beyond(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
         let disk = self.disk.checked_sub(stored.min(size).next_multiple_of(BLOCK));
         self.disk = disk.ok_or_else(|| beyond("nine tenths of the free disk: make room".to_owned()))?;
         Ok(())
@@ -79,7 +84,13 @@ pub(super) struct Tree<'a> {
 
 impl<'a> Tree<'a> {
     pub(super) fn new(folder: &'a Path, room: Room, links: Links) -> Self {
-        Self { folder, room, links, link_to_top: None, buffer: vec![0; BUFFER] }
+        Self {
+            folder,
+            room,
+            links,
+            link_to_top: None,
+            buffer: vec![0; BUFFER],
+        }
     }
 
     pub(super) fn add_folder(&mut self, name: &Path, mode: u32) -> io::Result<()> {
@@ -88,14 +99,20 @@ impl<'a> Tree<'a> {
         let path = self.enter(&name, true)?;
 
         // An empty name is the destination folder itself, which keeps the mode that the caller gave it.
-        if name.as_os_str().is_empty() { Ok(()) } else { set_mode(&path, mode & 0o755 | 0o700) }
+        if name.as_os_str().is_empty() {
+            Ok(())
+        } else {
+            set_mode(&path, mode & 0o755 | 0o700)
+        }
     }
 
     /// Creates a regular file, and reads its parts from `source`.
     pub(super) fn add_file(&mut self, name: &Path, content: &Content, source: &mut impl Read) -> io::Result<()> {
         self.room.take(content.size, content.stored)?;
         let path = self.place(name)?;
-        let mut file = replacing(&path, || File::options().write(true).create_new(true).mode(0o600).open(&path))?;
+        let mut file = replacing(&path, || {
+            File::options().write(true).create_new(true).mode(0o600).open(&path)
+        })?;
 
         let is_sparse = content.stored < content.size;
         for &(offset, mut length) in &content.parts {
@@ -122,7 +139,9 @@ impl<'a> Tree<'a> {
             file.set_len(content.size)?;
         }
 
-        let time = content.modified.and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
+        let time = content
+            .modified
+            .and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
         time.map_or(Ok(()), |time| file.set_modified(time))?;
         file.set_permissions(Permissions::from_mode(content.mode & 0o755 | 0o400))
     }
@@ -140,9 +159,15 @@ impl<'a> Tree<'a> {
         let up = parts().take_while(|&part| part == Component::ParentDir).count();
         let is_inside = up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_)));
         if !is_inside && self.links != Links::Anywhere {
-            let option = if self.links == Links::Optional { "allow that with --outside-links, " } else { "" };
+            let option = if self.links == Links::Optional {
+                "allow that with --outside-links, "
+            } else {
+                ""
+            };
             let remedy = format!("{option}use a relative link with `..` only at its start, or pack with --dereference");
-            return Err(io::Error::other(format!("its link to {target:?} may lead out of the archive: {remedy}")));
+            return Err(io::Error::other(format!(
+                "its link to {target:?} may lead out of the archive: {remedy}"
+            )));
         }
 
         if is_inside && up == depth {
@@ -160,7 +185,11 @@ impl<'a> Tree<'a> {
         }
 
         // tar stores a file that was named twice as a link to itself.
-        if target == path { Ok(()) } else { replacing(&path, || fs::hard_link(&target, &path)) }
+        if target == path {
+            Ok(())
+        } else {
+            replacing(&path, || fs::hard_link(&target, &path))
+        }
     }
 
     /// Returns the path on disk for an entry, and creates its parent folders.
@@ -200,7 +229,10 @@ fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
 
 /// Returns the message for an error in one entry, with the entry's name shortened to 200 characters.
 pub(super) fn failure(name: &[u8], error: &io::Error) -> String {
-    format!("cannot unpack {:?}: {error}", String::from_utf8_lossy(name).chars().take(200).collect::<String>())
+    format!(
+        "cannot unpack {:?}: {error}",
+        String::from_utf8_lossy(name).chars().take(200).collect::<String>()
+    )
 }
 
 /// Returns the error for a special file, which is never unpacked.
@@ -222,5 +254,8 @@ fn relative(path: &Path) -> io::Result<PathBuf> {
         Component::Normal(name) => Ok(name),
         _ => Err(io::Error::other(format!("the path leads out of the archive: {REMEDY}"))),
     };
-    path.components().filter(|&part| part != Component::CurDir).map(part).collect()
+    path.components()
+        .filter(|&part| part != Component::CurDir)
+        .map(part)
+        .collect()
 }

@@ -32,7 +32,11 @@ impl<R: Read> Read for Metered<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.0.read(buffer)?;
         self.1.set(self.1.get().saturating_sub(length as u64));
-        if self.1.get() == 0 { Err(io::Error::other("too long")) } else { Ok(length) }
+        if self.1.get() == 0 {
+            Err(io::Error::other("too long"))
+        } else {
+            Ok(length)
+        }
     }
 }
 
@@ -52,7 +56,9 @@ pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(
     let archive = ZipArchive::new(Metered(source, &allowance));
     // The allowance applies only to the list of entries, so it is lifted here.
     if allowance.replace(u64::MAX) == 0 || archive.as_ref().is_ok_and(|archive| archive.len() as u64 > ENTRIES_MAX) {
-        return Err(format!("the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it"));
+        return Err(format!(
+            "the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it"
+        ));
     }
     let mut archive = archive.map_err(|error| damaged(&error))?;
 
@@ -89,7 +95,13 @@ fn create(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result
             tree.add_link(&name, Path::new(OsStr::from_bytes(&target)))?;
         }
         0 | FILE => {
-            let content = Content { size, parts: vec![(0, size)], stored: size, mode, modified: modified(entry) };
+            let content = Content {
+                size,
+                parts: vec![(0, size)],
+                stored: size,
+                mode,
+                modified: modified(entry),
+            };
             tree.add_file(&name, &content, entry)?;
         }
         _ => return Err(special()),

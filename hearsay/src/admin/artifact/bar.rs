@@ -9,7 +9,11 @@ pub(in crate::admin) fn new(verb: &'static str, bytes: Option<u64>) -> ProgressB
         Some(_) => "{msg:9} [{wide_bar}] {percent:>3}% of {total_bytes}  {bytes_per_sec:>12}  {eta:>3}",
         None => "{msg:9} {bytes}  {bytes_per_sec}",
     };
-    let style = ProgressStyle::with_template(template).expect("the template is valid").progress_chars("=> ");
+    let style = ProgressStyle::with_template(template)
+        .expect("the template is valid")
+        .progress_chars("=> ");
     let bar = ProgressBar::with_draw_target(bytes, ProgressDrawTarget::stderr_with_hz(10));
-    bar.with_style(style).with_message(verb).with_finish(ProgressFinish::AndClear)
+    bar.with_style(style)
+        .with_message(verb)
+        .with_finish(ProgressFinish::AndClear)
 }

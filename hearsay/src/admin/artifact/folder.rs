@@ -36,12 +36,17 @@ pub(in crate::admin) struct FolderOptions {
 /// message suggests them.
 pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<Source, Error> {
     let entries = list(root, options)?;
-    let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, Spool::new(root.display().to_string())?));
+    let mut archive = Builder::new(BufWriter::with_capacity(
+        64 << 10,
+        Spool::new(root.display().to_string())?,
+    ));
     for (path, metadata) in &entries {
         append(&mut archive, &root.join(path), path, metadata)?;
     }
 
-    let spool = archive.into_inner().and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
+    let spool = archive
+        .into_inner()
+        .and_then(|buffer| buffer.into_inner().map_err(io::IntoInnerError::into_error));
     spool.map_err(Error::failed)?.finish()
 }
 
@@ -51,7 +56,10 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
     let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
     let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
 
-    let mut entries = vec![(PathBuf::new(), fs::metadata(root).map_err(|error| cannot_read(root, error))?)];
+    let mut entries = vec![(
+        PathBuf::new(),
+        fs::metadata(root).map_err(|error| cannot_read(root, error))?,
+    )];
     let mut folders = vec![PathBuf::new()];
     let mut bytes = 0_u64;
 
@@ -83,13 +91,20 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
 
             entries.push((path, metadata));
             if entries.len() > ENTRIES_MAX {
-                return Err(Error::Usage(format!("{} has more than {ENTRIES_MAX} entries: split it", root.display())));
+                return Err(Error::Usage(format!(
+                    "{} has more than {ENTRIES_MAX} entries: split it",
+                    root.display()
+                )));
             }
         }
     }
 
     if bytes > FOLDER_BYTES_MAX {
-        return Err(Error::Usage(format!("{} has more than {} GiB: split it", root.display(), FOLDER_BYTES_MAX >> 30)));
+        return Err(Error::Usage(format!(
+            "{} has more than {} GiB: split it",
+            root.display(),
+            FOLDER_BYTES_MAX >> 30
+        )));
     }
 
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -107,7 +122,11 @@ fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Resul
          or {}",
         link.display(),
         target.display(),
-        if has_flag { "allow that with --outside-links" } else { "replace it by a copy" }
+        if has_flag {
+            "allow that with --outside-links"
+        } else {
+            "replace it by a copy"
+        }
     )))
 }
 
@@ -115,7 +134,11 @@ fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Resul
 /// is read.
 fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, metadata: &Metadata) -> Result<(), Error> {
     let name = from.display().to_string();
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let path = if path.as_os_str().is_empty() {
+        Path::new(".")
+    } else {
+        path
+    };
 
     let mut header = Header::new_gnu();
     // The setuid and setgid bits are dropped, because they would apply to a different owner on the host.
@@ -138,9 +161,17 @@ fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, met
     }
 
     header.set_entry_type(EntryType::Regular);
-    let mut content = File::open(from).map_err(|error| unreadable(&name, &error))?.take(metadata.len());
-    archive.append_data(&mut header, path, &mut content).map_err(cannot_pack)?;
+    let mut content = File::open(from)
+        .map_err(|error| unreadable(&name, &error))?
+        .take(metadata.len());
+    archive
+        .append_data(&mut header, path, &mut content)
+        .map_err(cannot_pack)?;
 
-    let is_whole = content.limit() == 0 && content.get_ref().metadata().is_ok_and(|now| is_unchanged(metadata, &now));
+    let is_whole = content.limit() == 0
+        && content
+            .get_ref()
+            .metadata()
+            .is_ok_and(|now| is_unchanged(metadata, &now));
     if is_whole { Ok(()) } else { Err(changed(&name)) }
 }

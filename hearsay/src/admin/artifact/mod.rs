@@ -56,7 +56,11 @@ impl Command {
         match self {
             Self::Add { file } => {
                 let sha256 = upload(client, &file).await?;
-                if json { output::print(json!({ "sha256": sha256 })) } else { output::print(sha256) }
+                if json {
+                    output::print(json!({ "sha256": sha256 }))
+                } else {
+                    output::print(sha256)
+                }
             }
             Self::Ls => list(client, json).await,
             Self::Rm { sha256 } => {
@@ -117,5 +121,9 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
     };
 
     let head = ["SHA-256", "SIZE", "UPLOADED", "USED", "RELEASE"].map(str::to_owned);
-    output::print(output::table(&std::iter::once(head).chain(artifacts.into_iter().map(row)).collect::<Vec<_>>()))
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(artifacts.into_iter().map(row))
+            .collect::<Vec<_>>(),
+    ))
 }

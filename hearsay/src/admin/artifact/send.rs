@@ -61,7 +61,16 @@ pub(in crate::admin) async fn send(client: &Client, source: &Source) -> Result<D
     let part = PART_FIRST;
     let part_max = PART_MAX;
     let outage = Outage::default();
-    let mut upload = Upload { client, source, path, part, part_max, has_restarted: false, outage, bar };
+    let mut upload = Upload {
+        client,
+        source,
+        path,
+        part,
+        part_max,
+        has_restarted: false,
+        outage,
+        bar,
+    };
 
     // The first request is not retried, so the command fails at once if no server answers.
     let mut next = Ok(upload.ask().await.map_err(|failure| failure.error)?);
@@ -162,7 +171,9 @@ impl Outage {
             };
             let seconds = PATIENCE.as_secs();
             bar.suspend(|| {
-                output::complain(format_args!("{what} is interrupted, and retried for {seconds} s: {cause}"));
+                output::complain(format_args!(
+                    "{what} is interrupted, and retried for {seconds} s: {cause}"
+                ));
             });
             Instant::now()
         });

@@ -60,14 +60,23 @@ impl Opened {
         }
 
         let (name, file) = if is_dash && !path.exists() {
-            ("standard input".to_owned(), io::stdin().as_fd().try_clone_to_owned().map(File::from))
+            (
+                "standard input".to_owned(),
+                io::stdin().as_fd().try_clone_to_owned().map(File::from),
+            )
         } else {
             (path.display().to_string(), File::open(path))
         };
 
         let opened = file.and_then(|file| Ok((file.metadata()?, file)));
         let (metadata, mut file) = opened.map_err(|error| unreadable(&name, &error))?;
-        Ok(Self { name, metadata, start: file.stream_position().unwrap_or(0), file, head: Vec::new() })
+        Ok(Self {
+            name,
+            metadata,
+            start: file.stream_position().unwrap_or(0),
+            file,
+            head: Vec::new(),
+        })
     }
 
     /// Returns the whole content if it has at most `max` bytes, and otherwise `None`. The bytes that it reads are kept
@@ -92,16 +101,22 @@ impl Source {
     pub(in crate::admin) fn of_file(opened: Opened) -> Result<Self, Error> {
         let Opened { name, metadata, mut file, start, head } = opened;
         if metadata.is_dir() {
-            return Err(Error::Usage(format!("{name} is a folder: pack it with tar, or copy it with `hearsay put`")));
+            return Err(Error::Usage(format!(
+                "{name} is a folder: pack it with tar, or copy it with `hearsay put`"
+            )));
         }
         if metadata.file_type().is_char_device() && !file.is_terminal() {
-            return Err(Error::Usage(format!("{name} is a device, which may never end: name a file or a pipe")));
+            return Err(Error::Usage(format!(
+                "{name} is a device, which may never end: name a file or a pipe"
+            )));
         }
 
         // A length of 0 is not trusted, because the files of /proc have content but report no length.
         if !metadata.is_file() || metadata.len() == 0 || start > 0 {
             let mut spool = Spool::new(name.clone())?;
-            for_each_chunk(head.chain(file), &name, |chunk| spool.write_all(chunk).map_err(Error::failed))?;
+            for_each_chunk(head.chain(file), &name, |chunk| {
+                spool.write_all(chunk).map_err(Error::failed)
+            })?;
             let source = spool.finish()?;
             if source.size == 0 && !metadata.is_file() {
                 output::complain(format_args!("warning: {name} gave no content"));
@@ -122,7 +137,13 @@ impl Source {
             Ok(())
         })?;
 
-        let source = Self { name, sha256: digest(hash), size: bar.position(), file, metadata };
+        let source = Self {
+            name,
+            sha256: digest(hash),
+            size: bar.position(),
+            file,
+            metadata,
+        };
         source.check_unchanged().map(|()| source)
     }
 
@@ -137,20 +158,35 @@ impl Source {
 
     fn check_unchanged(&self) -> Result<(), Error> {
         let now = self.file.metadata().map_err(|error| unreadable(&self.name, &error))?;
-        if is_unchanged(&self.metadata, &now) { Ok(()) } else { Err(changed(&self.name)) }
+        if is_unchanged(&self.metadata, &now) {
+            Ok(())
+        } else {
+            Err(changed(&self.name))
+        }
     }
 }
 
 impl Spool {
     pub(super) fn new(name: String) -> Result<Self, Error> {
         let file = tempfile::tempfile().map_err(|error| Error::failed(no_room(&name, &error)))?;
-        Ok(Self { name, file, hash: Sha256::new(), bar: bar::new("reading", None) })
+        Ok(Self {
+            name,
+            file,
+            hash: Sha256::new(),
+            bar: bar::new("reading", None),
+        })
     }
 
     pub(super) fn finish(self) -> Result<Source, Error> {
         let Self { name, file, hash, .. } = self;
         let metadata = file.metadata().map_err(|error| Error::failed(no_room(&name, &error)))?;
-        Ok(Source { name, sha256: digest(hash), size: metadata.len(), file, metadata })
+        Ok(Source {
+            name,
+            sha256: digest(hash),
+            size: metadata.len(),
+            file,
+            metadata,
+        })
     }
 }
 
@@ -161,7 +197,9 @@ impl io::Write for Spool {
             return Err(io::Error::other(too_large(&self.name)));
         }
 
-        self.file.write_all(bytes).map_err(|error| no_room(&self.name, &error))?;
+        self.file
+            .write_all(bytes)
+            .map_err(|error| no_room(&self.name, &error))?;
         self.hash.update(bytes);
         Ok(bytes.len())
     }
@@ -194,7 +232,9 @@ pub(super) fn is_unchanged(before: &Metadata, now: &Metadata) -> bool {
 
 /// Returns the error for a file that changed while it was read.
 pub(super) fn changed(name: &str) -> Error {
-    Error::Failed(format!("{name} changed while it was read: wait until it is complete, and try again"))
+    Error::Failed(format!(
+        "{name} changed while it was read: wait until it is complete, and try again"
+    ))
 }
 
 pub(super) fn unreadable(name: &str, error: &io::Error) -> Error {
@@ -208,5 +248,8 @@ fn too_large(name: &str) -> String {
 /// Returns the error for a failure of the temporary file.
 fn no_room(name: &str, error: &io::Error) -> io::Error {
     let folder = std::env::temp_dir();
-    io::Error::other(format!("cannot copy {name} to {}: {error}. Set TMPDIR to another folder", folder.display()))
+    io::Error::other(format!(
+        "cannot copy {name} to {}: {error}. Set TMPDIR to another folder",
+        folder.display()
+    ))
 }

@@ -29,7 +29,11 @@ struct Plan {
 pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>, json: bool) -> Result<(), Error> {
     let Plan { hosts } = parse(&submit::ask_for_plan(client, &as_job(batch)).await?)?;
 
-    let listed = list.unwrap_or_default().lines().filter_map(batch::item_of_line).map(str::to_owned);
+    let listed = list
+        .unwrap_or_default()
+        .lines()
+        .filter_map(batch::item_of_line)
+        .map(str::to_owned);
     let items = listed.chain((0..batch.count.unwrap_or(0)).map(|number| number.to_string()));
     let template = batch.template();
     let is_terminal = io::stdout().is_terminal();
@@ -45,14 +49,20 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
         count += 1;
     }
 
-    output::ask(format_args!("dry run: {count} items on {}\n", show::name_hosts(&hosts.concat())));
+    output::ask(format_args!(
+        "dry run: {count} items on {}\n",
+        show::name_hosts(&hosts.concat())
+    ));
     Ok(())
 }
 
 /// Returns a job that needs the same hosts, rights and options as the batch. The dry run asks the server about this
 /// job, because an older server would mistake a dry run of a batch for a real one and start it.
 fn as_job(batch: &NewBatch) -> JobSpec {
-    let exec = Exec { command: batch.command.clone(), env_file: batch.env_file.clone() };
+    let exec = Exec {
+        command: batch.command.clone(),
+        env_file: batch.env_file.clone(),
+    };
     let stage = vec![NewStage::new(batch.on.clone(), Action::Exec(exec))];
 
     let mut options = JobOptions::default();

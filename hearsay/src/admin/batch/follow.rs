@@ -57,7 +57,11 @@ impl Follow {
     /// signal can kill the process and leave the batch running unnoticed.
     pub(super) fn new(detach: bool, prints_output: bool, json: bool) -> Result<Self, Error> {
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
-        Ok(Self { interrupts, prints_output: prints_output && !json, json })
+        Ok(Self {
+            interrupts,
+            prints_output: prints_output && !json,
+            json,
+        })
     }
 
     /// Follows the batch that `text`, the server's JSON response, describes. Fails unless the batch succeeds and no
@@ -65,11 +69,17 @@ impl Follow {
     pub(super) async fn run(self, client: &Client, text: &str) -> Result<(), Error> {
         let Batch { id, replayed, created_at, .. } = parse(text)?;
         if replayed {
-            output::complain(format_args!("the key belongs to batch {id} of {created_at}: nothing new starts"));
+            output::complain(format_args!(
+                "the key belongs to batch {id} of {created_at}: nothing new starts"
+            ));
         }
 
         let Some(mut interrupts) = self.interrupts else {
-            return if self.json { output::print_json(text) } else { output::print(format_args!("batch {id}")) };
+            return if self.json {
+                output::print_json(text)
+            } else {
+                output::print(format_args!("batch {id}"))
+            };
         };
 
         let mut printer = Printer::new(false);
@@ -77,8 +87,9 @@ impl Follow {
             if self.prints_output {
                 match print(client, id, true, &mut printer).await {
                     Err(Error::Closed) => {
-                        printer
-                            .complain(&format!("standard output was closed: waiting for batch {id}, which continues"));
+                        printer.complain(&format!(
+                            "standard output was closed: waiting for batch {id}, which continues"
+                        ));
                     }
                     printed => drop(printed?),
                 }
@@ -99,8 +110,17 @@ impl Follow {
         })?;
 
         if !self.prints_output && !self.json && batch.failed > 0 {
-            for item in show::items(client, id, State::Failed, NAMED_MAX).await.unwrap_or_default() {
-                output::complain(failure(item.number, &item.item, &item.host, item.job, item.reason.as_deref()));
+            for item in show::items(client, id, State::Failed, NAMED_MAX)
+                .await
+                .unwrap_or_default()
+            {
+                output::complain(failure(
+                    item.number,
+                    &item.item,
+                    &item.host,
+                    item.job,
+                    item.reason.as_deref(),
+                ));
             }
         }
 
@@ -112,14 +132,20 @@ impl Follow {
             output::print(if self.json { text } else { batch.summary() })
         };
 
-        if batch.state == State::Successful && !has_gaps { printed } else { Err(Error::Reported) }
+        if batch.state == State::Successful && !has_gaps {
+            printed
+        } else {
+            Err(Error::Reported)
+        }
     }
 }
 
 /// Cancels a batch at the first signal, and returns at the second.
 async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interrupts) {
     interrupts.next().await;
-    output::complain(format_args!("cancelling batch {id}. Ctrl-C again stops waiting for its items"));
+    output::complain(format_args!(
+        "cancelling batch {id}. Ctrl-C again stops waiting for its items"
+    ));
 
     let mut second = pin!(interrupts.next());
     let path = format!("/api/batches/{id}/cancel");

@@ -70,7 +70,12 @@ impl Command {
             Self::Cancel { id } => follow::cancel(client, id, json).await,
             Self::Retry { id, detach } => {
                 let follow = Follow::new(detach, false, json)?;
-                follow.run(client, &client.send("POST", &format!("/api/batches/{id}/retry"), "").await?).await
+                follow
+                    .run(
+                        client,
+                        &client.send("POST", &format!("/api/batches/{id}/retry"), "").await?,
+                    )
+                    .await
             }
             Self::Rm { id } => client.send("DELETE", &format!("/api/batches/{id}"), "").await.map(drop),
         }

@@ -59,7 +59,15 @@ impl Printer {
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
         let bar = bar.with_style(style).with_finish(ProgressFinish::AndClear);
         let is_terminal = io::stdout().is_terminal();
-        Self { bar, is_json, is_terminal, is_in_line: false, has_gaps: false, obstacle: None, withheld: Vec::new() }
+        Self {
+            bar,
+            is_json,
+            is_terminal,
+            is_in_line: false,
+            has_gaps: false,
+            obstacle: None,
+            withheld: Vec::new(),
+        }
     }
 
     /// Updates the progress bar, and prints the reason why items are waiting whenever it changes.
@@ -94,18 +102,36 @@ impl Printer {
         if parts.is_empty() {
             return Ok(());
         }
-        self.bar.clone().suspend(|| parts.iter().try_for_each(|json| self.part(json.get(), batch.options.stdout_only)))
+        self.bar.clone().suspend(|| {
+            parts
+                .iter()
+                .try_for_each(|json| self.part(json.get(), batch.options.stdout_only))
+        })
     }
 
     fn part(&mut self, json: &str, stdout_only: bool) -> Result<(), Error> {
-        let Part { number, item, state, reason, job, host, lost, text, base64, last } = parse(json)?;
+        let Part {
+            number,
+            item,
+            state,
+            reason,
+            job,
+            host,
+            lost,
+            text,
+            base64,
+            last,
+        } = parse(json)?;
         self.has_gaps |= lost > 0;
         if self.is_json {
             return output::print(json);
         }
 
         if lost > 0 {
-            output::complain(format_args!("{}: {lost} bytes of its output are lost", name(number, &item)));
+            output::complain(format_args!(
+                "{}: {lost} bytes of its output are lost",
+                name(number, &item)
+            ));
         }
 
         let bytes = match base64 {
@@ -128,8 +154,16 @@ impl Printer {
         }
         if last {
             let end = String::from_utf8_lossy(&std::mem::take(&mut self.withheld)).into_owned();
-            let lines: Vec<&str> = end.lines().rev().take(END_LINES_MAX).filter(|_| state == State::Failed).collect();
-            lines.into_iter().rev().for_each(|line| output::ask(format_args!("  {}\n", escape(line))));
+            let lines: Vec<&str> = end
+                .lines()
+                .rev()
+                .take(END_LINES_MAX)
+                .filter(|_| state == State::Failed)
+                .collect();
+            lines
+                .into_iter()
+                .rev()
+                .for_each(|line| output::ask(format_args!("  {}\n", escape(line))));
         }
         Ok(())
     }
@@ -137,8 +171,18 @@ impl Printer {
     /// Writes output to a terminal, with control characters escaped. After an item's last part it completes the line,
     /// so that the next item starts on a new one.
     fn show(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
-        let safe = |c: char| if "\n\t".contains(c) { c.to_string() } else { escape(c.encode_utf8(&mut [0; 4])) };
-        let mut text: String = String::from_utf8_lossy(bytes).replace("\r\n", "\n").chars().map(safe).collect();
+        let safe = |c: char| {
+            if "\n\t".contains(c) {
+                c.to_string()
+            } else {
+                escape(c.encode_utf8(&mut [0; 4]))
+            }
+        };
+        let mut text: String = String::from_utf8_lossy(bytes)
+            .replace("\r\n", "\n")
+            .chars()
+            .map(safe)
+            .collect();
         self.is_in_line = text.chars().next_back().map_or(self.is_in_line, |last| last != '\n');
         if is_last && std::mem::take(&mut self.is_in_line) {
             text.push('\n');
@@ -149,10 +193,18 @@ impl Printer {
 
 /// Returns the message that says where and why an item failed.
 pub(super) fn failure(number: u32, item: &str, host: &str, job: JobId, reason: Option<&str>) -> String {
-    format!("{} failed on {host} (job {job}): {}", name(number, item), escape(reason.unwrap_or_default()))
+    format!(
+        "{} failed on {host} (job {job}): {}",
+        name(number, item),
+        escape(reason.unwrap_or_default())
+    )
 }
 
 /// Returns how messages refer to an item: by its number, and also by its text if that differs.
 fn name(number: u32, item: &str) -> String {
-    if item == number.to_string() { format!("item {number}") } else { format!("item {number} `{}`", shorten(item)) }
+    if item == number.to_string() {
+        format!("item {number}")
+    } else {
+        format!("item {number} `{}`", shorten(item))
+    }
 }

@@ -70,7 +70,14 @@ impl Batch {
 
     /// Returns a line break and a line with the options that are set, or an empty string if none is.
     fn settings(&self) -> String {
-        let Options { user, cwd, env_names, stdin_bytes, script_bytes, stdout_only } = &self.options;
+        let Options {
+            user,
+            cwd,
+            env_names,
+            stdin_bytes,
+            script_bytes,
+            stdout_only,
+        } = &self.options;
         let settings = [
             user.as_ref().map(|user| format!("user {user}")),
             cwd.as_ref().map(|cwd| format!("cwd {cwd}")),
@@ -78,7 +85,10 @@ impl Batch {
             self.env_file.as_ref().map(|path| format!("env file {path}")),
             stdin_bytes.map(|bytes| format!("stdin of {bytes} bytes")),
             script_bytes.map(|bytes| format!("script of {bytes} bytes")),
-            self.placeholder.as_ref().filter(|text| *text != PLACEHOLDER).map(|text| format!("placeholder {text}")),
+            self.placeholder
+                .as_ref()
+                .filter(|text| *text != PLACEHOLDER)
+                .map(|text| format!("placeholder {text}")),
             self.expand.then(|| "expand".to_owned()),
             stdout_only.then(|| "stdout only".to_owned()),
             self.max_failures.map(|max| format!("max failures {max}")),
@@ -95,27 +105,54 @@ impl Batch {
 
     /// Returns a line with the batch's state and counts, such as `batch 3 FAILED: 998 successful, 2 failed in 4.1s`.
     pub(super) fn summary(&self) -> String {
-        let Self { id, successful, failed, canceled, running, pending, .. } = *self;
-        let others = [(failed, "failed"), (canceled, "canceled"), (running, "running"), (pending, "pending")];
-        let others = others.iter().filter(|(count, _)| *count > 0).map(|(count, name)| format!(", {count} {name}"));
+        let Self {
+            id, successful, failed, canceled, running, pending, ..
+        } = *self;
+        let others = [
+            (failed, "failed"),
+            (canceled, "canceled"),
+            (running, "running"),
+            (pending, "pending"),
+        ];
+        let others = others
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, name)| format!(", {count} {name}"));
         let took = self.took().map(|took| format!(" in {took}")).unwrap_or_default();
 
         // The usual reason, that some items did not succeed, is left out because the counts already say so.
-        let reason = self.reason.as_ref().filter(|reason| !reason.ends_with("did not succeed"));
-        let reason = reason.map(|reason| format!(" ({})", escape(reason))).unwrap_or_default();
+        let reason = self
+            .reason
+            .as_ref()
+            .filter(|reason| !reason.ends_with("did not succeed"));
+        let reason = reason
+            .map(|reason| format!(" ({})", escape(reason)))
+            .unwrap_or_default();
 
-        format!("batch {id} {}: {successful} successful{}{took}{reason}", self.state.name(), others.collect::<String>())
+        format!(
+            "batch {id} {}: {successful} successful{}{took}{reason}",
+            self.state.name(),
+            others.collect::<String>()
+        )
     }
 }
 
 /// Returns the names of the hosts, or only their number if there are more than ten.
 pub(super) fn name_hosts(hosts: &[String]) -> String {
-    if hosts.len() > 10 { format!("{} hosts", hosts.len()) } else { hosts.join(" ") }
+    if hosts.len() > 10 {
+        format!("{} hosts", hosts.len())
+    } else {
+        hosts.join(" ")
+    }
 }
 
 /// Truncates a text to `SHOWN_MAX` characters, and escapes it for a terminal.
 pub(super) fn shorten(text: &str) -> String {
-    let end = if text.chars().nth(SHOWN_MAX).is_some() { "..." } else { "" };
+    let end = if text.chars().nth(SHOWN_MAX).is_some() {
+        "..."
+    } else {
+        ""
+    };
     escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + end
 }
 
@@ -140,13 +177,24 @@ pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<()
     if json {
         shown.map(|(_, text)| text).try_for_each(output::print)?;
     } else {
-        let head = ["BATCH", "STATE", "SUCCESSFUL", "FAILED", "BY", "SUBMITTED (UTC)", "TOOK", "COMMAND"];
+        let head = [
+            "BATCH",
+            "STATE",
+            "SUCCESSFUL",
+            "FAILED",
+            "BY",
+            "SUBMITTED (UTC)",
+            "TOOK",
+            "COMMAND",
+        ];
         let rows = std::iter::once(head.map(str::to_owned)).chain(shown.map(|(batch, _)| row(batch)));
         output::print(output::table(&rows.collect::<Vec<_>>()))?;
     }
 
     if batches.len() > limit {
-        output::complain(format_args!("these are the newest {limit} batches: --limit 0 lists all"));
+        output::complain(format_args!(
+            "these are the newest {limit} batches: --limit 0 lists all"
+        ));
     }
     Ok(())
 }
@@ -173,7 +221,9 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
     }
 
     let batch: Batch = parse(&text)?;
-    let Batch { count, author, created_at, retries, timeout, hosts, .. } = &batch;
+    let Batch {
+        count, author, created_at, retries, timeout, hosts, ..
+    } = &batch;
     let hosts = name_hosts(hosts);
     output::print(format_args!(
         "{}\n{}\n{count} items on {hosts} · retries {retries} · timeout {timeout} · by {author} at {created_at}{}",
@@ -192,7 +242,9 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
     }
 
     if batch.running.max(batch.failed) as usize > limit {
-        output::complain(format_args!("these are the first {limit} items of each state: --limit 0 lists all"));
+        output::complain(format_args!(
+            "these are the first {limit} items of each state: --limit 0 lists all"
+        ));
     }
     Ok(())
 }
@@ -203,7 +255,10 @@ pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usi
     loop {
         let from = items.last().map_or(0, |item| item.number + 1);
         let wanted = ITEMS_MAX.min(limit - items.len());
-        let path = format!("/api/batches/{id}/items?state={}&from={from}&limit={wanted}", state.name());
+        let path = format!(
+            "/api/batches/{id}/items?state={}&from={from}&limit={wanted}",
+            state.name()
+        );
         let page: Vec<Item> = client.read(&path).await?;
         let is_last = page.len() < ITEMS_MAX;
         items.extend(page);
@@ -214,8 +269,25 @@ pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usi
 }
 
 fn item_row(item: Item) -> [String; 7] {
-    let Item { number, item, state, reason, job, host, earlier_hosts, .. } = item;
+    let Item {
+        number,
+        item,
+        state,
+        reason,
+        job,
+        host,
+        earlier_hosts,
+        ..
+    } = item;
     let attempts = (earlier_hosts.len() + 1).to_string();
     let reason = escape(&reason.unwrap_or_default());
-    [number.to_string(), state.name().to_owned(), host, job.to_string(), attempts, shorten(&item), reason]
+    [
+        number.to_string(),
+        state.name().to_owned(),
+        host,
+        job.to_string(),
+        attempts,
+        shorten(&item),
+        reason,
+    ]
 }

@@ -84,10 +84,22 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { command, on, count, each, key, detach, quiet, launch, .. } = self;
+        let Self {
+            command,
+            on,
+            count,
+            each,
+            key,
+            detach,
+            quiet,
+            launch,
+            ..
+        } = self;
         if launch.reads_input() && each.as_deref().is_some_and(is_standard_input) {
             let remedy = "write the items into a file";
-            return Err(Error::Usage(format!("--each cannot share standard input with --stdin or --script: {remedy}")));
+            return Err(Error::Usage(format!(
+                "--each cannot share standard input with --stdin or --script: {remedy}"
+            )));
         }
 
         let (_, exec, options) = launch.read(command)?;
@@ -103,7 +115,11 @@ impl Arguments {
         batch.check().map_err(Error::Usage)?;
 
         warn_of_unexpanded(&batch);
-        let has_variable = batch.command.iter().chain(&batch.options.script).any(|it| it.contains("HEARSAY_ITEM"));
+        let has_variable = batch
+            .command
+            .iter()
+            .chain(&batch.options.script)
+            .any(|it| it.contains("HEARSAY_ITEM"));
         if each.is_some() && !has_variable && !batch.template().has_item() {
             let placeholder = batch.placeholder.as_deref().unwrap_or(batch::PLACEHOLDER);
             output::complain(format_args!(
@@ -126,15 +142,21 @@ impl Arguments {
 
         let follow = Follow::new(detach, !quiet, json)?;
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
-        follow.run(client, &submit::send(client, "/api/batches", &body, key).await?).await
+        follow
+            .run(client, &submit::send(client, "/api/batches", &body, key).await?)
+            .await
     }
 }
 
 /// Warns if the command contains replacement strings of GNU parallel, such as `{.}`, that will not be expanded. An
 /// explicit `--placeholder` silences the warning, because it shows that the rest of the command is meant literally.
 fn warn_of_unexpanded(batch: &NewBatch) {
-    let quoted: Vec<String> =
-        batch.template().unexpanded().into_iter().map(|it| format!("`{}`", shorten(it))).collect();
+    let quoted: Vec<String> = batch
+        .template()
+        .unexpanded()
+        .into_iter()
+        .map(|it| format!("`{}`", shorten(it)))
+        .collect();
     if !quoted.is_empty() && batch.placeholder.is_none() {
         output::complain(format_args!(
             "warning: the command gets {} unchanged. Add --expand to replace as GNU parallel does, or -I '{{}}' to \
@@ -162,7 +184,11 @@ fn read_list(path: &Path) -> Result<String, Error> {
     let text = input::decode(&bytes, name)?;
     let mut count = 0;
     let mut padded = None;
-    for (item, line) in text.lines().zip(1..).filter_map(|(text, line)| Some((batch::item_of_line(text)?, line))) {
+    for (item, line) in text
+        .lines()
+        .zip(1..)
+        .filter_map(|(text, line)| Some((batch::item_of_line(text)?, line)))
+    {
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
         padded = padded.or((item != item.trim()).then_some(line));
         count += 1;
@@ -170,7 +196,9 @@ fn read_list(path: &Path) -> Result<String, Error> {
 
     if let Some(line) = padded {
         let name = name.display();
-        output::complain(format_args!("warning: {name}:{line}: the spaces around the item are part of it"));
+        output::complain(format_args!(
+            "warning: {name}:{line}: the spaces around the item are part of it"
+        ));
     }
 
     batch::check_count(&name.display().to_string(), count).map_err(Error::Usage)?;
@@ -186,9 +214,16 @@ async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Resul
     };
     let file = write().map_err(|error| {
         let folder = std::env::temp_dir();
-        Error::Failed(format!("cannot copy the list to {}: {error}. Set TMPDIR to another folder", folder.display()))
+        Error::Failed(format!(
+            "cannot copy the list to {}: {error}. Set TMPDIR to another folder",
+            folder.display()
+        ))
     })?;
 
     // The file has no name, so nothing is left of it if this process is killed.
-    artifact::upload(client, Path::new(&format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file)))).await
+    artifact::upload(
+        client,
+        Path::new(&format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file))),
+    )
+    .await
 }

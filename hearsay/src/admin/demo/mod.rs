@@ -94,7 +94,11 @@ impl Demo {
         }
 
         let running = self.running().map_err(Error::failed)?;
-        let is_running = |name: &str| running.iter().any(|(_, arguments)| arguments.contains(&self.argument(name)));
+        let is_running = |name: &str| {
+            running
+                .iter()
+                .any(|(_, arguments)| arguments.contains(&self.argument(name)))
+        };
 
         fs::create_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
         let ServerPorts { http, .. } = self.start_server(flags).await?;
@@ -141,7 +145,11 @@ impl Demo {
 
             if Instant::now() > until {
                 let log = self.folder.join(format!("{}.log", host.name));
-                return Err(Error::Failed(format!("{} does not connect: see {}", host.name, log.display())));
+                return Err(Error::Failed(format!(
+                    "{} does not connect: see {}",
+                    host.name,
+                    log.display()
+                )));
             }
             sleep(LOOK).await;
         }
@@ -151,13 +159,20 @@ impl Demo {
     /// flags of its last start apply.
     async fn start_server(&self, given: Vec<String>) -> Result<ServerPorts, Error> {
         let saved_ports = ServerPorts::read(&self.folder).map_err(Error::failed)?;
-        let mut ports = saved_ports.map_or_else(|| ServerPorts::draw(&self.folder), Ok).map_err(Error::failed)?;
+        let mut ports = saved_ports
+            .map_or_else(|| ServerPorts::draw(&self.folder), Ok)
+            .map_err(Error::failed)?;
 
         let file = self.folder.join("server-flags");
         let unreadable =
             |error: io::Error| Error::Failed(format!("cannot read {}: {error}. Move it away", file.display()));
-        let saved = stored::read(&file).map_err(unreadable)?.map(|text| serde_json::from_str(&text));
-        let saved: Vec<String> = saved.transpose().map_err(|error| unreadable(error.into()))?.unwrap_or_default();
+        let saved = stored::read(&file)
+            .map_err(unreadable)?
+            .map(|text| serde_json::from_str(&text));
+        let saved: Vec<String> = saved
+            .transpose()
+            .map_err(|error| unreadable(error.into()))?
+            .unwrap_or_default();
         let is_changed = !given.is_empty() && given != saved;
 
         let until = Instant::now() + PATIENCE;
@@ -222,7 +237,10 @@ impl Demo {
             }
             if Instant::now() > until {
                 let log = self.folder.join("server.log");
-                break Err(Error::Failed(format!("the server is still starting. Its log is {}", log.display())));
+                break Err(Error::Failed(format!(
+                    "the server is still starting. Its log is {}",
+                    log.display()
+                )));
             }
         };
 
@@ -235,8 +253,12 @@ impl Demo {
         let log = self.folder.join("server.log");
         let text = fs::read_to_string(&log).unwrap_or_default();
 
-        let line = text.lines().rfind(|line| line.starts_with("error: ") || line.starts_with("hearsay: "));
-        let reason = line.and_then(|line| line.split_once(": ")).map(|(_, text)| format!(": {text}"));
+        let line = text
+            .lines()
+            .rfind(|line| line.starts_with("error: ") || line.starts_with("hearsay: "));
+        let reason = line
+            .and_then(|line| line.split_once(": "))
+            .map(|(_, text)| format!(": {text}"));
         let reason = output::escape(&reason.unwrap_or_default());
 
         Error::Failed(format!("the server has ended{reason}. Its log is {}", log.display()))
@@ -245,7 +267,9 @@ impl Demo {
     /// Returns the process ID of the demo's server, or `None` if it is not running.
     fn server(&self) -> Result<Option<Pid>, Error> {
         let mut running = self.running().map_err(Error::failed)?.into_iter();
-        Ok(running.find(|(_, arguments)| arguments.contains(&self.argument("server"))).map(|(pid, _)| pid))
+        Ok(running
+            .find(|(_, arguments)| arguments.contains(&self.argument("server")))
+            .map(|(pid, _)| pid))
     }
 
     /// Stops all processes of the demo, and deletes its folder and its login.
@@ -262,7 +286,12 @@ impl Demo {
                 break;
             }
             if Instant::now() > until {
-                let pids: Vec<_> = running.iter().map(|(pid, _)| pid).chain(&steps).map(Pid::to_string).collect();
+                let pids: Vec<_> = running
+                    .iter()
+                    .map(|(pid, _)| pid)
+                    .chain(&steps)
+                    .map(Pid::to_string)
+                    .collect();
                 return Err(Error::Failed(format!("these processes do not end: {}", pids.join(" "))));
             }
 
@@ -290,14 +319,24 @@ impl Demo {
 
         // Only delete what is recognisably a demo and its login.
         let has_login = self.owns_login()?;
-        let remove_login = |()| if has_login { fs::remove_file(&self.login) } else { Ok(()) };
+        let remove_login = |()| {
+            if has_login {
+                fs::remove_file(&self.login)
+            } else {
+                Ok(())
+            }
+        };
         let removed = fs::remove_dir_all(&self.folder).and_then(remove_login);
         removed.map_err(|error| self.cannot_write(&error))
     }
 
     /// Returns whether the login is the demo's. The user may have logged in elsewhere since the demo began.
     fn owns_login(&self) -> Result<bool, Error> {
-        let ports = if self.folder.exists() { ServerPorts::read(&self.folder).map_err(Error::failed)? } else { None };
+        let ports = if self.folder.exists() {
+            ServerPorts::read(&self.folder).map_err(Error::failed)?
+        } else {
+            None
+        };
         ports.map_or(Ok(false), |ports| login::is_at_port(&self.login, ports.http))
     }
 
@@ -306,7 +345,10 @@ impl Demo {
     async fn token(&self, client: &Client, host: &str) -> Result<String, Error> {
         let file = self.folder.join(host).join("server");
         let unreadable = |error: io::Error| {
-            Error::Failed(format!("cannot read {}: {error}. Move it away to enrol {host} again", file.display()))
+            Error::Failed(format!(
+                "cannot read {}: {error}. Move it away to enrol {host} again",
+                file.display()
+            ))
         };
         if let Some(saved) = stored::read(&file).map_err(unreadable)? {
             let Token { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
@@ -322,9 +364,16 @@ impl Demo {
     /// `name`. `variable` is added to its environment.
     fn start(&self, name: &str, command: &str, flags: &[String], variable: (&str, &OsStr)) -> Result<Child, Error> {
         let start = || {
-            let log = File::options().create(true).append(true).open(self.folder.join(format!("{name}.log")))?;
+            let log = File::options()
+                .create(true)
+                .append(true)
+                .open(self.folder.join(format!("{name}.log")))?;
             let mut process = Process::new(std::env::current_exe()?);
-            process.arg(command).arg(self.argument(name)).args(flags).process_group(0);
+            process
+                .arg(command)
+                .arg(self.argument(name))
+                .args(flags)
+                .process_group(0);
 
             // The `HEARSAY_` variables of the user's shell are meant for other agents, not for the demo's.
             let variables = std::env::vars_os().map(|(name, _)| name);
@@ -337,7 +386,11 @@ impl Demo {
             process.envs(key.map(|key| ("HEARSAY_LLM_KEY", key)));
             process.envs([variable]);
 
-            process.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()
+            process
+                .stdin(Stdio::null())
+                .stdout(log.try_clone()?)
+                .stderr(log)
+                .spawn()
         };
         start().map_err(|error: io::Error| Error::Failed(format!("cannot start {name}: {error}")))
     }
@@ -378,9 +431,13 @@ impl Demo {
         let read = |entry: fs::DirEntry| {
             let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
             let arguments = fs::read(entry.path().join("cmdline")).ok()?;
-            let arguments = arguments.split(|&byte| byte == 0).map(|it| String::from_utf8_lossy(it).into_owned());
+            let arguments = arguments
+                .split(|&byte| byte == 0)
+                .map(|it| String::from_utf8_lossy(it).into_owned());
             let arguments: Vec<String> = arguments.collect();
-            let is_ours = arguments.get(1).is_some_and(|command| ["server", "agent", "runner"].contains(&&**command))
+            let is_ours = arguments
+                .get(1)
+                .is_some_and(|command| ["server", "agent", "runner"].contains(&&**command))
                 && arguments.iter().any(|argument| argument.contains(&folder));
             is_ours.then_some((pid, arguments))
         };

@@ -45,7 +45,8 @@ impl ServerPorts {
         }
 
         let text = stored::read_unless_blank(&file).map_err(|error| unreadable(&error.to_string()))?;
-        text.map(|text| Self::parse(&text).ok_or_else(|| unreadable("expected two port numbers"))).transpose()
+        text.map(|text| Self::parse(&text).ok_or_else(|| unreadable("expected two port numbers")))
+            .transpose()
     }
 
     /// Chooses two free ports at random, and saves them in the demo's folder.
@@ -64,7 +65,10 @@ impl ServerPorts {
 
     fn parse(text: &str) -> Option<Self> {
         let (http, listen) = text.trim().split_once(' ')?;
-        Some(Self { http: http.parse().ok()?, listen: listen.parse().ok()? })
+        Some(Self {
+            http: http.parse().ok()?,
+            listen: listen.parse().ok()?,
+        })
     }
 
     /// Returns the first two candidates that are free and not reserved.
@@ -90,10 +94,13 @@ fn is_free(port: u16) -> bool {
 /// Returns the ports of all demos that have a running process. While a demo's server is down, its ports seem free but
 /// must not be reused.
 fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
-    let folders: BTreeSet<PathBuf> =
-        fs::read_dir("/proc")?.filter_map(|entry| demo_folder(&entry.ok()?.path())).collect();
+    let folders: BTreeSet<PathBuf> = fs::read_dir("/proc")?
+        .filter_map(|entry| demo_folder(&entry.ok()?.path()))
+        .collect();
 
-    let ports = folders.iter().filter_map(|folder| ServerPorts::parse(&fs::read_to_string(folder.join(FILE)).ok()?));
+    let ports = folders
+        .iter()
+        .filter_map(|folder| ServerPorts::parse(&fs::read_to_string(folder.join(FILE)).ok()?));
     Ok(ports.flat_map(|ports| [ports.http, ports.listen]).collect())
 }
 
@@ -121,7 +128,10 @@ mod tests {
 
         let ports = ServerPorts::choose(taken.into_iter().chain(CANDIDATES), &BTreeSet::new()).unwrap();
         assert_ne!(ports.http, ports.listen);
-        assert!(CANDIDATES.contains(&ports.http) && CANDIDATES.contains(&ports.listen), "{ports:?}");
+        assert!(
+            CANDIDATES.contains(&ports.http) && CANDIDATES.contains(&ports.listen),
+            "{ports:?}"
+        );
 
         let error = ServerPorts::choose(taken.into_iter(), &BTreeSet::new()).unwrap_err();
         assert!(error.to_string().contains("cannot listen at 127.0.0.1"));
@@ -138,7 +148,12 @@ mod tests {
         let data = format!("--data={}/h1", folder.display());
         fs::write(place.path().join("agent"), "read -r line").unwrap();
         let mut command = Command::new("sh");
-        let mut agent = command.args(["agent", &data]).current_dir(&place).stdin(Stdio::piped()).spawn().unwrap();
+        let mut agent = command
+            .args(["agent", &data])
+            .current_dir(&place)
+            .stdin(Stdio::piped())
+            .spawn()
+            .unwrap();
 
         let reserved = test_support::until_seen(
             "the ports of the other demo",

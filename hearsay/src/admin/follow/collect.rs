@@ -100,7 +100,11 @@ impl Collector {
     fn end(&mut self, task: Task) {
         self.tasks.remove(&task.host);
         let (output, missing) = self.open.remove(&task.host).unwrap_or_default();
-        let known = self.distinct.get(&*output).cloned().inspect(|known| self.memory -= known.len());
+        let known = self
+            .distinct
+            .get(&*output)
+            .cloned()
+            .inspect(|known| self.memory -= known.len());
         let output = known.unwrap_or_else(|| output.into());
         self.distinct.insert(Rc::clone(&output));
         self.ended.push(Outcome { task, output, missing });
@@ -108,7 +112,9 @@ impl Collector {
 
     /// Returns the outcomes of the current stage, including its unfinished tasks, sorted by host.
     fn end_stage(&mut self) -> Vec<Outcome> {
-        std::mem::take(&mut self.tasks).into_values().for_each(|task| self.end(task));
+        std::mem::take(&mut self.tasks)
+            .into_values()
+            .for_each(|task| self.end(task));
         self.ended.sort_by(|a, b| a.task.host.cmp(&b.task.host));
         std::mem::take(&mut self.ended)
     }
@@ -119,15 +125,25 @@ pub(in crate::admin) async fn json(client: &Client, id: JobId, filter: &Filter) 
     let mut job: Value = client.read(&format!("/api/jobs/{id}")).await?;
     let stages = read(client, id, filter).await?;
     // In JSON, every task has its own copy of the output, so shared output counts once for each task.
-    if stages.iter().flat_map(|(_, outcomes)| outcomes).map(|it| it.output.len()).sum::<usize>() > MEMORY_MAX {
+    if stages
+        .iter()
+        .flat_map(|(_, outcomes)| outcomes)
+        .map(|it| it.output.len())
+        .sum::<usize>()
+        > MEMORY_MAX
+    {
         return Err(too_much(id));
     }
 
     for (stage, outcomes) in stages.iter().filter(|(stage, _)| !stage.output_hidden) {
-        let tasks = job.pointer_mut(&format!("/stages/{}/tasks", stage.number - 1)).and_then(Value::as_array_mut);
+        let tasks = job
+            .pointer_mut(&format!("/stages/{}/tasks", stage.number - 1))
+            .and_then(Value::as_array_mut);
         for task in tasks.into_iter().flatten() {
             let host = task["host"].as_str().unwrap_or_default();
-            let Ok(index) = outcomes.binary_search_by(|outcome| outcome.task.host.as_str().cmp(host)) else { continue };
+            let Ok(index) = outcomes.binary_search_by(|outcome| outcome.task.host.as_str().cmp(host)) else {
+                continue;
+            };
             let Outcome { output, missing, .. } = &outcomes[index];
             task["output"] = String::from_utf8_lossy(output).into();
             task["output_missing_bytes"] = (*missing).into();

@@ -22,8 +22,14 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) ->
         for group in groups(outcomes) {
             let hosts: Vec<&str> = group.iter().map(|outcome| outcome.task.host.as_str()).collect();
             let unit = if hosts.len() == 1 { "host" } else { "hosts" };
-            let state = state(group[0]).map(|state| format!("  {}", output::escape(&state))).unwrap_or_default();
-            let silence = if group[0].output.is_empty() && state.is_empty() { "  no output" } else { "" };
+            let state = state(group[0])
+                .map(|state| format!("  {}", output::escape(&state)))
+                .unwrap_or_default();
+            let silence = if group[0].output.is_empty() && state.is_empty() {
+                "  no output"
+            } else {
+                ""
+            };
             out += &format!("=== {} ({} {unit}){state}{silence}\n", list_hosts(&hosts), hosts.len());
 
             let mut lines = Lines::default();
@@ -38,7 +44,8 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) ->
 /// Returns a task's failure or state as text, or `None` if the task succeeded.
 fn state(outcome: &Outcome) -> Option<String> {
     let task = &outcome.task;
-    task.failure().or_else(|| (task.state != State::Successful).then(|| task.state.name().to_owned()))
+    task.failure()
+        .or_else(|| (task.state != State::Successful).then(|| task.state.name().to_owned()))
 }
 
 /// Groups the outcomes that have the same output and state, the largest group first.
@@ -48,7 +55,10 @@ fn groups(outcomes: &[Outcome]) -> Vec<Vec<&Outcome>> {
         // Identical outputs share one allocation, so comparing pointers is enough. An output with a gap forms its own
         // group, because it is not known to equal another.
         let unique = (outcome.missing > 0).then_some(&outcome.task.host);
-        groups.entry((outcome.output.as_ptr(), state(outcome), unique)).or_default().push(outcome);
+        groups
+            .entry((outcome.output.as_ptr(), state(outcome), unique))
+            .or_default()
+            .push(outcome);
     }
 
     let mut groups: Vec<_> = groups.into_values().collect();
@@ -69,7 +79,11 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
         });
         let ranges = ranges.collect::<Vec<_>>().join(",");
         let Numbered { before, after, .. } = &family[0];
-        if family.len() > 1 { format!("{before}[{ranges}]{after}") } else { format!("{before}{ranges}{after}") }
+        if family.len() > 1 {
+            format!("{before}[{ranges}]{after}")
+        } else {
+            format!("{before}{ranges}{after}")
+        }
     });
     families.collect::<Vec<_>>().join(",")
 }
@@ -98,8 +112,13 @@ impl<'a> Numbered<'a> {
 
     /// Returns whether `other` has the next number, with the same zero padding, so that a range can include both.
     fn is_followed_by(&self, other: &Self) -> bool {
-        let width = if self.digits.starts_with('0') { self.digits.len() } else { 0 };
-        self.number.is_some_and(|number| format!("{:0width$}", u64::from(number) + 1) == other.digits)
+        let width = if self.digits.starts_with('0') {
+            self.digits.len()
+        } else {
+            0
+        };
+        self.number
+            .is_some_and(|number| format!("{:0width$}", u64::from(number) + 1) == other.digits)
     }
 }
 
@@ -110,7 +129,9 @@ mod tests {
     #[test]
     fn many_hosts_are_written_with_ranges() {
         assert_eq!(list_hosts(&["h10", "h2", "db"]), "db,h2,h10");
-        let hosts = ["h1", "h10", "h11", "h8", "h9", "w09.eu", "w10.eu", "w011.eu", "db", "x1", "h3"];
+        let hosts = [
+            "h1", "h10", "h11", "h8", "h9", "w09.eu", "w10.eu", "w011.eu", "db", "x1", "h3",
+        ];
         assert_eq!(list_hosts(&hosts), "db,h[1,3,8-11],w[09-10,011].eu,x1");
     }
 }

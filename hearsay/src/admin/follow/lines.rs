@@ -64,7 +64,9 @@ fn clean(mut line: &str, out: &mut String) {
 fn after_sequence(text: &str) -> Option<&str> {
     // A control sequence (CSI), such as a colour: parameters, then one final character.
     if let Some(control) = text.strip_prefix('[') {
-        return control.trim_start_matches(|it| matches!(it, ' '..='?')).strip_prefix(|it| matches!(it, '@'..='~'));
+        return control
+            .trim_start_matches(|it| matches!(it, ' '..='?'))
+            .strip_prefix(|it| matches!(it, '@'..='~'));
     }
 
     // An operating system command (OSC), such as a window title. It ends with BEL or with `ESC \`.
@@ -74,7 +76,8 @@ fn after_sequence(text: &str) -> Option<&str> {
     }
 
     // Any other sequence: intermediate characters, then one final character.
-    text.trim_start_matches(|it| matches!(it, ' '..='/')).strip_prefix(|it| matches!(it, '0'..='~'))
+    text.trim_start_matches(|it| matches!(it, ' '..='/'))
+        .strip_prefix(|it| matches!(it, '0'..='~'))
 }
 
 #[cfg(test)]
@@ -93,13 +96,20 @@ mod tests {
     fn lines_are_clean_wherever_the_chunks_end() {
         for (output, expected) in [
             ("176\t/etc/apt\n", ">176\t/etc/apt\n"),
-            ("\u{1b}[1;31mred\u{1b}(B\u{1b}[m \u{1b}]0;title\u{7}größe", ">red größe\n"),
+            (
+                "\u{1b}[1;31mred\u{1b}(B\u{1b}[m \u{1b}]0;title\u{7}größe",
+                ">red größe\n",
+            ),
             ("1%\r2%\r\r3%\r\n\r\n\nend\n", ">1%\n>2%\n>3%\n>\n>\n>end\n"),
             ("\r1%\r2%\n", ">1%\n>2%\n"),
             ("a\u{202e}b\u{8}\u{9b}\u{1b}[", ">a\\u{202e}b\\u{8}\\u{9b}\\u{1b}[\n"),
         ] {
             for size in 1..=output.len() {
-                assert_eq!(show(output.as_bytes().chunks(size)), expected, "{output:?} in chunks of {size}");
+                assert_eq!(
+                    show(output.as_bytes().chunks(size)),
+                    expected,
+                    "{output:?} in chunks of {size}"
+                );
             }
         }
     }
@@ -109,7 +119,10 @@ mod tests {
         let alphabet = [0x1b, b'[', b']', b'\\', 7, b'\r', b'm', 0xc2];
         for code in 0..8_usize.pow(5) {
             let bytes: Vec<u8> = (0..5).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
-            assert!(!show([&bytes[..]]).replace('\n', "").contains(output::is_unsafe), "{bytes:?}");
+            assert!(
+                !show([&bytes[..]]).replace('\n', "").contains(output::is_unsafe),
+                "{bytes:?}"
+            );
         }
     }
 }

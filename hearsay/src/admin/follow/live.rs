@@ -29,13 +29,23 @@ impl Live {
     /// Returns a printer for all hosts of a job, which puts the host's name before each line.
     pub(in crate::admin) fn of_job(job: &Job) -> Self {
         let width = job.tasks().map(|(_, task)| task.host.len()).max();
-        Self { width, is_raw: false, stages: job.stages.len(), lines: BTreeMap::new() }
+        Self {
+            width,
+            is_raw: false,
+            stages: job.stages.len(),
+            lines: BTreeMap::new(),
+        }
     }
 
     /// Returns a printer for the output of one task. It leaves the bytes unchanged, unless standard output is a
     /// terminal.
     pub(in crate::admin) fn of_task() -> Self {
-        Self { width: None, is_raw: !io::stdout().is_terminal(), stages: 1, lines: BTreeMap::new() }
+        Self {
+            width: None,
+            is_raw: !io::stdout().is_terminal(),
+            stages: 1,
+            lines: BTreeMap::new(),
+        }
     }
 
     pub(in crate::admin) fn print(&mut self, frame: &Frame) -> Result<(), Error> {
@@ -46,11 +56,18 @@ impl Live {
             Frame::Output { data, .. } if self.is_raw => return output::write(data),
             Frame::Output { host, data } => {
                 let prefix = self.prefix(host);
-                self.lines.entry(host.clone()).or_default().push(data, &prefix, &mut out);
+                self.lines
+                    .entry(host.clone())
+                    .or_default()
+                    .push(data, &prefix, &mut out);
             }
             Frame::Gap { host, bytes } => {
                 self.finish_line(host, &mut out);
-                let start = if self.is_raw { "\n".to_owned() } else { self.prefix(host) };
+                let start = if self.is_raw {
+                    "\n".to_owned()
+                } else {
+                    self.prefix(host)
+                };
                 out += &format!("{start}[{bytes} bytes are missing]\n");
             }
             Frame::Task(task) if task.state.is_open() => {}
@@ -97,7 +114,10 @@ pub(super) fn heading(stage: &Stage, stages: usize) -> String {
 
     let title = stage.name.clone().unwrap_or_else(|| {
         let command = stage.command().split_whitespace().collect::<Vec<_>>().join(" ");
-        let cut = command.char_indices().nth(HEADING_MAX).map(|(end, _)| format!("{}…", &command[..end]));
+        let cut = command
+            .char_indices()
+            .nth(HEADING_MAX)
+            .map(|(end, _)| format!("{}…", &command[..end]));
         cut.unwrap_or(command)
     });
     format!("--- stage {} of {stages}: {}\n", stage.number, output::escape(&title))

@@ -83,13 +83,18 @@ pub(super) async fn run(
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
     let work = report(client, job, style, json, interrupts.is_some());
-    let Some(mut interrupts) = interrupts else { return work.await };
+    let Some(mut interrupts) = interrupts else {
+        return work.await;
+    };
     cancel_on_signal(client, job.id, &mut interrupts, work).await
 }
 
 /// Waits until a job has ended, successfully or not. Prints no output, only notices about what the job waits for.
 pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts) -> Result<(), Error> {
-    cancel_on_signal(client, job.id, interrupts, async { watch(client, job, false, None).await.map(drop) }).await
+    cancel_on_signal(client, job.id, interrupts, async {
+        watch(client, job, false, None).await.map(drop)
+    })
+    .await
 }
 
 /// Runs `work`, which follows the job `id`. The first signal cancels the job while `work` continues, and the second
@@ -130,7 +135,9 @@ pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result
 
 /// Cancels a job. A refusal is no error if the job has ended meanwhile.
 async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
-    let Err(error) = persist(client, "POST", &format!("/api/jobs/{id}/cancel")).await else { return Ok(()) };
+    let Err(error) = persist(client, "POST", &format!("/api/jobs/{id}/cancel")).await else {
+        return Ok(());
+    };
     if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
         return Ok(());
     }
@@ -158,7 +165,10 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
     };
 
     let mut progress = watched.inspect_err(|_| {
-        output::complain(format_args!("job {0} may still be running: hearsay job follow {0}", job.id));
+        output::complain(format_args!(
+            "job {0} may still be running: hearsay job follow {0}",
+            job.id
+        ));
     })?;
 
     let printed = if json {
@@ -176,7 +186,11 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
         Err(error) => output::complain(error),
     })?;
     printed?;
-    if json || style.quiet { Ok(()) } else { output::print(summary) }
+    if json || style.quiet {
+        Ok(())
+    } else {
+        output::print(summary)
+    }
 }
 
 /// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it, which
@@ -194,10 +208,16 @@ async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
 /// Reads the job's stream until the job ends, and returns the final progress. The output is requested and printed only
 /// if `live` is given.
 async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
-    let filter = Filter { follow: true, without_output: live.is_none(), ..Filter::default() };
+    let filter = Filter {
+        follow: true,
+        without_output: live.is_none(),
+        ..Filter::default()
+    };
     let mut stream = Stream::new(client, job.id, &filter);
     let mut progress = Progress::new(job, is_quiet);
-    stream.identity.confirm(job.created_at, format_args!("job {}", job.id))?;
+    stream
+        .identity
+        .confirm(job.created_at, format_args!("job {}", job.id))?;
 
     while let Some(frame) = stream.next().await? {
         progress.note(&frame);
@@ -221,7 +241,10 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
         output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
         cancel(client, job.id).await?;
     } else {
-        output::complain(format_args!("standard output was closed: waiting for job {}, which continues", job.id));
+        output::complain(format_args!(
+            "standard output was closed: waiting for job {}, which continues",
+            job.id
+        ));
     }
     end.await
 }
@@ -244,7 +267,10 @@ pub(super) async fn print_groups(
     for (stage, outcomes) in &mut stages {
         progress.has_hidden_output |= stage.output_hidden;
         outcomes.retain(|outcome| !only_failures || outcome.task.state != State::Successful);
-        outcomes.iter().filter(|outcome| outcome.missing > 0).for_each(|it| progress.note_gap(&it.task.host));
+        outcomes
+            .iter()
+            .filter(|outcome| outcome.missing > 0)
+            .for_each(|it| progress.note_gap(&it.task.host));
     }
     group::print(&stages, job.stages.len())
 }

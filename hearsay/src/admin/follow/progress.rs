@@ -55,7 +55,10 @@ impl Progress {
         match frame {
             Frame::Job(job) => {
                 self.state = job.state;
-                let reason = job.reason.as_ref().filter(|_| job.state == State::Pending && !self.is_quiet);
+                let reason = job
+                    .reason
+                    .as_ref()
+                    .filter(|_| job.state == State::Pending && !self.is_quiet);
                 if let Some(reason) = reason.filter(|&reason| self.obstacle.as_ref() != Some(reason)) {
                     output::complain(format_args!("job {id} {}", output::escape(reason)));
                     self.obstacle = Some(reason.clone());
@@ -68,7 +71,10 @@ impl Progress {
             }
             Frame::Task(task) => {
                 if let Some(until) = task.start_by.filter(|_| task.state == State::Pending && !self.is_quiet) {
-                    let notice = format!("job {id} waits for {}, which is not connected, until {until}", task.host);
+                    let notice = format!(
+                        "job {id} waits for {}, which is not connected, until {until}",
+                        task.host
+                    );
                     notify(&mut self.absent, &task.host, &notice, id);
                 }
             }
@@ -93,7 +99,10 @@ impl Progress {
     /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.
     pub(super) fn verdict(&self) -> Result<String, Error> {
         let Self { id, succeeded, ended, unit, .. } = self;
-        let summary = format!("job {id} {}: {succeeded} of {ended} {unit} succeeded", self.state.name());
+        let summary = format!(
+            "job {id} {}: {succeeded} of {ended} {unit} succeeded",
+            self.state.name()
+        );
         if self.state != State::Successful {
             return Err(Error::Failed(summary));
         }

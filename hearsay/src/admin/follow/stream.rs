@@ -145,7 +145,9 @@ impl<'a> Stream<'a> {
             None => self.client.lines(&self.path()).await?,
         };
 
-        let Ok(line) = timeout(READ_TIMEOUT, response.bytes()).await else { return Ok(Vec::new()) };
+        let Ok(line) = timeout(READ_TIMEOUT, response.bytes()).await else {
+            return Ok(Vec::new());
+        };
         let line = line.ok().filter(|line| line.ends_with(b"\n"));
         let line = line.ok_or_else(|| Error::Lost(format!("the connection to {} was lost", self.client)))?;
         self.response = Some(response);
@@ -157,7 +159,9 @@ impl<'a> Stream<'a> {
         if self.failing_since.is_none() {
             let id = self.id;
             let seconds = RECONNECT_TIMEOUT.as_secs();
-            output::complain(format_args!("lost the connection while reading job {id}: retrying for {seconds} s"));
+            output::complain(format_args!(
+                "lost the connection while reading job {id}: retrying for {seconds} s"
+            ));
         }
 
         if self.failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
@@ -169,10 +173,17 @@ impl<'a> Stream<'a> {
 
     fn path(&self) -> String {
         let Filter { host, stage, follow, without_output } = self.filter;
-        let mut path = format!("/api/jobs/{}/stream?follow={follow}&from_stage={}", self.id, self.position.stage);
+        let mut path = format!(
+            "/api/jobs/{}/stream?follow={follow}&from_stage={}",
+            self.id, self.position.stage
+        );
 
         let max_bytes = without_output.then(|| "0".to_owned());
-        let values = [("host", host.clone()), ("stage", stage.map(|it| it.to_string())), ("max_bytes", max_bytes)];
+        let values = [
+            ("host", host.clone()),
+            ("stage", stage.map(|it| it.to_string())),
+            ("max_bytes", max_bytes),
+        ];
         for (name, value) in values.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
             let _ = write!(path, "&{name}={}", encode(value));
         }
@@ -195,7 +206,10 @@ impl Position {
                 }
                 Some(Frame::Task(task))
             }
-            Line { output: Some(Span { host, offset, text, base64, .. }), .. } => {
+            Line {
+                output: Some(Span { host, offset, text, base64, .. }),
+                ..
+            } => {
                 let decode = || STANDARD.decode(base64.unwrap_or_default()).map_err(Error::failed);
                 let mut data = text.map_or_else(decode, |text| Ok(text.into_bytes()))?;
                 let new = self.count_new(&host, offset, data.len() as u64) as usize;

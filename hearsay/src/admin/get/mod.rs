@@ -55,18 +55,39 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { remote, folder, recursive, glob, exclude, outside_links, target } = self;
-        let is_folder =
-            || Error::Usage(format!("{remote} is a folder: name a file, or add --recursive and end with its name"));
-        let path = if recursive { remote.trim_end_matches('/') } else { &remote };
-        let name = Path::new(path).file_name().and_then(|name| name.to_str()).filter(|_| !path.ends_with('/'));
+        let Self {
+            remote,
+            folder,
+            recursive,
+            glob,
+            exclude,
+            outside_links,
+            target,
+        } = self;
+        let is_folder = || {
+            Error::Usage(format!(
+                "{remote} is a folder: name a file, or add --recursive and end with its name"
+            ))
+        };
+        let path = if recursive {
+            remote.trim_end_matches('/')
+        } else {
+            &remote
+        };
+        let name = Path::new(path)
+            .file_name()
+            .and_then(|name| name.to_str())
+            .filter(|_| !path.ends_with('/'));
         let name = name.ok_or_else(is_folder)?;
         let mut step = Get::new(path.to_owned());
         (step.recursive, step.glob, step.exclude) = (recursive, glob, exclude);
         step.check().map_err(Error::Usage)?;
 
-        let mut spec =
-            target.job(&format!("get {remote}"), Step::Get(step.clone()).to_action(), HostOptions::default())?;
+        let mut spec = target.job(
+            &format!("get {remote}"),
+            Step::Get(step.clone()).to_action(),
+            HostOptions::default(),
+        )?;
         // Reading harms nothing, so a host without the file does not stop the others.
         spec.options.keep_going = true;
         let tolerated = spec.job.stage[0].tolerate as usize;
@@ -77,7 +98,11 @@ impl Arguments {
         }
         submit::check(client, &spec).await?;
 
-        let (what, archive) = if step.is_archive() { ("files", Some((step, outside_links))) } else { ("file", None) };
+        let (what, archive) = if step.is_archive() {
+            ("files", Some((step, outside_links)))
+        } else {
+            ("file", None)
+        };
         let has_warnings = archive.is_some();
         let destination = Arc::new(Destination::open(&folder, name, archive)?);
 
@@ -98,7 +123,11 @@ impl Arguments {
         };
 
         let hosts = job.tasks().count();
-        let summary = format!("job {}: saved the {what} of {} of {hosts} hosts", job.id, hosts - failed);
+        let summary = format!(
+            "job {}: saved the {what} of {} of {hosts} hosts",
+            job.id,
+            hosts - failed
+        );
         if (1..=tolerated).contains(&failed) {
             output::complain(format_args!(
                 "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
@@ -114,7 +143,11 @@ impl Arguments {
 
 /// Prints the hosts' warnings about entries that they have left out of their archives.
 async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
-    for outcome in collect::read(client, job.id, &Filter::default()).await?.iter().flat_map(|(_, outcomes)| outcomes) {
+    for outcome in collect::read(client, job.id, &Filter::default())
+        .await?
+        .iter()
+        .flat_map(|(_, outcomes)| outcomes)
+    {
         let log = String::from_utf8_lossy(&outcome.output);
         for warning in log.lines().filter_map(|line| line.strip_prefix("hearsay: warning: ")) {
             output::complain(escape(&format!("warning: {}: {warning}", outcome.task.host)));
@@ -138,7 +171,10 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         tokio::spawn(async move {
             let saved = match failure {
                 Some(failure) => Err(failure),
-                None => destination.save(&client, id, &host, &bar).await.map_err(|error| format!("FAILED  {error}")),
+                None => destination
+                    .save(&client, id, &host, &bar)
+                    .await
+                    .map_err(|error| format!("FAILED  {error}")),
             };
             (host, saved)
         })
@@ -148,8 +184,15 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
     let mut running = VecDeque::new();
     let mut failed = 0;
     loop {
-        running.extend(tasks.by_ref().take(DOWNLOADS_MAX - running.len()).map(|(_, task)| start(task)));
-        let Some(next) = running.pop_front() else { return Ok(failed) };
+        running.extend(
+            tasks
+                .by_ref()
+                .take(DOWNLOADS_MAX - running.len())
+                .map(|(_, task)| start(task)),
+        );
+        let Some(next) = running.pop_front() else {
+            return Ok(failed);
+        };
         let (host, saved) = next.await.map_err(Error::failed)?;
         failed += usize::from(saved.is_err());
 
@@ -158,7 +201,10 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
                 true => json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string(),
                 false => {
                     let plural = if files == 1 { "" } else { "s" };
-                    escape(&format!("{host:width$}  {path}  {files} file{plural}, {}", HumanBytes(bytes)))
+                    escape(&format!(
+                        "{host:width$}  {path}  {files} file{plural}, {}",
+                        HumanBytes(bytes)
+                    ))
                 }
             },
             Ok(Saved::File { path, size, sha256 }) if json => {

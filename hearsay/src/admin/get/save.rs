@@ -66,7 +66,12 @@ impl Destination {
         };
         let folder =
             open().map_err(|error| Error::Usage(format!("cannot use the folder {}: {error}", path.display())))?;
-        Ok(Self { path: path.to_owned(), folder, name: name.to_owned(), archive })
+        Ok(Self {
+            path: path.to_owned(),
+            folder,
+            name: name.to_owned(),
+            archive,
+        })
     }
 
     /// Downloads and verifies the file of a host, and asks the server to delete its copy. An interrupted download is
@@ -81,7 +86,12 @@ impl Destination {
         text::check_name("the host", host).map_err(Error::Failed)?;
         let route = format!("/api/jobs/{job}/file?host={}", encode(host));
         let is_pattern = self.archive.as_ref().is_some_and(|(get, _)| get.glob);
-        let path = self.path.join(host).join(if is_pattern { "" } else { &self.name }).display().to_string();
+        let path = self
+            .path
+            .join(host)
+            .join(if is_pattern { "" } else { &self.name })
+            .display()
+            .to_string();
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
 
         let mut partial = None::<Partial>;
@@ -102,7 +112,11 @@ impl Destination {
                 }
 
                 let is_whole = partial.received >= partial.expected.1;
-                if is_whole { Ok(()) } else { Err(Error::Lost("the answer was cut off".to_owned())) }
+                if is_whole {
+                    Ok(())
+                } else {
+                    Err(Error::Lost("the answer was cut off".to_owned()))
+                }
             };
             match attempt.await {
                 Ok(()) => break partial.expect("a successful attempt has made it"),
@@ -115,19 +129,33 @@ impl Destination {
 
         let (sha256, size) = partial.expected.clone();
         if Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize())) != sha256 {
-            return Err(Error::Failed("the file has arrived with another SHA-256: get it again".to_owned()));
+            return Err(Error::Failed(
+                "the file has arrived with another SHA-256: get it again".to_owned(),
+            ));
         }
 
         let saved = if let Some((get, outside_links)) = self.archive.clone() {
             let work = move || {
                 // The archive is unlinked first, so that nothing is left of it even if this process is killed.
                 unlinkat(&partial.place.folder, &partial.place.name, AtFlags::empty())?;
-                unpack(&partial.file, &partial.place.folder, &get.selection().map_err(io::Error::other)?, outside_links)
+                unpack(
+                    &partial.file,
+                    &partial.place.folder,
+                    &get.selection().map_err(io::Error::other)?,
+                    outside_links,
+                )
             };
             let totals = tokio::task::spawn_blocking(work).await.map_err(Error::failed)?;
-            Saved::Archive { totals: totals.map_err(|error| Error::Failed(format!("cannot save {error}")))?, path }
+            Saved::Archive {
+                totals: totals.map_err(|error| Error::Failed(format!("cannot save {error}")))?,
+                path,
+            }
         } else {
-            partial.file.sync_all().and_then(|()| partial.place.keep_as(self.name.as_ref())).map_err(cannot_write)?;
+            partial
+                .file
+                .sync_all()
+                .and_then(|()| partial.place.keep_as(self.name.as_ref()))
+                .map_err(cannot_write)?;
             Saved::File { path, size, sha256 }
         };
 
@@ -141,14 +169,32 @@ impl Destination {
     fn create(&self, host: &str, answer: &Answer) -> io::Result<Partial> {
         let headers = || {
             let mode = u32::from_str_radix(answer.header("file-mode")?, 8).ok()?;
-            Some((mode, (answer.header("file-sha256")?.parse().ok()?, answer.header("file-size")?.parse().ok()?)))
+            Some((
+                mode,
+                (
+                    answer.header("file-sha256")?.parse().ok()?,
+                    answer.header("file-size")?.parse().ok()?,
+                ),
+            ))
         };
         let (mode, expected) = headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
 
         let place = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = openat(&place.folder, &place.name, flags, Mode::from_raw_mode(mode & 0o755 | 0o400))?.into();
-        Ok(Partial { place, file, hash: Sha256::new(), received: 0, expected })
+        let file = openat(
+            &place.folder,
+            &place.name,
+            flags,
+            Mode::from_raw_mode(mode & 0o755 | 0o400),
+        )?
+        .into();
+        Ok(Partial {
+            place,
+            file,
+            hash: Sha256::new(),
+            received: 0,
+            expected,
+        })
     }
 }
 
@@ -177,7 +223,10 @@ pub(super) fn enter(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<Ow
 
 impl Temporary {
     pub(super) fn new(folder: OwnedFd) -> io::Result<Self> {
-        Ok(Self { folder, name: format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?) })
+        Ok(Self {
+            folder,
+            name: format!(".hearsay-{:016x}", SysRng.try_next_u64().map_err(io::Error::other)?),
+        })
     }
 
     /// Renames the file to `name`. An existing link with that name is replaced, not followed.

@@ -86,12 +86,18 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
     let depth = path.components().count();
     let is_asked = depth >= selection.levels.len()
         && path.components().all(|part| matches!(part, Component::Normal(_)))
-        && selection.levels.iter().zip(path).all(|(level, name)| level.matches(name));
+        && selection
+            .levels
+            .iter()
+            .zip(path)
+            .all(|(level, name)| level.matches(name));
     if !is_asked {
         return Err(io::Error::other("the host has sent this, which was not asked for"));
     }
 
-    let Some(target) = entry.link_name()?.filter(|_| entry.header().entry_type().is_symlink()) else { return Ok(()) };
+    let Some(target) = entry.link_name()?.filter(|_| entry.header().entry_type().is_symlink()) else {
+        return Ok(());
+    };
     // The number of folders between the link and the requested folder, or `None` if the link itself was requested.
     let below = depth.checked_sub(selection.levels.len() + 1);
     if outside_links || below.is_some_and(|below| is_link_inside(&target, below)) {
@@ -107,20 +113,32 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
 fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
     let names: Vec<&OsStr> = path.iter().collect();
     let mode: u32 = entry.header().mode()? & 0o755;
-    let Some((name, folders)) = names.split_last() else { return Ok(()) };
+    let Some((name, folders)) = names.split_last() else {
+        return Ok(());
+    };
 
-    let folder = folders.iter().try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
+    let folder = folders
+        .iter()
+        .try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
     if entry.header().entry_type().is_dir() {
         return enter(&folder, name, mode | 0o700).map(drop);
     }
 
     let temporary = Temporary::new(folder)?;
     if entry.header().entry_type().is_symlink() {
-        symlinkat(&*entry.link_name()?.unwrap_or_default(), &temporary.folder, &temporary.name)?;
+        symlinkat(
+            &*entry.link_name()?.unwrap_or_default(),
+            &temporary.folder,
+            &temporary.name,
+        )?;
     } else {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mut file =
-            File::from(openat(&temporary.folder, &temporary.name, flags, Mode::from_raw_mode(mode | 0o400))?);
+        let mut file = File::from(openat(
+            &temporary.folder,
+            &temporary.name,
+            flags,
+            Mode::from_raw_mode(mode | 0o400),
+        )?);
         if io::copy(entry, &mut file)? != entry.size() {
             return Err(io::Error::other("the archive ends within this file"));
         }
@@ -158,10 +176,20 @@ mod tests {
 
         let top = File::open(place.path().join("top")).unwrap().into();
         let get = Get::new("/etc/a".to_owned());
-        let error = unpack(&archive.into_inner().unwrap(), &top, &get.selection().unwrap(), outside_links).unwrap_err();
+        let error = unpack(
+            &archive.into_inner().unwrap(),
+            &top,
+            &get.selection().unwrap(),
+            outside_links,
+        )
+        .unwrap_err();
 
         assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1);
-        assert!(fs::read_dir(place.path().join("top")).unwrap().all(|entry| entry.unwrap().file_name() == "a"));
+        assert!(
+            fs::read_dir(place.path().join("top"))
+                .unwrap()
+                .all(|entry| entry.unwrap().file_name() == "a")
+        );
         error.to_string()
     }
 
@@ -169,10 +197,16 @@ mod tests {
     fn no_archive_writes_outside_of_what_was_asked_for() {
         use EntryType::{Fifo, Link, Regular, Symlink};
         for path in ["../x", "a/../../x", "PLACE/x", "other", "."] {
-            assert!(refusal(&[(Regular, path, "")], true).contains("not asked for"), "{path}");
+            assert!(
+                refusal(&[(Regular, path, "")], true).contains("not asked for"),
+                "{path}"
+            );
         }
         for (path, target) in [("a/l", ".."), ("a/l", "/etc"), ("a/b/l", "c/../../.."), ("a", "b")] {
-            assert!(refusal(&[(Symlink, path, target)], false).contains("--outside-links"), "{target}");
+            assert!(
+                refusal(&[(Symlink, path, target)], false).contains("--outside-links"),
+                "{target}"
+            );
         }
         assert!(refusal(&[(Symlink, "a/l", "../.."), (Regular, "a/l/x", "")], true).contains("l is a link or a file"));
         for kind in [Link, Fifo] {

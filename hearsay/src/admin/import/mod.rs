@@ -51,7 +51,13 @@ impl Arguments {
         let inventory = read(&files)?;
         let enrolled: Vec<Enrolled> = client.read("/api/hosts").await?;
         let chosen: Option<BTreeSet<String>> = match on {
-            Some(on) => Some(label::choose(client, &on).await?.into_iter().map(|host| host.name).collect()),
+            Some(on) => Some(
+                label::choose(client, &on)
+                    .await?
+                    .into_iter()
+                    .map(|host| host.name)
+                    .collect(),
+            ),
             None => None,
         };
 
@@ -68,12 +74,21 @@ impl Arguments {
 
         for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
             let removed = change.removed.iter().map(|label| (label.as_str(), None));
-            let merge: BTreeMap<_, _> = removed.chain(change.added.iter().map(|it| (&**it, Some(VALUE)))).collect();
-            change.error = label::merge(client, &change.host, &merge).await.err().map(|error| error.to_string());
+            let merge: BTreeMap<_, _> = removed
+                .chain(change.added.iter().map(|it| (&**it, Some(VALUE))))
+                .collect();
+            change.error = label::merge(client, &change.host, &merge)
+                .await
+                .err()
+                .map(|error| error.to_string());
         }
 
         warn(&plan);
-        let printed = if json { output::print(json!(plan)) } else { print(&plan, dry_run) };
+        let printed = if json {
+            output::print(json!(plan))
+        } else {
+            print(&plan, dry_run)
+        };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
             0 if is_foreign => Err(Error::Failed(
                 "no host of the inventory is enrolled and chosen: compare with `hearsay host ls`. \
@@ -81,7 +96,9 @@ impl Arguments {
                     .to_owned(),
             )),
             0 => printed,
-            failed => Err(Error::Failed(format!("the import failed for {failed} hosts: it is safe to repeat"))),
+            failed => Err(Error::Failed(format!(
+                "the import failed for {failed} hosts: it is safe to repeat"
+            ))),
         }
     }
 }
@@ -91,7 +108,10 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
     let mut inventory = Inventory::default();
     for path in files {
         if path.is_dir() {
-            return Err(Error::Usage(format!("{} is a folder: name the inventories in it", path.display())));
+            return Err(Error::Usage(format!(
+                "{} is a folder: name the inventories in it",
+                path.display()
+            )));
         }
 
         let name = if path == "-" { Path::new("standard input") } else { path };
@@ -100,9 +120,13 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
             false => input::read(File::open(path), name, BYTES_MAX, "split it")?,
         };
 
-        let is_yaml = path.extension().is_some_and(|end| ["yml", "yaml", "json"].iter().any(|it| end == *it));
+        let is_yaml = path
+            .extension()
+            .is_some_and(|end| ["yml", "yaml", "json"].iter().any(|it| end == *it));
         let locate = |(line, detail): (usize, String)| escape(&format!("{}:{line}: {detail}", name.display()));
-        let warnings = inventory.read(&input::decode(&bytes, name)?, is_yaml).map_err(|it| Error::Usage(locate(it)))?;
+        let warnings = inventory
+            .read(&input::decode(&bytes, name)?, is_yaml)
+            .map_err(|it| Error::Usage(locate(it)))?;
         for warning in BTreeSet::from_iter(warnings).into_iter().take(NAMED_MAX) {
             output::complain(format_args!("warning: {}", locate(warning)));
         }
@@ -124,11 +148,18 @@ fn warn(plan: &Plan) {
         output::complain(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
     }
     if let Some(names) = list(plan.not_enrolled.keys().cloned().collect()) {
-        output::complain(format_args!("warning: not enrolled: {names}. After `hearsay host add`, import again"));
+        output::complain(format_args!(
+            "warning: not enrolled: {names}. After `hearsay host add`, import again"
+        ));
     }
-    let kept = plan.hosts.iter().flat_map(|it| it.kept.iter().map(move |label| format!("{label} on {}", it.host)));
+    let kept = plan
+        .hosts
+        .iter()
+        .flat_map(|it| it.kept.iter().map(move |label| format!("{label} on {}", it.host)));
     if let Some(labels) = list(kept.collect()) {
-        output::complain(format_args!("these labels are not from the inventory, and stay without --prune: {labels}"));
+        output::complain(format_args!(
+            "these labels are not from the inventory, and stay without --prune: {labels}"
+        ));
     }
 }
 
@@ -136,17 +167,30 @@ fn warn(plan: &Plan) {
 fn list(mut names: Vec<String>) -> Option<String> {
     let more = names.len().saturating_sub(NAMED_MAX);
     names.truncate(NAMED_MAX);
-    let more = if more > 0 { format!(" and {more} more, which --json lists") } else { String::new() };
+    let more = if more > 0 {
+        format!(" and {more} more, which --json lists")
+    } else {
+        String::new()
+    };
     (!names.is_empty()).then(|| escape(&names.join(", ")) + &more)
 }
 
 /// Prints a line for each host whose labels change, and a summary.
 fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
     let row = |change: &Change| {
-        let alias = change.alias.as_ref().filter(|alias| **alias != change.host).map(|it| format!(" ({})", escape(it)));
+        let alias = change
+            .alias
+            .as_ref()
+            .filter(|alias| **alias != change.host)
+            .map(|it| format!(" ({})", escape(it)));
         let signed = |sign, labels: &[String]| labels.iter().map(|label| format!("{sign}{label}")).collect::<Vec<_>>();
-        let labels = [signed('+', &change.added), signed('-', &change.removed)].concat().join(" ");
-        let result = change.error.as_ref().map_or(labels, |error| format!("FAILED  {}", escape(error)));
+        let labels = [signed('+', &change.added), signed('-', &change.removed)]
+            .concat()
+            .join(" ");
+        let result = change
+            .error
+            .as_ref()
+            .map_or(labels, |error| format!("FAILED  {}", escape(error)));
         [change.host.clone() + &alias.unwrap_or_default(), result]
     };
 
@@ -155,8 +199,16 @@ fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
         output::print(output::table(&rows))?;
     }
 
-    let changed = plan.hosts.iter().filter(|change| !change.is_empty() && change.error.is_none()).count();
-    let unchanged = plan.hosts.iter().filter(|change| change.is_empty() && change.alias.is_some()).count();
+    let changed = plan
+        .hosts
+        .iter()
+        .filter(|change| !change.is_empty() && change.error.is_none())
+        .count();
+    let unchanged = plan
+        .hosts
+        .iter()
+        .filter(|change| change.is_empty() && change.alias.is_some())
+        .count();
     let verb = if is_dry_run { "would change" } else { "changed" };
     output::print(format_args!(
         "hosts: {changed} {verb}, {unchanged} unchanged, {} not enrolled",

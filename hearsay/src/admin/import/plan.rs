@@ -101,10 +101,20 @@ impl Plan {
 
             let added = host.lacking(&wanted)?;
             let alias = alias.map(str::to_owned);
-            let change = Change { host: host.name.clone(), alias, added, removed, kept, error: None };
+            let change = Change {
+                host: host.name.clone(),
+                alias,
+                added,
+                removed,
+                kept,
+                error: None,
+            };
             let count = host.labels.len() + change.added.len() - change.removed.len();
             if count > LABELS_MAX {
-                return Err(format!("{} would have {count} labels, and may have {LABELS_MAX}: drop groups", host.name));
+                return Err(format!(
+                    "{} would have {count} labels, and may have {LABELS_MAX}: drop groups",
+                    host.name
+                ));
             }
 
             if change.alias.is_some() || !change.is_empty() || !change.kept.is_empty() {
@@ -113,8 +123,13 @@ impl Plan {
         }
 
         let paired: BTreeSet<&str> = aliases.into_values().collect();
-        let missing = inventory.hosts.iter().filter(|(name, _)| !paired.contains(name.as_str()));
-        plan.not_enrolled = missing.map(|(name, host)| (name.clone(), host.groups.clone())).collect();
+        let missing = inventory
+            .hosts
+            .iter()
+            .filter(|(name, _)| !paired.contains(name.as_str()));
+        plan.not_enrolled = missing
+            .map(|(name, host)| (name.clone(), host.groups.clone()))
+            .collect();
         Ok(plan)
     }
 }
@@ -147,12 +162,20 @@ impl Enrolled {
                  `hearsay host label {name} --remove {label}`"
             ));
         }
-        Ok(wanted.iter().copied().filter(|&label| !self.labels.contains_key(label)).cloned().collect())
+        Ok(wanted
+            .iter()
+            .copied()
+            .filter(|&label| !self.labels.contains_key(label))
+            .cloned()
+            .collect())
     }
 
     /// Returns the IP address at which the host gossips, if that can identify the machine.
     fn ip(&self) -> Option<String> {
-        self.gossip_address.parse().ok().and_then(|address: SocketAddr| remote(address.ip()))
+        self.gossip_address
+            .parse()
+            .ok()
+            .and_then(|address: SocketAddr| remote(address.ip()))
     }
 }
 
@@ -170,9 +193,18 @@ fn pair<'a>(
     type Way = (fn(&str, &Host) -> Option<String>, fn(&Enrolled) -> Option<String>);
     let ways: [Way; 5] = [
         (|name, _| Some(name.to_owned()), |host| Some(host.name.clone())),
-        (|name, _| Some(name.to_lowercase()), |host| Some(host.name.to_lowercase())),
-        (|_, host| host.address.as_deref().map(str::to_lowercase), |host| Some(host.name.to_lowercase())),
-        (|name, host| remote(host.address.as_deref().unwrap_or(name).parse().ok()?), Enrolled::ip),
+        (
+            |name, _| Some(name.to_lowercase()),
+            |host| Some(host.name.to_lowercase()),
+        ),
+        (
+            |_, host| host.address.as_deref().map(str::to_lowercase),
+            |host| Some(host.name.to_lowercase()),
+        ),
+        (
+            |name, host| remote(host.address.as_deref().unwrap_or(name).parse().ok()?),
+            Enrolled::ip,
+        ),
         (|name, _| short(name), |host| short(&host.name)),
     ];
 
@@ -180,10 +212,16 @@ fn pair<'a>(
     let mut taken = BTreeSet::new();
     for (listed_key, enrolled_key) in &ways[..ways.len() - usize::from(!short_names)] {
         let mut sides = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
-        for (name, key) in hosts.iter().filter_map(|(name, host)| Some((name, listed_key(name, host)?))) {
+        for (name, key) in hosts
+            .iter()
+            .filter_map(|(name, host)| Some((name, listed_key(name, host)?)))
+        {
             sides.entry(key).or_default().0.push(name);
         }
-        for (name, key) in enrolled.iter().filter_map(|host| Some((&host.name, enrolled_key(host)?))) {
+        for (name, key) in enrolled
+            .iter()
+            .filter_map(|host| Some((&host.name, enrolled_key(host)?)))
+        {
             sides.entry(key).or_default().1.push(name);
         }
 
@@ -206,7 +244,10 @@ fn remote(address: IpAddr) -> Option<String> {
 
 /// Returns a host name in lower case without its domain, or `None` for an IP address.
 fn short(name: &str) -> Option<String> {
-    name.split('.').next().filter(|_| name.parse::<IpAddr>().is_err()).map(str::to_lowercase)
+    name.split('.')
+        .next()
+        .filter(|_| name.parse::<IpAddr>().is_err())
+        .map(str::to_lowercase)
 }
 
 #[cfg(test)]
@@ -222,11 +263,22 @@ mod tests {
         let host = |line: &&str| {
             let words: Vec<&str> = line.split(' ').collect();
             let labels = words[2..].iter().map(|label| label.split_once('=').unwrap());
-            let labels = labels.map(|(label, value)| (label.to_owned(), value.to_owned())).collect();
-            Enrolled { name: words[0].to_owned(), labels, gossip_address: format!("{}:7946", words[1]) }
+            let labels = labels
+                .map(|(label, value)| (label.to_owned(), value.to_owned()))
+                .collect();
+            Enrolled {
+                name: words[0].to_owned(),
+                labels,
+                gossip_address: format!("{}:7946", words[1]),
+            }
         };
 
-        Plan::new(&inventory.resolve().unwrap(), &hosts.iter().map(host).collect::<Vec<_>>(), |_| true, rules)
+        Plan::new(
+            &inventory.resolve().unwrap(),
+            &hosts.iter().map(host).collect::<Vec<_>>(),
+            |_| true,
+            rules,
+        )
     }
 
     #[test]
@@ -235,7 +287,11 @@ mod tests {
         let hosts = ["a -", "h2 -", "h3 10.0.0.3", "d -", "e -", "local 127.0.0.1", "f -"];
         let pairs = |short_names| {
             let plan = plan(text, &hosts, &Rules { short_names, ..Rules::default() }).unwrap();
-            plan.hosts.into_iter().map(|it| format!("{}={}", it.host, it.alias.unwrap())).collect::<Vec<_>>().join(" ")
+            plan.hosts
+                .into_iter()
+                .map(|it| format!("{}={}", it.host, it.alias.unwrap()))
+                .collect::<Vec<_>>()
+                .join(" ")
         };
 
         assert_eq!(pairs(false), "a=A h2=b h3=10.0.0.3 f=f");
@@ -244,9 +300,17 @@ mod tests {
 
     #[test]
     fn labels_that_would_be_lost_or_too_many_stop_the_import() {
-        assert!(plan("[web]\nh1", &["h1 - web=eu"], &Rules::default()).unwrap_err().contains("web=eu"));
+        assert!(
+            plan("[web]\nh1", &["h1 - web=eu"], &Rules::default())
+                .unwrap_err()
+                .contains("web=eu")
+        );
         let many: String = (0..65).map(|number| format!("[g{number}]\nh1\n")).collect();
-        assert!(plan(&many, &["h1 -"], &Rules::default()).unwrap_err().contains("65 labels"));
+        assert!(
+            plan(&many, &["h1 -"], &Rules::default())
+                .unwrap_err()
+                .contains("65 labels")
+        );
     }
 
     #[test]
@@ -254,7 +318,19 @@ mod tests {
         let text = "[cluster]\nh1\n[_a]\nh1\n[a+b]\nh1";
         let hosts = ["h1 - gpu=true g.old=true"];
         assert_eq!(plan(text, &hosts, &Rules::default()).unwrap().skipped_groups.len(), 3);
-        let plan = plan(text, &hosts, &Rules { prefix: "g.".to_owned(), prune: true, short_names: false }).unwrap();
-        assert_eq!([plan.hosts[0].added.join(" "), plan.hosts[0].removed.join(" ")], ["g._a g.cluster", "g.old"]);
+        let plan = plan(
+            text,
+            &hosts,
+            &Rules {
+                prefix: "g.".to_owned(),
+                prune: true,
+                short_names: false,
+            },
+        )
+        .unwrap();
+        assert_eq!(
+            [plan.hosts[0].added.join(" "), plan.hosts[0].removed.join(" ")],
+            ["g._a g.cluster", "g.old"]
+        );
     }
 }

@@ -37,10 +37,16 @@ impl Mistake {
 
         let index = before.matches('\n').count();
         // Web pages and word processors put these characters in place of plain spaces and quotes.
-        let lookalike =
-            text.lines().nth(index).and_then(|line| line.chars().find(|&it| "\u{a0}\u{200b}“”‘’".contains(it)));
-        let hint =
-            lookalike.map(|it| format!(". The line has U+{:04X}, which is no plain space or quote", u32::from(it)));
+        let lookalike = text
+            .lines()
+            .nth(index)
+            .and_then(|line| line.chars().find(|&it| "\u{a0}\u{200b}“”‘’".contains(it)));
+        let hint = lookalike.map(|it| {
+            format!(
+                ". The line has U+{:04X}, which is no plain space or quote",
+                u32::from(it)
+            )
+        });
 
         Error::Usage(format!("{path}:{}: {message}{}", index + 1, hint.unwrap_or_default()))
     }
@@ -54,14 +60,26 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents)
     let (mut spec, folders) = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
 
     let mut contents = Contents::default();
-    let folders = folders.into_iter().chain(std::iter::repeat_with(FolderOptions::default));
+    let folders = folders
+        .into_iter()
+        .chain(std::iter::repeat_with(FolderOptions::default));
     for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folders) {
-        let Action::File(file) = &mut stage.action else { continue };
-        let Some(from) = file.from.take().map(|from| folder.join(from)) else { continue };
+        let Action::File(file) = &mut stage.action else {
+            continue;
+        };
+        let Some(from) = file.from.take().map(|from| folder.join(from)) else {
+            continue;
+        };
         if file.content.is_some() {
-            return Err(Error::Usage(format!("{}: {} has `from` and `content`: remove one", path.display(), file.to)));
+            return Err(Error::Usage(format!(
+                "{}: {} has `from` and `content`: remove one",
+                path.display(),
+                file.to
+            )));
         }
-        contents.add(number, &from, file, false, options, |mode| format!("set mode = \"{mode:o}\""))?;
+        contents.add(number, &from, file, false, options, |mode| {
+            format!("set mode = \"{mode:o}\"")
+        })?;
     }
 
     Ok((spec, contents))
@@ -79,7 +97,9 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<F
     read_host_lists(job, folder)?;
     if let Some(DeValue::Array(stages)) = job.get_mut("stage").map(Spanned::get_mut) {
         for stage in stages.iter_mut() {
-            let DeValue::Table(stage) = stage.get_mut() else { continue };
+            let DeValue::Table(stage) = stage.get_mut() else {
+                continue;
+            };
             read_host_lists(stage, folder)?;
             folders.push(take_folder_options(stage)?);
             if let Some(DeValue::Table(exec)) = stage.get_mut("exec").map(Spanned::get_mut) {
@@ -98,12 +118,17 @@ fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake
     if let Some(DeValue::Table(file)) = stage.get_mut("file").map(Spanned::get_mut)
         && file.contains_key("from")
     {
-        for (key, value) in ["outside_links", "delete", "exclude"].into_iter().filter_map(|key| file.remove_entry(key))
+        for (key, value) in ["outside_links", "delete", "exclude"]
+            .into_iter()
+            .filter_map(|key| file.remove_entry(key))
         {
             options.insert(key, value);
         }
     }
-    Ok(FolderOptions::deserialize(Deserializer::from(Spanned::new(0..0, options)))?)
+    Ok(FolderOptions::deserialize(Deserializer::from(Spanned::new(
+        0..0,
+        options,
+    )))?)
 }
 
 /// Replaces each `@FILE` in a table's `on` by the hosts that the file lists.
@@ -115,20 +140,30 @@ fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake
     };
     if let Some(terms) = terms {
         let terms = target::read_lists(&terms.join(","), folder);
-        *on.get_mut() = DeValue::String(terms.map_err(|error| Mistake(Some(on.span()), error.to_string()))?.into());
+        *on.get_mut() = DeValue::String(
+            terms
+                .map_err(|error| Mistake(Some(on.span()), error.to_string()))?
+                .into(),
+        );
     }
     Ok(())
 }
 
 /// Replaces the key `script_file` by `script`, with the content of that local file, and `script_name`.
 fn read_script(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
-    let Some(value) = exec.remove("script_file") else { return Ok(()) };
+    let Some(value) = exec.remove("script_file") else {
+        return Ok(());
+    };
     let mistake = |message: String| Mistake(Some(value.span()), message);
     let name = value.get_ref().as_str().filter(|_| !exec.contains_key("script"));
     let name = name.ok_or_else(|| mistake("`script_file` is the path of a local file, in place of `script`".into()))?;
     let script = input::script(&folder.join(name)).map_err(|error| mistake(error.to_string()))?;
 
-    let name = Path::new(name).file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = Path::new(name)
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned();
     for (key, text) in [("script", script), ("script_name", name)] {
         exec.entry(Spanned::new(value.span(), key.into()))
             .or_insert(Spanned::new(value.span(), DeValue::String(text.into())));
@@ -145,9 +180,11 @@ mod tests {
     /// Reads a job file from a folder that also has a list of hosts and a script. Returns its first stage as JSON.
     fn load(text: &str, values: &[&str]) -> Result<Value, String> {
         let folder = tempfile::tempdir().unwrap();
-        for (name, text) in
-            [("job.toml", text), ("hosts", "h1\r\nh2\r\n"), ("a.sh", "\u{feff}#!/bin/sh\r\necho {{x}}\r\n")]
-        {
+        for (name, text) in [
+            ("job.toml", text),
+            ("hosts", "h1\r\nh2\r\n"),
+            ("a.sh", "\u{feff}#!/bin/sh\r\necho {{x}}\r\n"),
+        ] {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
 
@@ -160,8 +197,15 @@ mod tests {
     fn line_ends_and_a_byte_order_mark_change_nothing() {
         let text = "[[stage]]\non = ['@hosts', '!h2']\nexec.shell = '''\nmkdir release\nls\n'''\n";
         let clean = load(text, &[]).unwrap();
-        assert_eq!((&clean["on"], &clean["exec"]["command"][2]), (&json!("h1,h2,!h2"), &json!("mkdir release\nls\n")));
-        for variant in [text.replace('\n', "\r\n"), text.replace('\n', "\r"), format!("\u{feff}{text}")] {
+        assert_eq!(
+            (&clean["on"], &clean["exec"]["command"][2]),
+            (&json!("h1,h2,!h2"), &json!("mkdir release\nls\n"))
+        );
+        for variant in [
+            text.replace('\n', "\r\n"),
+            text.replace('\n', "\r"),
+            format!("\u{feff}{text}"),
+        ] {
             assert_eq!(load(&variant, &[]).unwrap(), clean);
         }
     }
@@ -169,26 +213,71 @@ mod tests {
     #[test]
     fn only_a_file_that_declares_parameters_is_substituted() {
         let stage = "[[stage]]\non = 'h1'\nexec.command = ['echo', '{{x}} {{ y }} {{.Id}} {{{{x}}']\n";
-        assert_eq!(load(stage, &[]).unwrap()["exec"]["command"][1], "{{x}} {{ y }} {{.Id}} {{{{x}}");
+        assert_eq!(
+            load(stage, &[]).unwrap()["exec"]["command"][1],
+            "{{x}} {{ y }} {{.Id}} {{{{x}}"
+        );
         let declared = format!("parameters = {{ x = {{}}, y = 2 }}\n{stage}");
         let value = "\"'; {{y}}\n";
         let loaded = load(&declared, &[&format!("x={value}")]).unwrap();
         assert_eq!(loaded["exec"]["command"][1], format!("{value} 2 {{{{.Id}}}} {{{{x}}}}"));
 
-        let script = load("parameters.x = ''\n[[stage]]\non = 'h1'\nexec.script_file = 'a.sh'\n", &[]).unwrap();
-        assert_eq!(script["exec"], json!({ "script": "#!/bin/sh\necho {{x}}\n", "script_name": "a.sh", "args": [] }));
+        let script = load(
+            "parameters.x = ''\n[[stage]]\non = 'h1'\nexec.script_file = 'a.sh'\n",
+            &[],
+        )
+        .unwrap();
+        assert_eq!(
+            script["exec"],
+            json!({ "script": "#!/bin/sh\necho {{x}}\n", "script_name": "a.sh", "args": [] })
+        );
     }
 
     #[test]
     fn mistakes_have_a_line_and_a_remedy() {
         for (parameters, exec, values, expected) in [
-            ("", "command = ['a']", &["x=1"][..], "job.toml: it declares no parameter `x`"),
-            ("parameters.x = {}", "command = ['a']", &[], "job.toml:1: `x` is required"),
-            ("parameters.x = {}", "command = ['a']", &["x="], "cannot be empty: add --param x=VALUE"),
-            ("parameters.x = 1", "command = ['bash', '-c', '-o', 'pipefail', '--', '{{x}}']", &["x=a;b"], "be code"),
-            ("parameters.x = 1", "command = ['{{y}}']", &[], "job.toml:4: `{{y}}` is not declared"),
-            ("parameters.x = 1", "shell = 'echo {{x}}'", &["x=a;b"], "job.toml:4: the value of `x` would be code"),
-            ("parameters.x = 1", "command = ['bash', '-ec', '{{x}}']", &["x=$(a)"], "would be code"),
+            (
+                "",
+                "command = ['a']",
+                &["x=1"][..],
+                "job.toml: it declares no parameter `x`",
+            ),
+            (
+                "parameters.x = {}",
+                "command = ['a']",
+                &[],
+                "job.toml:1: `x` is required",
+            ),
+            (
+                "parameters.x = {}",
+                "command = ['a']",
+                &["x="],
+                "cannot be empty: add --param x=VALUE",
+            ),
+            (
+                "parameters.x = 1",
+                "command = ['bash', '-c', '-o', 'pipefail', '--', '{{x}}']",
+                &["x=a;b"],
+                "be code",
+            ),
+            (
+                "parameters.x = 1",
+                "command = ['{{y}}']",
+                &[],
+                "job.toml:4: `{{y}}` is not declared",
+            ),
+            (
+                "parameters.x = 1",
+                "shell = 'echo {{x}}'",
+                &["x=a;b"],
+                "job.toml:4: the value of `x` would be code",
+            ),
+            (
+                "parameters.x = 1",
+                "command = ['bash', '-ec', '{{x}}']",
+                &["x=$(a)"],
+                "would be code",
+            ),
             ("", "command = 'uname -r'", &[], "job.toml:4: invalid type"),
             ("", "shell = “a”", &[], "The line has U+201C"),
             ("", "script_file = 'none'", &[], "job.toml:4: cannot read"),

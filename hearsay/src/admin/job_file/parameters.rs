@@ -19,7 +19,9 @@ type Values = BTreeMap<String, String>;
 const CODE_KEYS: [&str; 3] = ["shell", "script", "check"];
 
 /// Programs that take code after `-c`.
-const INTERPRETERS: [&str; 10] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "python", "python3"];
+const INTERPRETERS: [&str; 10] = [
+    "sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser", "python", "python3",
+];
 
 /// Removes the table `parameters` from a job, and replaces the placeholders in its strings. `given` has the values from
 /// the command line, each as `NAME=VALUE`.
@@ -29,7 +31,8 @@ pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), 
     if declarations.is_none() {
         return Ok(());
     }
-    job.iter_mut().try_for_each(|(_, value)| replace_in(value, &values, false))
+    job.iter_mut()
+        .try_for_each(|(_, value)| replace_in(value, &values, false))
 }
 
 /// Returns the value of each declared parameter: the given value, or otherwise its default.
@@ -37,14 +40,23 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
     const FORM: &str = "`parameters` is a table of NAME = \"default\", or NAME = {} for one without a default";
 
     let empty = DeTable::new();
-    let table = declarations.map(|it| it.get_ref().as_table().ok_or_else(|| Mistake(Some(it.span()), FORM.to_owned())));
+    let table = declarations.map(|it| {
+        it.get_ref()
+            .as_table()
+            .ok_or_else(|| Mistake(Some(it.span()), FORM.to_owned()))
+    });
     let table = table.transpose()?.unwrap_or(&empty);
 
     let mut values = Values::new();
     for pair in given {
-        let (name, value) = pair.split_once('=').ok_or_else(|| Mistake(None, format!("write --param {pair}=VALUE")))?;
+        let (name, value) = pair
+            .split_once('=')
+            .ok_or_else(|| Mistake(None, format!("write --param {pair}=VALUE")))?;
         if !table.contains_key(name) {
-            return Err(Mistake(None, format!("it declares no parameter `{name}`: add it to [parameters]")));
+            return Err(Mistake(
+                None,
+                format!("it declares no parameter `{name}`: add it to [parameters]"),
+            ));
         }
         values.insert(name.to_owned(), value.to_owned());
     }
@@ -53,7 +65,9 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
         let name = name.get_ref();
         let mistake = |message| Mistake(Some(declaration.span()), message);
         if !is_name(name) {
-            return Err(mistake(format!("`{name}` is not a name: use letters, digits, `_` and `-`")));
+            return Err(mistake(format!(
+                "`{name}` is not a name: use letters, digits, `_` and `-`"
+            )));
         }
 
         let default = match declaration.get_ref() {
@@ -65,9 +79,15 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
         };
 
         // A required parameter must not be empty, because an empty value may come from an unset shell variable.
-        let value = values.remove(name.as_ref()).filter(|value| default.is_some() || !value.is_empty()).or(default);
-        let value = value
-            .ok_or_else(|| mistake(format!("`{name}` is required and cannot be empty: add --param {name}=VALUE")))?;
+        let value = values
+            .remove(name.as_ref())
+            .filter(|value| default.is_some() || !value.is_empty())
+            .or(default);
+        let value = value.ok_or_else(|| {
+            mistake(format!(
+                "`{name}` is required and cannot be empty: add --param {name}=VALUE"
+            ))
+        })?;
         values.insert(name.to_string(), value);
     }
 
@@ -76,14 +96,20 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
 
 fn is_name(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }
 
 /// Replaces the placeholders in all strings within a value. `is_code` is true if the value is run as code.
 fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) -> Result<(), Mistake> {
     let span = value.span();
     match value.get_mut() {
-        DeValue::String(text) => *text = replace(text, values, is_code).map_err(|it| Mistake(Some(span), it))?.into(),
+        DeValue::String(text) => {
+            *text = replace(text, values, is_code)
+                .map_err(|it| Mistake(Some(span), it))?
+                .into()
+        }
         DeValue::Table(table) => {
             for (key, value) in table.iter_mut() {
                 replace_in(value, values, CODE_KEYS.contains(&key.get_ref().as_ref()))?;
@@ -103,7 +129,10 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
                 let precedes_code = is_code && (word.starts_with(['-', '+']) || is_option_name);
                 is_option_name = word.starts_with(['-', '+']) && word.ends_with(['o', 'O']);
                 is_code = precedes_code || (has_interpreter && (is_flags && word.contains('c') || word == "--command"));
-                has_interpreter |= word.rsplit('/').next().is_some_and(|program| INTERPRETERS.contains(&program));
+                has_interpreter |= word
+                    .rsplit('/')
+                    .next()
+                    .is_some_and(|program| INTERPRETERS.contains(&program));
             }
         }
         _ => {}
@@ -121,7 +150,10 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
     while let Some((before, after)) = text.split_once("{{") {
         out.push_str(before);
         let (inside, rest) = after.split_at(after.find(['{', '}']).unwrap_or(after.len()));
-        let (name, Some(rest)) = (inside.trim(), rest.strip_prefix("}}").filter(|_| is_name(inside.trim()))) else {
+        let (name, Some(rest)) = (
+            inside.trim(),
+            rest.strip_prefix("}}").filter(|_| is_name(inside.trim())),
+        ) else {
             out.push_str("{{");
             text = after.strip_prefix("{{").unwrap_or(after);
             continue;
@@ -139,7 +171,9 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
 
         out.push_str(value);
         if out.len() > FILE_MAX {
-            return Err(format!("with its parameters this text has more than {FILE_MAX} bytes: shorten them"));
+            return Err(format!(
+                "with its parameters this text has more than {FILE_MAX} bytes: shorten them"
+            ));
         }
         text = rest;
     }

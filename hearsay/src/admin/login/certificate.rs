@@ -28,7 +28,9 @@ impl Proof {
     pub(super) async fn establish(self, url: &Url, old: Option<Trust>) -> Result<Trust, Error> {
         if !url.is_https {
             if self.ca.is_some() || self.fingerprint.is_some() {
-                return Err(Error::Usage(format!("{url} has no certificate to check: write https://")));
+                return Err(Error::Usage(format!(
+                    "{url} has no certificate to check: write https://"
+                )));
             }
             return Ok(Trust::System);
         }
@@ -60,9 +62,9 @@ impl Proof {
             }),
             // The pinned certificate must still match. If the system's authorities also confirm it, they replace the
             // pin.
-            (None, None, Some(old @ Trust::Pinned(_))) => {
-                passes(old).map(|_| passes(Trust::System).unwrap_or(pinned)).map_err(refused)
-            }
+            (None, None, Some(old @ Trust::Pinned(_))) => passes(old)
+                .map(|_| passes(Trust::System).unwrap_or(pinned))
+                .map_err(refused),
             (None, None, Some(old)) => passes(old).map_err(refused),
             // At a first login, a certificate that no authority confirms is pinned after a warning.
             (None, None, None) => Ok(passes(Trust::System).unwrap_or_else(|reason| {
@@ -78,7 +80,9 @@ impl Proof {
 fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
     let address = url.address();
     let fingerprint = chain.fingerprint();
-    output::complain(format_args!("the fingerprint of {address} is {fingerprint}: compare it with the one in its log"));
+    output::complain(format_args!(
+        "the fingerprint of {address} is {fingerprint}: compare it with the one in its log"
+    ));
     if let Distrust::Name { .. } = reason {
         output::complain(format_args!("warning: {reason}"));
     }
@@ -92,16 +96,29 @@ fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     base::pem::read_certificates(file).map_err(|error| {
-        Error::Usage(format!("--ca {}: {error}. Name a PEM file with an authority's certificate", file.display()))
+        Error::Usage(format!(
+            "--ca {}: {error}. Name a PEM file with an authority's certificate",
+            file.display()
+        ))
     })
 }
 
 /// Parses a fingerprint in either letter case, with or without colons, or as `openssl x509 -fingerprint` prints it.
 /// Returns it in upper case with colons.
 fn parse_fingerprint(text: &str) -> Result<String, String> {
-    let digits = text.rsplit('=').next().unwrap_or(text).trim().replace(':', "").to_ascii_uppercase();
+    let digits = text
+        .rsplit('=')
+        .next()
+        .unwrap_or(text)
+        .trim()
+        .replace(':', "")
+        .to_ascii_uppercase();
     if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err("a SHA-256 fingerprint has 64 hexadecimal digits: copy it from the server's log".to_owned());
     }
-    Ok((0..64).step_by(2).map(|at| &digits[at..at + 2]).collect::<Vec<_>>().join(":"))
+    Ok((0..64)
+        .step_by(2)
+        .map(|at| &digits[at..at + 2])
+        .collect::<Vec<_>>()
+        .join(":"))
 }

@@ -53,25 +53,36 @@ impl Login {
     /// Reads a login, or returns `None` if its file is missing or blank.
     pub(super) fn find(path: &Path) -> Result<Option<Self>, Error> {
         let text = stored::read_edited(path).map_err(|error| error.to_string());
-        text.and_then(|text| text.as_deref().map(Self::parse).transpose()).map_err(|problem| {
-            Error::Failed(format!(
-                "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
-                path.display()
-            ))
-        })
+        text.and_then(|text| text.as_deref().map(Self::parse).transpose())
+            .map_err(|problem| {
+                Error::Failed(format!(
+                    "cannot read {}: {problem}. Move it away and log in again, or name another file with HEARSAY_LOGIN",
+                    path.display()
+                ))
+            })
     }
 
     fn parse(text: &str) -> Result<Self, String> {
         let wrong = |error: toml::de::Error| error.message().to_owned();
         let table: toml::Table = text.parse().map_err(wrong)?;
         // The version is checked first, because a newer file may have keys that `Stored` would refuse.
-        if let Some(version) = table.get("version").and_then(toml::Value::as_integer).filter(|&it| it > VERSION) {
-            return Err(format!("it has version {version}, which needs a newer release of this program"));
+        if let Some(version) = table
+            .get("version")
+            .and_then(toml::Value::as_integer)
+            .filter(|&it| it > VERSION)
+        {
+            return Err(format!(
+                "it has version {version}, which needs a newer release of this program"
+            ));
         }
 
-        let Stored { server, certificate, authorities, account, token, .. } = table.try_into().map_err(wrong)?;
+        let Stored {
+            server, certificate, authorities, account, token, ..
+        } = table.try_into().map_err(wrong)?;
         let decode = |text: &String| {
-            let bytes = STANDARD.decode(text).map_err(|error| format!("the certificate of the login: {error}"));
+            let bytes = STANDARD
+                .decode(text)
+                .map_err(|error| format!("the certificate of the login: {error}"));
             bytes.map(CertificateDer::from)
         };
         let trust = match (&certificate, &authorities) {
@@ -81,8 +92,9 @@ impl Login {
             (Some(_), Some(_)) => return Err("it has both a certificate and authorities".to_owned()),
         };
 
-        let mut url: Url =
-            server.parse().map_err(|reason| format!("{server:?} is no address of a server: {reason}"))?;
+        let mut url: Url = server
+            .parse()
+            .map_err(|reason| format!("{server:?} is no address of a server: {reason}"))?;
         // Version 1 has no scheme in `server`, so a certificate implies HTTPS.
         url.is_https |= trust != Trust::System;
 
@@ -101,11 +113,22 @@ impl Login {
         };
 
         let fits_version_1 = self.url.path.is_empty() && self.url.is_https == certificate.is_some();
-        let (version, server) =
-            if fits_version_1 { (None, self.url.address()) } else { (Some(VERSION), self.url.to_string()) };
+        let (version, server) = if fits_version_1 {
+            (None, self.url.address())
+        } else {
+            (Some(VERSION), self.url.to_string())
+        };
         let account = self.account.clone();
         let token = self.token.clone();
-        toml::to_string(&Stored { version, server, certificate, authorities, account, token }).map_err(Error::failed)
+        toml::to_string(&Stored {
+            version,
+            server,
+            certificate,
+            authorities,
+            account,
+            token,
+        })
+        .map_err(Error::failed)
     }
 
     /// Writes the file, which only its owner can read.
@@ -134,16 +157,28 @@ mod tests {
             ("http://h1/a", Trust::System, false),
             ("https://h1", Trust::System, false),
             ("https://h1/a", Trust::Pinned(certificate()), false),
-            ("https://[::1]:7", Trust::Authorities(vec![certificate(), certificate()]), false),
+            (
+                "https://[::1]:7",
+                Trust::Authorities(vec![certificate(), certificate()]),
+                false,
+            ),
         ] {
-            let login = Login { url: url.parse().unwrap(), trust, account: "a".to_owned(), token: "t".to_owned() };
+            let login = Login {
+                url: url.parse().unwrap(),
+                trust,
+                account: "a".to_owned(),
+                token: "t".to_owned(),
+            };
             let text = login.text().unwrap();
             assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
 
             assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
 
             let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-            for bytes in [windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes()] {
+            for bytes in [
+                windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                windows.into_bytes(),
+            ] {
                 std::fs::write(&file, bytes).unwrap();
                 assert_eq!(Login::find(file.path()).unwrap().as_ref(), Some(&login));
             }

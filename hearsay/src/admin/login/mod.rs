@@ -53,16 +53,33 @@ impl Arguments {
         let trust = proof.establish(&url, old.map(|old| old.trust)).await?;
 
         if !url.is_https && !url.is_loopback() {
-            output::complain(format_args!("warning: {url} is not encrypted, so the network can read the password"));
+            output::complain(format_args!(
+                "warning: {url} is not encrypted, so the network can read the password"
+            ));
         }
         let password = password::read_password(&format!("password of {name}: "))?;
-        log_in(&path, Login { url, trust, account: name, token: String::new() }, &password).await
+        log_in(
+            &path,
+            Login { url, trust, account: name, token: String::new() },
+            &password,
+        )
+        .await
     }
 }
 
 /// Logs in to a server on this machine, and saves the login at `path`.
 pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
-    log_in(path, Login { url, trust: Trust::System, account: name.to_owned(), token: String::new() }, password).await
+    log_in(
+        path,
+        Login {
+            url,
+            trust: Trust::System,
+            account: name.to_owned(),
+            token: String::new(),
+        },
+        password,
+    )
+    .await
 }
 
 /// Exchanges the password for a token, and saves the login with that token at `path`.
@@ -77,7 +94,11 @@ async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> 
 /// account's logins.
 pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
     let login = read()?;
-    if login.account == name { log_in(&file()?, login, password).await } else { Ok(()) }
+    if login.account == name {
+        log_in(&file()?, login, password).await
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns the text of a login file for a program. It is a copy of the current login with the token from `answer`, the
@@ -85,7 +106,12 @@ pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
 pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
     let login = read()?;
     let Token { token } = parse(answer)?;
-    Login { account: account.unwrap_or(login.account), token, ..login }.text()
+    Login {
+        account: account.unwrap_or(login.account),
+        token,
+        ..login
+    }
+    .text()
 }
 
 /// Returns the path of the login file: `HEARSAY_LOGIN` if it is set, and otherwise `hearsay/login.toml` in the user's
@@ -101,7 +127,9 @@ pub(crate) fn file() -> Result<PathBuf, Error> {
 
 /// Returns the path in an environment variable, or `None` if the variable is unset or empty.
 fn variable(name: &str) -> Option<PathBuf> {
-    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+    std::env::var_os(name)
+        .filter(|value| !value.is_empty())
+        .map(PathBuf::from)
 }
 
 /// Returns a client for the server of the saved login.

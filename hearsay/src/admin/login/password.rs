@@ -12,7 +12,9 @@ use crate::output;
 pub(crate) fn read_new_password(name: &str) -> Result<String, Error> {
     let password = read_password(&format!("new password of {name}: "))?;
     if io::stdin().is_terminal() && read_password("the same again: ")? != password {
-        return Err(Error::Failed("these were two different passwords: try again".to_owned()));
+        return Err(Error::Failed(
+            "these were two different passwords: try again".to_owned(),
+        ));
     }
     Ok(password)
 }

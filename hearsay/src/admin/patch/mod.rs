@@ -114,7 +114,11 @@ impl Packages {
             // The architecture is shown only if the same package is also listed for another architecture.
             let is_other =
                 |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
-            let architecture = self.packages.iter().any(is_other).then(|| format!(":{}", upgrade.architecture));
+            let architecture = self
+                .packages
+                .iter()
+                .any(is_other)
+                .then(|| format!(":{}", upgrade.architecture));
 
             let name = upgrade.name.clone() + &architecture.unwrap_or_default();
             let notes = Vec::from_iter(notes.into_iter().flatten());
@@ -131,6 +135,8 @@ impl Packages {
         let mut groups = Vec::from_iter(&self.packages);
         groups.sort_by_key(|group| !group.upgrade.security);
         let head = ["PACKAGE", "FROM", "TO", "NOTE", "HOSTS"].map(String::from);
-        crate::output::table(&Vec::from_iter(std::iter::once(head).chain(groups.into_iter().map(row))))
+        crate::output::table(&Vec::from_iter(
+            std::iter::once(head).chain(groups.into_iter().map(row)),
+        ))
     }
 }

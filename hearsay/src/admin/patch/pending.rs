@@ -54,7 +54,11 @@ struct Host {
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let on = read_lists(&self.on, Path::new(""))?;
-        let job = if self.cached { None } else { Some(self.search(client, &on).await?) };
+        let job = if self.cached {
+            None
+        } else {
+            Some(self.search(client, &on).await?)
+        };
 
         let mut found: Value = client.read(&format!("/api/patches/pending?on={}", encode(&on))).await?;
         found["packages"]
@@ -63,7 +67,11 @@ impl Arguments {
             .for_each(|all| all.retain(|it| !self.security || it["security"] == true));
 
         // If a host's search has just failed, the server still has its earlier result, so the failure is added here.
-        for (_, task) in job.iter().flat_map(Job::tasks).filter(|(_, task)| task.failure().is_some()) {
+        for (_, task) in job
+            .iter()
+            .flat_map(Job::tasks)
+            .filter(|(_, task)| task.failure().is_some())
+        {
             let mut rows = found["hosts"].as_array_mut().into_iter().flatten();
             if let Some(row) = rows.find(|row| row["host"] == task.host) {
                 row["problem"] = task.reason.clone().or_else(|| task.failure()).into();
@@ -71,10 +79,17 @@ impl Arguments {
         }
 
         let hosts: Vec<Host> = parse(&found["hosts"].to_string())?;
-        let printed = if json { output::print(&found) } else { self.print(&parse(&found.to_string())?, &hosts) };
+        let printed = if json {
+            output::print(&found)
+        } else {
+            self.print(&parse(&found.to_string())?, &hosts)
+        };
         match hosts.iter().filter(|host| host.doubt().is_some()).count() {
             0 => printed,
-            count => Err(Error::Failed(format!("the list may be incomplete for {count} of {} hosts", hosts.len()))),
+            count => Err(Error::Failed(format!(
+                "the list may be incomplete for {count} of {} hosts",
+                hosts.len()
+            ))),
         }
     }
 
@@ -96,15 +111,26 @@ impl Arguments {
         }
 
         let lines = hosts.iter().flat_map(|host| {
-            notes::of_staleness(&host.staleness).into_iter().chain(host.doubt()).map(|line| (&*host.host, line))
+            notes::of_staleness(&host.staleness)
+                .into_iter()
+                .chain(host.doubt())
+                .map(|line| (&*host.host, line))
         });
         notes::grouped(lines).iter().try_for_each(output::print)?;
 
         let names = |only_security: bool| {
-            let groups = found.packages.iter().filter(|group| group.upgrade.security || !only_security);
+            let groups = found
+                .packages
+                .iter()
+                .filter(|group| group.upgrade.security || !only_security);
             groups.map(|group| &group.upgrade.name).collect::<BTreeSet<_>>().len()
         };
-        let affected = found.packages.iter().flat_map(|group| &group.hosts).collect::<BTreeSet<_>>().len();
+        let affected = found
+            .packages
+            .iter()
+            .flat_map(|group| &group.hosts)
+            .collect::<BTreeSet<_>>()
+            .len();
         let all = names(false);
         let security = names(true);
         let count = hosts.len();
@@ -127,7 +153,9 @@ impl Host {
         match (&self.problem, self.checked_at) {
             (Some(problem), _) => Some(format!("failed: {problem}")),
             (None, None) => Some("not searched yet".to_owned()),
-            (None, Some(time)) => self.outdated.then(|| format!("packages have changed since its search of {time}")),
+            (None, Some(time)) => self
+                .outdated
+                .then(|| format!("packages have changed since its search of {time}")),
         }
     }
 }

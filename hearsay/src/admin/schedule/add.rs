@@ -50,7 +50,9 @@ pub(crate) struct Arguments {
 fn adapt(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "patch" => flag,
-        "dry_run" => flag.help("Check the schedule and print its next runs, but do not save it").help_heading(None),
+        "dry_run" => flag
+            .help("Check the schedule and print its next runs, but do not save it")
+            .help_heading(None),
         "key" | "detach" => flag.hide(true).conflicts_with_all(["job", "patch", "sync"]),
         "on" | "canary" | "parallel" | "skip_absent" => flag.required(false).conflicts_with("job"),
         _ if flag.is_positional() => flag.conflicts_with_all(["job", "sync"]),
@@ -60,14 +62,27 @@ fn adapt(flag: Arg) -> Arg {
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { name, cron, zone, replace, job, param, sync, patch: _, apply } = self;
+        let Self {
+            name,
+            cron,
+            zone,
+            replace,
+            job,
+            param,
+            sync,
+            patch: _,
+            apply,
+        } = self;
         let mut body = json!({ "name": name, "cron": cron, "zone": zone });
         let dry_run = apply.rollout.dry_run;
         let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
 
         // The old schedule is read only for the warning below, so a failure to read it is ignored.
-        let old =
-            if replace && cron.is_none() { client.get(&format!("{PATH}/{}", encode(&name))).await.ok() } else { None };
+        let old = if replace && cron.is_none() {
+            client.get(&format!("{PATH}/{}", encode(&name))).await.ok()
+        } else {
+            None
+        };
         if let Some(old) = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape)) {
             output::complain(format_args!(
                 "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
@@ -92,6 +107,10 @@ impl Arguments {
             body["patch"] = apply.body(client).await?;
         }
 
-        show::saved(&client.send("POST", &path(dry_run), &body.to_string()).await?, dry_run, json)
+        show::saved(
+            &client.send("POST", &path(dry_run), &body.to_string()).await?,
+            dry_run,
+            json,
+        )
     }
 }

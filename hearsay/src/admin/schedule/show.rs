@@ -103,7 +103,10 @@ impl Schedule {
     fn print_head(&self, next: usize) -> Result<(), Error> {
         let Self { name, kind, owner, .. } = self;
         let paused = if self.paused { ", paused" } else { "" };
-        output::print(escape(&format!("schedule {name}: {kind} as {owner}, {}{paused}", self.when())))?;
+        output::print(escape(&format!(
+            "schedule {name}: {kind} as {owner}, {}{paused}",
+            self.when()
+        )))?;
 
         let mut times = self.next.iter().take(next).enumerate();
         times.try_for_each(|(index, due)| field(if index == 0 { "next" } else { "" }, &due.local))
@@ -122,17 +125,26 @@ pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let row = |it: &Schedule| {
-        let next = it.next.first().map_or(if it.paused { "paused" } else { "-" }, |due| &due.local);
+        let next = it
+            .next
+            .first()
+            .map_or(if it.paused { "paused" } else { "-" }, |due| &due.local);
         [&it.name, &it.kind, &it.owner, &it.when(), next, &it.last()].map(escape)
     };
     let head = ["NAME", "WORK", "OWNER", "WHEN", "NEXT", "LAST"].map(str::to_owned);
     let schedules: Vec<Schedule> = parse(text)?;
-    output::print(output::table(&Vec::from_iter(std::iter::once(head).chain(schedules.iter().map(row)))))
+    output::print(output::table(&Vec::from_iter(
+        std::iter::once(head).chain(schedules.iter().map(row)),
+    )))
 }
 
 /// Prints the response to `schedule pause` or `schedule resume`.
 pub(super) fn state(text: &str, json: bool) -> Result<(), Error> {
-    if json { output::print_json(text) } else { parse::<Schedule>(text)?.print_head(NEXT) }
+    if json {
+        output::print_json(text)
+    } else {
+        parse::<Schedule>(text)?.print_head(NEXT)
+    }
 }
 
 /// Prints the response to `schedule add`.
@@ -147,7 +159,11 @@ pub(super) fn saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> 
     }
 
     schedule.print_head(if dry_run { usize::MAX } else { NEXT })?;
-    if dry_run { output::print("dry run: nothing was saved") } else { Ok(()) }
+    if dry_run {
+        output::print("dry run: nothing was saved")
+    } else {
+        Ok(())
+    }
 }
 
 /// Prints the response to `schedule show`: the schedule, its work and its events.
@@ -172,7 +188,10 @@ pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
     schedule.job.map_or(Ok(()), print_job)?;
 
     let row = |event: &Event| {
-        let detail = event.detail.split_once(": ").map_or(&*event.detail, |(_, detail)| detail);
+        let detail = event
+            .detail
+            .split_once(": ")
+            .map_or(&*event.detail, |(_, detail)| detail);
         [&event.at.to_string(), &event.who, detail].map(escape)
     };
     let head = ["TIME", "WHO", "EVENT"].map(str::to_owned);

@@ -26,14 +26,20 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Option<Interrupts>) -> Result<(), Error> {
     let work = async {
         let (operation, text) = watch(client, id, json).await.inspect_err(|_| {
-            output::complain(format_args!("job {id} continues on the server: see `hearsay service follow`"));
+            output::complain(format_args!(
+                "job {id} continues on the server: see `hearsay service follow`"
+            ));
         })?;
 
         if !json {
             operation.remarks().into_iter().for_each(output::complain);
         }
         let printed = output::print(if json { text } else { operation.summary() });
-        if operation.state == State::Successful { printed } else { Err(Error::Reported) }
+        if operation.state == State::Successful {
+            printed
+        } else {
+            Err(Error::Reported)
+        }
     };
 
     match interrupts {
@@ -56,14 +62,22 @@ async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation,
 
         let is_settled = !operation.state.is_open() || operation.deferred;
         // A deferred rollback continues with further jobs, but this command does not wait for them.
-        let next = operation.jobs.iter().copied().filter(|_| !operation.deferred).find(|job| !shown.contains(job));
+        let next = operation
+            .jobs
+            .iter()
+            .copied()
+            .filter(|_| !operation.deferred)
+            .find(|job| !shown.contains(job));
 
         // No output is printed for an operation that was already settled before any of its jobs was shown.
         match next.filter(|_| !(is_quiet || is_settled && shown.is_empty())) {
             Some(job) => {
                 // The jobs after the operation's own job belong to its rollback.
                 if job != id && shown.len() == 1 {
-                    say(format_args!("rolling back: {}", escape(operation.reason.as_deref().unwrap_or_default())));
+                    say(format_args!(
+                        "rolling back: {}",
+                        escape(operation.reason.as_deref().unwrap_or_default())
+                    ));
                 }
                 shown.insert(job);
                 print_output(client, job).await?;
@@ -98,7 +112,11 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
                 // Most stages are steps of the agent's own program, which have a short description. The other stages
                 // have a whole script as their command, which is too long for a heading.
                 let command = stage.command();
-                heading = Some(if command.starts_with("bash -c") { "protect the data".to_owned() } else { command });
+                heading = Some(if command.starts_with("bash -c") {
+                    "protect the data".to_owned()
+                } else {
+                    command
+                });
             }
 
             Frame::Output { host, data } => {
@@ -107,9 +125,14 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
                 let complete = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
 
                 for line in String::from_utf8_lossy(rest.drain(..complete).as_slice()).lines() {
-                    heading.take().into_iter().for_each(|heading| say(format_args!("--- {}", escape(&heading))));
+                    heading
+                        .take()
+                        .into_iter()
+                        .for_each(|heading| say(format_args!("--- {}", escape(&heading))));
                     // The agent's program reports its own errors with this prefix.
-                    let line = line.strip_prefix("hearsay: ").map_or(line.to_owned(), |it| format!("failed: {it}"));
+                    let line = line
+                        .strip_prefix("hearsay: ")
+                        .map_or(line.to_owned(), |it| format!("failed: {it}"));
                     say(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
                 }
             }

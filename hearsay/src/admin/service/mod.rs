@@ -190,11 +190,20 @@ impl Named {
         }
 
         let all: Vec<Status> = client.read("/api/services").await?;
-        let clusters: Vec<&str> = all.iter().filter(|it| it.name == *name).map(|it| it.cluster.as_str()).collect();
+        let clusters: Vec<&str> = all
+            .iter()
+            .filter(|it| it.name == *name)
+            .map(|it| it.cluster.as_str())
+            .collect();
         match clusters[..] {
             [cluster] => Ok(path(cluster)),
-            [] => Err(Error::Failed(format!("there is no service {name}: `hearsay service ls` lists the services"))),
-            _ => Err(Error::Failed(format!("{} have a service {name}: use --cluster", clusters.join(" and ")))),
+            [] => Err(Error::Failed(format!(
+                "there is no service {name}: `hearsay service ls` lists the services"
+            ))),
+            _ => Err(Error::Failed(format!(
+                "{} have a service {name}: use --cluster",
+                clusters.join(" and ")
+            ))),
         }
     }
 }
@@ -224,7 +233,13 @@ impl Command {
 
                 // A wrong name must be found before a large package is uploaded.
                 plain.service.path(client).await?;
-                (plain, "settings", content.add_to(client, json!({ "settings": settings, "stack": stack })).await?)
+                (
+                    plain,
+                    "settings",
+                    content
+                        .add_to(client, json!({ "settings": settings, "stack": stack }))
+                        .await?,
+                )
             }
 
             Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
@@ -240,19 +255,44 @@ impl Command {
         };
 
         let path = format!("{}/{route}", plain.service.path(client).await?);
-        plain.manner.run(client, (if route == "settings" { "PUT" } else { "POST" }, &path), body, json).await
+        plain
+            .manner
+            .run(
+                client,
+                (if route == "settings" { "PUT" } else { "POST" }, &path),
+                body,
+                json,
+            )
+            .await
     }
 }
 
 impl New {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Self { name, stack, on, role, cluster, set, uses, content, manner } = self;
+        let Self {
+            name,
+            stack,
+            on,
+            role,
+            cluster,
+            set,
+            uses,
+            content,
+            manner,
+        } = self;
         let on = hosts(on)?;
         let body = json!({
             "name": name, "stack": stack, "on": on, "roles": roles(&role)?, "cluster": cluster, "uses": uses,
             "settings": pairs(&set, "a setting is NAME=VALUE")?,
         });
 
-        manner.run(client, ("POST", "/api/services"), content.add_to(client, body).await?, json).await
+        manner
+            .run(
+                client,
+                ("POST", "/api/services"),
+                content.add_to(client, body).await?,
+                json,
+            )
+            .await
     }
 }

@@ -65,7 +65,9 @@ pub(super) struct Manner {
 pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, Error> {
     let mut pairs = Map::new();
     for word in words {
-        let (name, value) = word.split_once('=').ok_or_else(|| Error::Usage(format!("{word:?} has no `=`: {form}")))?;
+        let (name, value) = word
+            .split_once('=')
+            .ok_or_else(|| Error::Usage(format!("{word:?} has no `=`: {form}")))?;
         if pairs.insert(name.to_owned(), value.into()).is_some() {
             return Err(Error::Usage(format!("{name:?} is given twice: give it once")));
         }
@@ -114,8 +116,14 @@ impl Manner {
         (body["force"], body["skip_absent"]) = (self.force.into(), self.skip_absent.into());
 
         if self.dry_run {
-            let text = client.send(method, &format!("{path}?dry_run=true"), &body.to_string()).await?;
-            return if json { output::print(text) } else { output::print(parse::<Preview>(&text)?) };
+            let text = client
+                .send(method, &format!("{path}?dry_run=true"), &body.to_string())
+                .await?;
+            return if json {
+                output::print(text)
+            } else {
+                output::print(parse::<Preview>(&text)?)
+            };
         }
 
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;

@@ -163,19 +163,22 @@ impl Operation {
     /// advice on how to continue, skipped hosts, and the operation's notes.
     pub(super) fn remarks(&self) -> Vec<String> {
         let debt = |Debt { host, role, reason, .. }: &Debt| {
-            format!("{role} on {host} is not rolled back: {}", escape(reason.as_deref().unwrap_or("waiting")))
+            format!(
+                "{role} on {host} is not rolled back: {}",
+                escape(reason.as_deref().unwrap_or("waiting"))
+            )
         };
         let name = &self.service;
         let skipped = self.skipped.join(", ");
 
         let advice = match self.state {
             update::State::RollingBack => Some("the server rolls the rest back as soon as it can".to_owned()),
-            update::State::Inconsistent if self.kind == "promote" => {
-                Some(format!("see `hearsay service status {name}`, then repeat the promotion"))
-            }
-            update::State::Failed if matches!(&*self.kind, "grow" | "replace") => {
-                Some(format!("repeat it, or take new members out with `hearsay service shrink {name} --on HOSTS`"))
-            }
+            update::State::Inconsistent if self.kind == "promote" => Some(format!(
+                "see `hearsay service status {name}`, then repeat the promotion"
+            )),
+            update::State::Failed if matches!(&*self.kind, "grow" | "replace") => Some(format!(
+                "repeat it, or take new members out with `hearsay service shrink {name} --on HOSTS`"
+            )),
             update::State::Failed if self.kind == "promote" && !self.notes.is_empty() => {
                 Some("the promotion has taken effect: the same command completes it".to_owned())
             }
@@ -206,15 +209,28 @@ impl Status {
 
     /// Returns the word for the service's wanted state, and the state that all members should then have.
     fn wanted(&self) -> (&'static str, State) {
-        if self.wanted == Wanted::Stopped { ("stopped", State::Stopped) } else { ("running", State::Healthy) }
+        if self.wanted == Wanted::Stopped {
+            ("stopped", State::Stopped)
+        } else {
+            ("running", State::Healthy)
+        }
     }
 
     /// Returns the entries of the column NOTES in `service ls`.
     fn notes(&self) -> Vec<String> {
-        let unfinished = self.operation.iter().filter(|operation| operation.state != update::State::Successful);
+        let unfinished = self
+            .operation
+            .iter()
+            .filter(|operation| operation.state != update::State::Successful);
         let notes = [(self.stale, "stale"), (self.untested, "untested stack")];
-        let notes = notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned());
-        unfinished.map(|operation| format!("{} {}", operation.kind, operation.state.name())).chain(notes).collect()
+        let notes = notes
+            .into_iter()
+            .filter(|(applies, _)| *applies)
+            .map(|(_, note)| note.to_owned());
+        unfinished
+            .map(|operation| format!("{} {}", operation.kind, operation.state.name()))
+            .chain(notes)
+            .collect()
     }
 }
 
@@ -222,7 +238,11 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
     let mut services = Vec::new();
     for text in client.read::<Vec<Box<RawValue>>>("/api/services").await? {
         let service: Status = parse(text.get())?;
-        services.extend(cluster.is_none_or(|cluster| service.cluster == cluster).then_some((service, text)));
+        services.extend(
+            cluster
+                .is_none_or(|cluster| service.cluster == cluster)
+                .then_some((service, text)),
+        );
     }
 
     if json {
@@ -233,7 +253,15 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
         let stack = format!("{} {}", it.stack, it.stack_version);
         let version = it.settings_version.to_string();
         let healthy = format!("{}/{}", it.count(State::Healthy), it.members.len());
-        [it.name.clone(), it.cluster.clone(), stack, it.wanted().0.to_owned(), healthy, version, it.notes().join(", ")]
+        [
+            it.name.clone(),
+            it.cluster.clone(),
+            stack,
+            it.wanted().0.to_owned(),
+            healthy,
+            version,
+            it.notes().join(", "),
+        ]
     };
     let head = ["SERVICE", "CLUSTER", "STACK", "WANTED", "HEALTHY", "SETTINGS", "NOTES"];
     output::print(table(head, services.iter().map(row)))
@@ -247,28 +275,51 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     let (wanted, good) = service.wanted();
 
     let untested = if service.untested { " (untested)" } else { "" };
-    let mut lines =
-        vec![format!("{name}: {stack} {stack_version}{untested}, {wanted}, settings version {settings_version}")];
-    if let Some(operation) = service.operation.as_ref().filter(|it| it.state != update::State::Successful) {
+    let mut lines = vec![format!(
+        "{name}: {stack} {stack_version}{untested}, {wanted}, settings version {settings_version}"
+    )];
+    if let Some(operation) = service
+        .operation
+        .as_ref()
+        .filter(|it| it.state != update::State::Successful)
+    {
         lines.push(format!("last operation: {}", operation.summary()));
         lines.extend(operation.remarks());
     }
     if service.stale {
-        lines.push(format!("stale: `hearsay service restart {name}` gives all members their current files"));
+        lines.push(format!(
+            "stale: `hearsay service restart {name}` gives all members their current files"
+        ));
     }
 
     let row = |member: &Member| {
-        let version = member.settings_version.map(|version| version.to_string()).unwrap_or_default();
+        let version = member
+            .settings_version
+            .map(|version| version.to_string())
+            .unwrap_or_default();
         let version = format!("{version}{}", if member.stale { " (stale)" } else { "" });
         let role = format!("{}{}", member.role, if member.joining { " (joining)" } else { "" });
-        [member.host.clone(), role, member.state.name().to_owned(), version, escape(&member.detail)]
+        [
+            member.host.clone(),
+            role,
+            member.state.name().to_owned(),
+            version,
+            escape(&member.detail),
+        ]
     };
-    lines.push(table(["HOST", "ROLE", "STATE", "SETTINGS", "DETAIL"], service.members.iter().map(row)));
+    lines.push(table(
+        ["HOST", "ROLE", "STATE", "SETTINGS", "DETAIL"],
+        service.members.iter().map(row),
+    ));
 
     let printed = output::print(if json { text } else { lines.join("\n") });
     match service.members.len() - service.count(good) {
         0 => printed,
-        count => Err(Error::Failed(format!("not {}: {count} of {} members", good.name(), service.members.len()))),
+        count => Err(Error::Failed(format!(
+            "not {}: {count} of {} members",
+            good.name(),
+            service.members.len()
+        ))),
     }
 }
 
@@ -280,16 +331,35 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
         return output::print(text);
     }
 
-    let Version { version, stack, stack_version, package, env_file, settings, defaults } = parse(&text)?;
+    let Version {
+        version,
+        stack,
+        stack_version,
+        package,
+        env_file,
+        settings,
+        defaults,
+    } = parse(&text)?;
     let more = [("package", package), ("secrets in", env_file)];
-    let more = more.into_iter().filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
+    let more = more
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
     let row = |(name, value): (&String, &serde_json::Value)| {
-        let default = defaults.get(name).filter(|default| *default != value).map(ToString::to_string);
-        [name.clone(), escape(&value.to_string()), escape(&default.unwrap_or_default())]
+        let default = defaults
+            .get(name)
+            .filter(|default| *default != value)
+            .map(ToString::to_string);
+        [
+            name.clone(),
+            escape(&value.to_string()),
+            escape(&default.unwrap_or_default()),
+        ]
     };
     let more = more.collect::<String>();
     let rows = table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row));
-    output::print(format_args!("settings version {version}: {stack} {stack_version}{more}\n{rows}"))
+    output::print(format_args!(
+        "settings version {version}: {stack} {stack_version}{more}\n{rows}"
+    ))
 }
 
 /// Prints up to 1000 operations of a service.
@@ -300,12 +370,22 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
     }
 
     let row = |it: Operation| {
-        let detail: Vec<String> =
-            list_changes(&it.changes).into_iter().chain(it.reason.as_deref().map(escape)).collect();
+        let detail: Vec<String> = list_changes(&it.changes)
+            .into_iter()
+            .chain(it.reason.as_deref().map(escape))
+            .collect();
         let id = it.id.to_string();
         let version = it.settings_version.to_string();
         let state = it.state.name().to_owned();
-        [id, it.kind, state, version, it.author, it.created_at.to_string(), detail.join("; ")]
+        [
+            id,
+            it.kind,
+            state,
+            version,
+            it.author,
+            it.created_at.to_string(),
+            detail.join("; "),
+        ]
     };
     let head = ["JOB", "KIND", "STATE", "SETTINGS", "BY", "STARTED", "DETAIL"];
     output::print(table(head, parse::<Vec<Operation>>(&text)?.into_iter().map(row)))
@@ -313,14 +393,21 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
 
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        list_changes(&self.changes).iter().try_for_each(|line| writeln!(f, "{line}"))?;
+        list_changes(&self.changes)
+            .iter()
+            .try_for_each(|line| writeln!(f, "{line}"))?;
         for Diff { role, file, hosts, diff } in &self.diffs {
             writeln!(f, "--- {} of {role} on {}", escape(file), hosts.join(", "))?;
-            diff.lines().try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
+            diff.lines()
+                .try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
         }
 
         let changed = self.members.iter().filter(|member| member.changed).count();
         let all = self.members.len();
-        write!(f, "dry run: settings version {} would change {changed} of {all} members", self.settings_version)
+        write!(
+            f,
+            "dry run: settings version {} would change {changed} of {all} members",
+            self.settings_version
+        )
     }
 }

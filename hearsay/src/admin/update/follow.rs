@@ -60,9 +60,13 @@ pub(super) async fn run(
     let mut work = pin!(watch(client, text, json));
     // This future cancels the update at the first signal, and completes only at the second.
     let interrupted = async {
-        let Some(mut interrupts) = interrupts else { return std::future::pending().await };
+        let Some(mut interrupts) = interrupts else {
+            return std::future::pending().await;
+        };
         interrupts.next().await;
-        output::complain(format_args!("cancelling {noun} {id}. Ctrl-C again stops waiting for its rollback"));
+        output::complain(format_args!(
+            "cancelling {noun} {id}. Ctrl-C again stops waiting for its rollback"
+        ));
 
         let cancelled = async {
             if let Err(error) = persist(client, "POST", &format!("{path}/{id}/cancel")).await {
@@ -81,7 +85,9 @@ pub(super) async fn run(
         () = interrupted => Err(Error::Reported),
     };
     let (saved, text) = watched.inspect_err(|_| {
-        output::complain(format_args!("{noun} {id} continues on the server: hearsay {noun} show {id} --follow"));
+        output::complain(format_args!(
+            "{noun} {id} continues on the server: hearsay {noun} show {id} --follow"
+        ));
     })?;
 
     for warning in notes::copies(&text) {
@@ -111,9 +117,16 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
         let noun = release.noun();
         let title = release.title();
         let hosts = count(&saved.hosts);
-        say(format_args!("{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"));
-        let job = Job::read(client, id).await.ok().filter(|job| job.state == job::State::Pending);
-        job.and_then(|job| job.reason).into_iter().for_each(|reason| say(escape(&reason)));
+        say(format_args!(
+            "{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"
+        ));
+        let job = Job::read(client, id)
+            .await
+            .ok()
+            .filter(|job| job.state == job::State::Pending);
+        job.and_then(|job| job.reason)
+            .into_iter()
+            .for_each(|reason| say(escape(&reason)));
     }
 
     let mut told = BTreeMap::new();
@@ -128,10 +141,15 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
     let mut identity = Identity::default();
     loop {
         // A server that was restored from a backup may have given the same number to another update.
-        identity.confirm(saved.update.created_at, format_args!("{} {id}", saved.update.release.noun()))?;
+        identity.confirm(
+            saved.update.created_at,
+            format_args!("{} {id}", saved.update.release.noun()),
+        )?;
 
-        let has_prepared =
-            saved.hosts.iter().any(|row| !matches!(row.state, HostState::Untouched | HostState::Skipped));
+        let has_prepared = saved
+            .hosts
+            .iter()
+            .any(|row| !matches!(row.state, HostState::Untouched | HostState::Skipped));
         if has_prepared && !std::mem::replace(&mut has_listed, true) && !is_quiet && !saved.update.packages.is_empty() {
             say(parse::<Packages>(&text)?.table());
         }
@@ -146,8 +164,16 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
 
         if !is_quiet {
             if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
-                let doing = if saved.update.state == State::RollingBack { "rolling back" } else { "stopping" };
-                saved.update.state.is_open().then(|| say(format_args!("{doing}: {}", escape(reason))));
+                let doing = if saved.update.state == State::RollingBack {
+                    "rolling back"
+                } else {
+                    "stopping"
+                };
+                saved
+                    .update
+                    .state
+                    .is_open()
+                    .then(|| say(format_args!("{doing}: {}", escape(reason))));
                 has_failed = true;
             }
             tell_changes(&saved, &mut told);
@@ -165,7 +191,10 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
 
 /// Returns the hosts' warnings that are not yet in `told`, grouped by their text, and adds them to `told`.
 fn new_warnings(saved: &SavedUpdate, told: &mut BTreeSet<(String, String)>) -> Vec<String> {
-    let all = saved.hosts.iter().flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
+    let all = saved
+        .hosts
+        .iter()
+        .flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
     notes::grouped(all.filter(|(host, line)| told.insert(((*host).to_owned(), line.clone()))))
 }
 
@@ -212,7 +241,10 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
     let id = saved.update.id;
     let state = saved.update.state;
     let noun = saved.update.release.noun();
-    let is_unchanged = saved.hosts.iter().all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
+    let is_unchanged = saved
+        .hosts
+        .iter()
+        .all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
         Goal::New => state == State::Successful,
         Goal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
@@ -222,7 +254,10 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         print_logs(client, saved).await;
     }
     if json.is_none() {
-        let lines = saved.hosts.iter().flat_map(|row| notes::aftermath(row).into_iter().map(|it| (&*row.host, it)));
+        let lines = saved
+            .hosts
+            .iter()
+            .flat_map(|row| notes::aftermath(row).into_iter().map(|it| (&*row.host, it)));
         notes::grouped(lines).into_iter().for_each(say);
     }
 
@@ -249,13 +284,28 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
     let mut left = LOGS_MAX;
     for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
         let Ok(job) = Job::read(client, id).await else { continue };
-        let failed = job.tasks().filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
+        let failed = job
+            .tasks()
+            .filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
         // No job uses up the whole limit, so that the update's own job leaves room for the log of a failed restore.
         for (stage, task) in failed.take(left.min(LOGS_MAX - 1)) {
             left -= 1;
-            let read = log_end(client, id, &task.host, stage.number, task.log_bytes.saturating_sub(LOG_BYTES));
-            say(format_args!("--- hearsay job log {id} --host {} --stage {}", task.host, stage.number));
-            timeout(READ_TIMEOUT, read).await.unwrap_or_default().iter().for_each(|line| say(escape(line)));
+            let read = log_end(
+                client,
+                id,
+                &task.host,
+                stage.number,
+                task.log_bytes.saturating_sub(LOG_BYTES),
+            );
+            say(format_args!(
+                "--- hearsay job log {id} --host {} --stage {}",
+                task.host, stage.number
+            ));
+            timeout(READ_TIMEOUT, read)
+                .await
+                .unwrap_or_default()
+                .iter()
+                .for_each(|line| say(escape(line)));
         }
     }
 }
@@ -265,7 +315,9 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
 async fn log_end(client: &Client, id: JobId, host: &str, stage: u32, offset: u64) -> VecDeque<String> {
     let path = format!("/api/jobs/{id}/log?host={}&stage={stage}&offset={offset}", encode(host));
     let mut lines = VecDeque::new();
-    let Ok(mut log) = client.lines(&path).await else { return lines };
+    let Ok(mut log) = client.lines(&path).await else {
+        return lines;
+    };
 
     while let Some(line) = log.bytes().await.ok().filter(|line| !line.is_empty()) {
         lines.drain(..lines.len().saturating_sub(LOG_LINES - 1));

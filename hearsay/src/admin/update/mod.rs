@@ -99,12 +99,20 @@ impl Arguments {
 
 impl Family {
     fn of(release: &Release) -> Self {
-        if release.is_patch() { Self::Patches } else { Self::Updates }
+        if release.is_patch() {
+            Self::Patches
+        } else {
+            Self::Updates
+        }
     }
 
     /// Returns the route of this family in the API.
     fn path(self) -> &'static str {
-        if self == Self::Patches { "/api/patches" } else { "/api/updates" }
+        if self == Self::Patches {
+            "/api/patches"
+        } else {
+            "/api/updates"
+        }
     }
 }
 
@@ -116,7 +124,14 @@ pub(super) async fn follow_new(
     json: bool,
     interrupts: Interrupts,
 ) -> Result<(), Error> {
-    follow::run(client, client.get(&format!("{}/{id}", family.path())).await?, Goal::New, json, Some(interrupts)).await
+    follow::run(
+        client,
+        client.get(&format!("{}/{id}", family.path())).await?,
+        Goal::New,
+        json,
+        Some(interrupts),
+    )
+    .await
 }
 
 impl Operation {

@@ -11,7 +11,11 @@ use crate::output::escape;
 
 /// Returns one line for each of a host's warnings.
 pub(super) fn warnings(notes: &Notes) -> Vec<String> {
-    notes.warnings.iter().map(|warning| format!("warning: {warning}")).collect()
+    notes
+        .warnings
+        .iter()
+        .map(|warning| format!("warning: {warning}"))
+        .collect()
 }
 
 /// Returns the lines about a host's condition after an update: the packages that a restore did not bring back, the
@@ -25,9 +29,16 @@ pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
 
     let notes = &row.notes;
     let restarted = (!notes.restarted.is_empty()).then(|| format!("restarted {}", notes.restarted.join(", ")));
-    let kept = (!notes.kept.is_empty())
-        .then(|| format!("not restored: {}. Remove the cause, and repeat the rollback", notes.kept.join(", ")));
-    kept.into_iter().chain(restarted).chain(of_staleness(&notes.staleness)).collect()
+    let kept = (!notes.kept.is_empty()).then(|| {
+        format!(
+            "not restored: {}. Remove the cause, and repeat the rollback",
+            notes.kept.join(", ")
+        )
+    });
+    kept.into_iter()
+        .chain(restarted)
+        .chain(of_staleness(&notes.staleness))
+        .collect()
 }
 
 /// Returns warnings about the hosts that got a release from `hearsay update sync`, and keep it although the original
@@ -48,7 +59,10 @@ pub(super) fn copies(json: &str) -> Vec<String> {
 
     let warning = |SyncedCopy { update, name, version, hosts }| {
         let remedy = format!("`hearsay update rollback {update}` undoes that");
-        format!("{}  warning: still has {name} {version} from a sync: {remedy}", some(&hosts))
+        format!(
+            "{}  warning: still has {name} {version} from a sync: {remedy}",
+            some(&hosts)
+        )
     };
     let found = serde_json::from_str::<WithCopies>(json).map(|found| found.copies);
     found.unwrap_or_default().into_iter().map(warning).collect()
@@ -61,7 +75,10 @@ pub(in crate::admin) fn of_staleness(Staleness { stale, reboot, .. }: &Staleness
     names.dedup();
 
     let stale = (!names.is_empty()).then(|| format!("still use replaced files: {}", names.join(", ")));
-    stale.into_iter().chain(reboot.iter().map(|reason| format!("needs a reboot: {reason}"))).collect()
+    stale
+        .into_iter()
+        .chain(reboot.iter().map(|reason| format!("needs a reboot: {reason}")))
+        .collect()
 }
 
 /// Takes pairs of a host and a line. Returns each distinct line once, preceded by the names of its hosts.
@@ -74,5 +91,8 @@ pub(in crate::admin) fn grouped<'a>(lines: impl Iterator<Item = (&'a str, String
         }
     }
 
-    groups.iter().map(|(line, hosts)| format!("{}  {}", some(hosts), escape(line))).collect()
+    groups
+        .iter()
+        .map(|(line, hosts)| format!("{}  {}", some(hosts), escape(line)))
+        .collect()
 }

@@ -29,8 +29,26 @@ pub(in crate::admin) async fn list(
     let limit = if limit == 0 { usize::MAX } else { limit };
     let path = family.path();
     let head = match family {
-        Family::Updates => ["UPDATE", "STATE", "NAME", "VERSION", "KIND", "HOSTS", "BY", "STARTED (UTC)"],
-        Family::Patches => ["PATCH", "STATE", "CHOICE", "PACKAGES", "SECURITY", "HOSTS", "BY", "STARTED (UTC)"],
+        Family::Updates => [
+            "UPDATE",
+            "STATE",
+            "NAME",
+            "VERSION",
+            "KIND",
+            "HOSTS",
+            "BY",
+            "STARTED (UTC)",
+        ],
+        Family::Patches => [
+            "PATCH",
+            "STATE",
+            "CHOICE",
+            "PACKAGES",
+            "SECURITY",
+            "HOSTS",
+            "BY",
+            "STARTED (UTC)",
+        ],
     };
 
     let mut rows = vec![head.map(String::from)];
@@ -46,7 +64,9 @@ pub(in crate::admin) async fn list(
         for text in page {
             if rows.len() > limit {
                 let nouns = path.rsplit('/').next().unwrap_or_default();
-                output::complain(format_args!("these are the newest {limit} {nouns}: --limit 0 lists all"));
+                output::complain(format_args!(
+                    "these are the newest {limit} {nouns}: --limit 0 lists all"
+                ));
                 break 'pages;
             }
 
@@ -59,7 +79,11 @@ pub(in crate::admin) async fn list(
         }
     }
 
-    if json { Ok(()) } else { output::print(output::table(&rows)) }
+    if json {
+        Ok(())
+    } else {
+        output::print(output::table(&rows))
+    }
 }
 
 /// Returns the row of an update or a patch in the list.
@@ -67,7 +91,11 @@ fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     let release = update.release;
     let started = update.created_at.to_string().replace(" UTC", "");
     let count = |only_security: bool| {
-        let upgrades = update.packages.iter().map(|it| &it.upgrade).filter(|it| it.security || !only_security);
+        let upgrades = update
+            .packages
+            .iter()
+            .map(|it| &it.upgrade)
+            .filter(|it| it.security || !only_security);
         upgrades.map(|it| &it.name).collect::<BTreeSet<_>>().len().to_string()
     };
 
@@ -77,7 +105,16 @@ fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
         [release.name, release.version, release.kind.name().to_owned()]
     };
     let state = update.state.name().to_owned();
-    [update.id.to_string(), state, first, second, third, hosts.len().to_string(), update.author, started]
+    [
+        update.id.to_string(),
+        state,
+        first,
+        second,
+        third,
+        hosts.len().to_string(),
+        update.author,
+        started,
+    ]
 }
 
 /// Prints an update or a patch with its hosts.
@@ -89,26 +126,47 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
     let saved: SavedUpdate = parse(text)?;
     let update = &saved.update;
     let release = &saved.update.release;
-    let kind = if release.is_patch() { String::new() } else { format!(" ({})", release.kind.name()) };
-    output::print(format_args!("{}{kind}, started by {} at {}", release.title(), update.author, update.created_at))?;
+    let kind = if release.is_patch() {
+        String::new()
+    } else {
+        format!(" ({})", release.kind.name())
+    };
+    output::print(format_args!(
+        "{}{kind}, started by {} at {}",
+        release.title(),
+        update.author,
+        update.created_at
+    ))?;
     if !update.packages.is_empty() {
         output::print(parse::<Packages>(text)?.table())?;
     }
 
     let row = |row: &UpdateHost| {
-        let jobs = std::iter::once(&update.id).chain(&row.jobs).filter(|_| row.state != HostState::Skipped);
+        let jobs = std::iter::once(&update.id)
+            .chain(&row.jobs)
+            .filter(|_| row.state != HostState::Skipped);
         let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
         let previous = previous(release, row);
         let reason = escape(row.reason.as_deref().unwrap_or_default());
         [row.host.clone(), state(row).to_owned(), previous, jobs, reason]
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
-    output::print(output::table(&std::iter::once(head).chain(saved.hosts.iter().map(row)).collect::<Vec<_>>()))?;
+    output::print(output::table(
+        &std::iter::once(head)
+            .chain(saved.hosts.iter().map(row))
+            .collect::<Vec<_>>(),
+    ))?;
 
     let lines = saved.hosts.iter().flat_map(|row| {
-        notes::warnings(&row.notes).into_iter().chain(notes::aftermath(row)).map(|line| (&*row.host, line))
+        notes::warnings(&row.notes)
+            .into_iter()
+            .chain(notes::aftermath(row))
+            .map(|line| (&*row.host, line))
     });
-    notes::grouped(lines).iter().chain(&notes::copies(text)).try_for_each(output::print)?;
+    notes::grouped(lines)
+        .iter()
+        .chain(&notes::copies(text))
+        .try_for_each(output::print)?;
     output::print(summary(&saved))
 }
 
@@ -131,7 +189,11 @@ fn state(row: &UpdateHost) -> &'static str {
 /// Returns the names of the first few hosts, followed by the number of the remaining ones.
 pub(in crate::admin) fn some(hosts: &[impl AsRef<str>]) -> String {
     let names = Vec::from_iter(hosts.iter().take(NAMED_MAX).map(AsRef::as_ref)).join(", ");
-    if hosts.len() > NAMED_MAX { format!("{names} and {} more", hosts.len() - NAMED_MAX) } else { names }
+    if hosts.len() > NAMED_MAX {
+        format!("{names} and {} more", hosts.len() - NAMED_MAX)
+    } else {
+        names
+    }
 }
 
 /// Prints what an update would do.
@@ -147,21 +209,34 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
             _ if row.canary => "canary",
             _ => "after the canaries",
         };
-        let part = if hosts.iter().any(|row| row.canary) || row.state == HostState::Skipped { part } else { "update" };
+        let part = if hosts.iter().any(|row| row.canary) || row.state == HostState::Skipped {
+            part
+        } else {
+            "update"
+        };
         [row.host.clone(), previous(&release, row), part.to_owned()]
     };
     let head = ["HOST", "VERSION", "PLAN"].map(String::from);
-    output::print(output::table(&std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>()))?;
+    output::print(output::table(
+        &std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>(),
+    ))?;
 
-    waits_for.iter().try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
+    waits_for
+        .iter()
+        .try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
     let title = release.title();
     let hosts = count(&hosts);
-    output::print(format_args!("dry run: would install {title} on {hosts}, {parallel} at a time"))
+    output::print(format_args!(
+        "dry run: would install {title} on {hosts}, {parallel} at a time"
+    ))
 }
 
 /// Returns the version that a host had before the update. It is `-` for a patch, or if there is no such version.
 fn previous(release: &Release, row: &UpdateHost) -> String {
-    row.previous.as_deref().filter(|_| !release.is_patch()).map_or_else(|| "-".to_owned(), escape)
+    row.previous
+        .as_deref()
+        .filter(|_| !release.is_patch())
+        .map_or_else(|| "-".to_owned(), escape)
 }
 
 /// Returns the number of hosts that are not skipped, as text such as "3 hosts".
@@ -179,7 +254,11 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
     for row in &saved.hosts {
         let word = state(row);
         // Unchanged hosts form one group, whether their state is `Updated` or `Restored`.
-        let place = if word == "unchanged" { HostState::Restored } else { row.state };
+        let place = if word == "unchanged" {
+            HostState::Restored
+        } else {
+            row.state
+        };
         groups.entry((place, word)).or_default().push(&row.host);
     }
 
@@ -194,7 +273,20 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
     let parts = groups.iter().map(part).collect::<Vec<_>>().join(", ");
 
     let update = &saved.update;
-    let reason = update.reason.as_deref().map(|reason| format!("; {}", escape(reason))).unwrap_or_default();
-    let note = if update.state == State::Failed && update.release.no_rollback { ", no rollback" } else { "" };
-    format!("{} {} {}: {parts}{note}{reason}", update.release.noun(), update.id, update.state.name())
+    let reason = update
+        .reason
+        .as_deref()
+        .map(|reason| format!("; {}", escape(reason)))
+        .unwrap_or_default();
+    let note = if update.state == State::Failed && update.release.no_rollback {
+        ", no rollback"
+    } else {
+        ""
+    };
+    format!(
+        "{} {} {}: {parts}{note}{reason}",
+        update.release.noun(),
+        update.id,
+        update.state.name()
+    )
 }

@@ -115,7 +115,9 @@ struct Health {
 fn component(text: &str) -> Result<(String, String), &'static str> {
     let remedy =
         "write NAME=VERSION, such as web=2.0. The commands ls, show, sync, cancel and rollback come before any flag";
-    text.split_once('=').map(|(name, version)| (name.to_owned(), version.to_owned())).ok_or(remedy)
+    text.split_once('=')
+        .map(|(name, version)| (name.to_owned(), version.to_owned()))
+        .ok_or(remedy)
 }
 
 impl Arguments {
@@ -125,20 +127,38 @@ impl Arguments {
         if let Some(file) = self.file() {
             update.release.artifact = Some(artifact::upload(client, file).await?);
         }
-        update.release.set_previous_files(artifact::upload_all(client, &self.details.previous).await?);
+        update
+            .release
+            .set_previous_files(artifact::upload_all(client, &self.details.previous).await?);
 
-        self.rollout.run(client, Family::Updates, &serde_json::to_string(&update).map_err(Error::failed)?, json).await
+        self.rollout
+            .run(
+                client,
+                Family::Updates,
+                &serde_json::to_string(&update).map_err(Error::failed)?,
+                json,
+            )
+            .await
     }
 
     /// Returns the local file with the software to install, if a flag names one.
     fn file(&self) -> Option<&Path> {
-        [&self.source.archive, &self.source.driver, &self.details.file].into_iter().find_map(Option::as_deref)
+        [&self.source.archive, &self.source.driver, &self.details.file]
+            .into_iter()
+            .find_map(Option::as_deref)
     }
 
     /// Builds and validates the request. The digests of its files are placeholders, so that it can be validated before
     /// anything is uploaded.
     fn update(&self) -> Result<NewUpdate, Error> {
-        let Self { component, source, details, health, rollout, limits } = self;
+        let Self {
+            component,
+            source,
+            details,
+            health,
+            rollout,
+            limits,
+        } = self;
         let kind = match source {
             Source { archive: Some(_), .. } => Kind::Archive,
             Source { apt: true, .. } => Kind::Apt,

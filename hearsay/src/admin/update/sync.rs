@@ -44,7 +44,11 @@ impl Arguments {
         }
 
         match update {
-            Some(update) => self.rollout.follow(client, update.get().to_owned(), json, interrupts).await,
+            Some(update) => {
+                self.rollout
+                    .follow(client, update.get().to_owned(), json, interrupts)
+                    .await
+            }
             None if json => output::print(text),
             None => output::print("no host is lagging"),
         }
@@ -60,14 +64,22 @@ fn describe(name: &str, plan: &Plan) -> Vec<String> {
     let current = plan.current.iter().map(|host| match plan.unhealthy.get(host) {
         Some(reason) => {
             let remedy = format!("`hearsay update {name}={version} --force` installs it again");
-            (&**host, format!("warning: has {version} already, but is unhealthy: {reason}. {remedy}"))
+            (
+                &**host,
+                format!("warning: has {version} already, but is unhealthy: {reason}. {remedy}"),
+            )
         }
         None => (&**host, format!("has {version} already")),
     });
     let ahead = plan.ahead.iter().map(|(host, own)| match plan.rolled_back.get(own) {
-        Some(id) => (&**host, format!("keeps {own}, which is not spread since number {id} was rolled back")),
+        Some(id) => (
+            &**host,
+            format!("keeps {own}, which is not spread since number {id} was rolled back"),
+        ),
         None => (&**host, format!("keeps the newer {own}")),
     });
 
-    std::iter::once(heading).chain(notes::grouped(current.chain(ahead))).collect()
+    std::iter::once(heading)
+        .chain(notes::grouped(current.chain(ahead)))
+        .collect()
 }

@@ -31,8 +31,15 @@ mod tests {
             ("hearsay_host::identity", Level::WARN, Level::INFO),
             ("hearsay_host::session", Level::INFO, Level::DEBUG),
         ] {
-            assert!(filter.would_enable(target, &last) && !filter.would_enable(target, &next), "{target}");
+            assert!(
+                filter.would_enable(target, &last) && !filter.would_enable(target, &next),
+                "{target}"
+            );
         }
-        assert!(parse("hearsay=info").unwrap().would_enable("hearsay_host::session", &Level::INFO));
+        assert!(
+            parse("hearsay=info")
+                .unwrap()
+                .would_enable("hearsay_host::session", &Level::INFO)
+        );
     }
 }

@@ -46,9 +46,16 @@ impl Place {
 impl Files {
     /// Adds a file, or the `*.json` files of a folder in the order of their names. Returns the number of files added.
     pub(super) fn add(&mut self, path: &Path) -> Result<usize, Error> {
-        let paths = if path.is_dir() { json_files(path)? } else { vec![path.to_owned()] };
+        let paths = if path.is_dir() {
+            json_files(path)?
+        } else {
+            vec![path.to_owned()]
+        };
         for path in &paths {
-            for (key, value) in read_object(path)?.into_iter().filter(|(_, value)| value.get() != "null") {
+            for (key, value) in read_object(path)?
+                .into_iter()
+                .filter(|(_, value)| value.get() != "null")
+            {
                 let place = Place(format!("{}: {}", path.display(), key.escape_debug()));
                 self.values.entry(key.to_lowercase()).or_default().push((place, value));
             }
@@ -58,19 +65,29 @@ impl Files {
 
     /// Removes a string key, and returns its last value that is not empty.
     pub(super) fn text(&mut self, key: &str) -> Result<Option<(Place, String)>, Error> {
-        Ok(self.take::<String>(key, "a string in quotes")?.into_iter().rfind(|(_, text)| !text.is_empty()))
+        Ok(self
+            .take::<String>(key, "a string in quotes")?
+            .into_iter()
+            .rfind(|(_, text)| !text.is_empty()))
     }
 
     /// Removes a Boolean key, and returns the first place that sets it to true, if any. A later file cannot reset it to
     /// false.
     pub(super) fn switch(&mut self, key: &str) -> Result<Option<Place>, Error> {
-        Ok(self.take::<bool>(key, "true or false")?.into_iter().find_map(|(place, is_set)| is_set.then_some(place)))
+        Ok(self
+            .take::<bool>(key, "true or false")?
+            .into_iter()
+            .find_map(|(place, is_set)| is_set.then_some(place)))
     }
 
     /// Removes a list key, and returns its elements from all files.
     pub(super) fn list(&mut self, key: &str) -> Result<Vec<(Place, String)>, Error> {
-        let lists = self.take::<Vec<String>>(key, "a list of strings, as in [\"a\", \"b\"]")?.into_iter();
-        Ok(lists.flat_map(|(place, list)| list.into_iter().map(move |text| (place.clone(), text))).collect())
+        let lists = self
+            .take::<Vec<String>>(key, "a list of strings, as in [\"a\", \"b\"]")?
+            .into_iter();
+        Ok(lists
+            .flat_map(|(place, list)| list.into_iter().map(move |text| (place.clone(), text)))
+            .collect())
     }
 
     /// Removes the key `tags`, and returns the last value of each tag.
@@ -84,7 +101,9 @@ impl Files {
 
     /// Returns the keys that were not read, each with the last place that sets it.
     pub(super) fn rest(self) -> impl Iterator<Item = (String, Place)> {
-        self.values.into_iter().filter_map(|(key, mut values)| Some((key, values.pop()?.0)))
+        self.values
+            .into_iter()
+            .filter_map(|(key, mut values)| Some((key, values.pop()?.0)))
     }
 
     /// Removes a key, and parses its value in each file. `expected` describes the type for an error message. The
@@ -130,12 +149,16 @@ fn json_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 /// Reads a file with one JSON object. A syntax error is reported with its likely cause.
 fn read_object(path: &Path) -> Result<Object, Error> {
     let text = read_text(path)?;
-    serde_json::from_str::<Option<Object>>(&text).map(Option::unwrap_or_default).map_err(|error| {
-        let reason = match text.trim_start().chars().next() {
-            Some('{' | '/') => format!("{error}. Serf's files are plain JSON, without comments or trailing commas"),
-            None => "the file is empty: write {} into it, or remove it".to_owned(),
-            _ => "expected a JSON object in { }. TOML belongs to --config, a list of keys to keyring_file".to_owned(),
-        };
-        Error::Usage(format!("{}:{}: {reason}", path.display(), error.line()))
-    })
+    serde_json::from_str::<Option<Object>>(&text)
+        .map(Option::unwrap_or_default)
+        .map_err(|error| {
+            let reason = match text.trim_start().chars().next() {
+                Some('{' | '/') => format!("{error}. Serf's files are plain JSON, without comments or trailing commas"),
+                None => "the file is empty: write {} into it, or remove it".to_owned(),
+                _ => {
+                    "expected a JSON object in { }. TOML belongs to --config, a list of keys to keyring_file".to_owned()
+                }
+            };
+            Error::Usage(format!("{}:{}: {reason}", path.display(), error.line()))
+        })
 }

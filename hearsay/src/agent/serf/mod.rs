@@ -35,7 +35,10 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
     let mut files = Files::default();
     for path in &settings.own.serf_config {
         if files.add(path)? == 0 {
-            settings.warnings.push(format!("{} contains no file *.json: Serf's defaults apply", path.display()));
+            settings.warnings.push(format!(
+                "{} contains no file *.json: Serf's defaults apply",
+                path.display()
+            ));
         }
     }
 
@@ -48,7 +51,9 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
 
     for (key, place) in import.files.rest() {
         let misspelled = || place.error("this key is not known: write encrypt_key, keyring_file or rpc_auth");
-        settings.warnings.push(place.no_effect(unused::reason(&key).ok_or_else(misspelled)?));
+        settings
+            .warnings
+            .push(place.no_effect(unused::reason(&key).ok_or_else(misspelled)?));
     }
     Ok(())
 }
@@ -58,14 +63,21 @@ impl Import<'_> {
     fn identity(&mut self) -> Result<(), Error> {
         self.copy("node_name", "name")?;
         let mut tags = self.files.tags()?;
-        if let Some(key) = ["encrypt_key", "keyring_file", "rpc_auth"].iter().find(|key| tags.contains_key(**key)) {
+        if let Some(key) = ["encrypt_key", "keyring_file", "rpc_auth"]
+            .iter()
+            .find(|key| tags.contains_key(**key))
+        {
             let reason = "is inside \"tags\", where it protects nothing and all members see it: move it out";
             return Err(Error::Usage(format!("serf_config: {key} {reason}")));
         }
         tags.extend(self.files.text("role")?.map(|(_, role)| ("role".to_owned(), role)));
 
         let config = &mut self.settings.config;
-        let source = if tags.is_empty() { "Hearsay's setting tags is" } else { "tags or a role are" };
+        let source = if tags.is_empty() {
+            "Hearsay's setting tags is"
+        } else {
+            "tags or a role are"
+        };
         // Hearsay's own tags override Serf's tags of the same name.
         tags.append(&mut config.tags);
         if let Some((place, path)) = self.files.text("tags_file")? {
@@ -115,7 +127,9 @@ impl Import<'_> {
         if let Some((place, text)) = address {
             let address = resolve(&text).map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
             if !address.ip().is_loopback() && own.rpc_auth.is_none() && own.token.is_none() {
-                return Err(place.error(format!("other machines reach {address}: set rpc_auth, or use 127.0.0.1")));
+                return Err(place.error(format!(
+                    "other machines reach {address}: set rpc_auth, or use 127.0.0.1"
+                )));
             }
             own.serf_rpc = Some(address);
         }
@@ -133,7 +147,10 @@ impl Import<'_> {
             (Some((place, _)), _) | (_, Some((place, _))) if config.keyring.is_some() => {
                 return Err(place.error("Hearsay's setting keyring is set as well: remove one of them"));
             }
-            (Some((place, key)), None) => config.serf.set_encrypt_key(&key).map_err(|reason| place.error(reason))?,
+            (Some((place, key)), None) => config
+                .serf
+                .set_encrypt_key(&key)
+                .map_err(|reason| place.error(reason))?,
             (None, Some((_, path))) => config.serf.keyring_file = Some(path.into()),
         }
         Ok(())
@@ -146,9 +163,19 @@ impl Import<'_> {
         let left = self.lifetime("tombstone_timeout")?;
         let Settings { config, warnings, .. } = &mut *self.settings;
         // Serf has separate times for failed members and for members that have left, but Hearsay has only one.
-        let wanted = failed.as_ref().or(left.as_ref()).map_or(TOMBSTONE_LIFETIME, |(_, time)| *time);
-        let lifetime = *config.protocol.tombstone_lifetime.get_or_insert(wanted.min(TOMBSTONE_LIFETIME));
-        for (place, _) in [failed, left].into_iter().flatten().filter(|(_, time)| *time != lifetime) {
+        let wanted = failed
+            .as_ref()
+            .or(left.as_ref())
+            .map_or(TOMBSTONE_LIFETIME, |(_, time)| *time);
+        let lifetime = *config
+            .protocol
+            .tombstone_lifetime
+            .get_or_insert(wanted.min(TOMBSTONE_LIFETIME));
+        for (place, _) in [failed, left]
+            .into_iter()
+            .flatten()
+            .filter(|(_, time)| *time != lifetime)
+        {
             let lifetime = humantime::format_duration(lifetime);
             warnings.push(place.differs(format!("members that failed or left are all listed for {lifetime}")));
         }
@@ -181,12 +208,17 @@ impl Import<'_> {
         if !given.contains("leave_on_terminate") {
             own.leave_on_terminate = leaves.is_some();
         }
-        warnings.extend(leaves.filter(|_| !own.leave_on_terminate).map(|at| overridden(&at, "leave_on_terminate")));
+        warnings.extend(
+            leaves
+                .filter(|_| !own.leave_on_terminate)
+                .map(|at| overridden(&at, "leave_on_terminate")),
+        );
 
         own.replay_on_join = self.files.switch("replay_on_join")?.is_some();
         own.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
         for (place, text) in self.files.list("event_handlers")? {
-            own.event_handlers.extend(Handler::parse(&text).map_err(|reason| place.error(reason))?);
+            own.event_handlers
+                .extend(Handler::parse(&text).map_err(|reason| place.error(reason))?);
         }
         Ok(())
     }
@@ -203,14 +235,18 @@ impl Import<'_> {
 
     /// Copies the value of Serf's `key` to Hearsay's `setting`, unless that setting was given too.
     fn copy(&mut self, key: &str, setting: &'static str) -> Result<(), Error> {
-        let Some((place, text)) = self.text(key, setting)? else { return Ok(()) };
+        let Some((place, text)) = self.text(key, setting)? else {
+            return Ok(());
+        };
         self.settings.set(setting, &text).map_err(|reason| place.error(reason))
     }
 
     /// Reads the duration in Serf's `key`. Returns `None` if the key is missing or zero, since zero stands for the
     /// default.
     fn lifetime(&mut self, key: &str) -> Result<Option<(Place, Duration)>, Error> {
-        let Some((place, text)) = self.files.text(key)? else { return Ok(None) };
+        let Some((place, text)) = self.files.text(key)? else {
+            return Ok(None);
+        };
         let time = humantime::parse_duration(&text);
         let time = time.map_err(|_| place.error(format!("{text:?} is no duration such as 30s or 24h")))?;
         Ok((!time.is_zero()).then_some((place, time)))
@@ -237,5 +273,7 @@ fn split(address: &str) -> (String, Option<&str>) {
 fn resolve(address: &str) -> std::io::Result<SocketAddr> {
     let (host, port) = split(address);
     let found = format!("{host}:{}", port.unwrap_or(&RPC_PORT.to_string())).to_socket_addrs()?;
-    found.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| std::io::Error::other("the name has no address"))
+    found
+        .min_by_key(SocketAddr::is_ipv6)
+        .ok_or_else(|| std::io::Error::other("the name has no address"))
 }

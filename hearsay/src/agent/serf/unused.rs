@@ -28,8 +28,14 @@ pub(super) fn reason(key: &str) -> Option<&'static str> {
 fn is_protective(key: &str) -> bool {
     let letters: String = key.chars().filter(char::is_ascii_alphabetic).collect();
     let is_comment = key.starts_with(['_', '#', '/']);
-    let is_typo = ["encryptkey", "keyringfile", "rpcauth"].iter().any(|key| strsim::osa_distance(key, &letters) <= 2);
-    !is_comment && (is_typo || ["encr", "keyring", "rpcauth"].iter().any(|start| letters.starts_with(start)))
+    let is_typo = ["encryptkey", "keyringfile", "rpcauth"]
+        .iter()
+        .any(|key| strsim::osa_distance(key, &letters) <= 2);
+    !is_comment
+        && (is_typo
+            || ["encr", "keyring", "rpcauth"]
+                .iter()
+                .any(|start| letters.starts_with(start)))
 }
 
 #[cfg(test)]
@@ -38,7 +44,15 @@ mod tests {
 
     #[test]
     fn a_typo_in_a_protective_key_is_an_error() {
-        assert_eq!(["encypt_key", "keyrng_file", "rpc_atuh", "encryption_key"].map(reason), [None; 4]);
-        assert!(["rpc_port", "unknown_key", "_encrypt_key"].map(reason).iter().all(Option::is_some));
+        assert_eq!(
+            ["encypt_key", "keyrng_file", "rpc_atuh", "encryption_key"].map(reason),
+            [None; 4]
+        );
+        assert!(
+            ["rpc_port", "unknown_key", "_encrypt_key"]
+                .map(reason)
+                .iter()
+                .all(Option::is_some)
+        );
     }
 }

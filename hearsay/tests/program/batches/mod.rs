@@ -25,41 +25,81 @@ fn show(demo: &Demo, id: &str) -> Value {
 fn items_are_single_arguments_and_their_output_is_in_order() {
     let demo = Demo::up("2");
     let marker = demo.0.path("marker").display().to_string();
-    let items = ["a  b ", &format!("$(touch {marker}); `id` '\"\\"), "-n", "{}", "A=b", "ü*"];
+    let items = [
+        "a  b ",
+        &format!("$(touch {marker}); `id` '\"\\"),
+        "-n",
+        "{}",
+        "A=b",
+        "ü*",
+    ];
 
     let mut command = hearsay(&["batch", "run", "--on", "all", "--each", "-", "--", "sh", "-c"]);
-    command.args([r#"[ "$1" = "<$HEARSAY_ITEM>" ] && printf '%s %s\n' $# "$1""#, "sh", "<{}>"]);
+    command.args([
+        r#"[ "$1" = "<$HEARSAY_ITEM>" ] && printf '%s %s\n' $# "$1""#,
+        "sh",
+        "<{}>",
+    ]);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
     // The list has a byte order mark, Windows line endings and blank lines.
     write!(child.stdin.take().unwrap(), "\u{feff}{}", items.join("\r\n \r\n")).unwrap();
 
     let Ended { code, out, error } = finish(child);
-    assert_eq!((code, &out), (Some(0), &items.map(|item| format!("1 <{item}>\n")).concat()), "{error}");
-    assert!(error.contains("batch 1 SUCCESSFUL: 6 successful in ") && !fs::exists(marker).unwrap(), "{error}");
-    assert!(error.starts_with("hearsay: warning: standard input:1: the spaces around the item"), "{error}");
+    assert_eq!(
+        (code, &out),
+        (Some(0), &items.map(|item| format!("1 <{item}>\n")).concat()),
+        "{error}"
+    );
+    assert!(
+        error.contains("batch 1 SUCCESSFUL: 6 successful in ") && !fs::exists(marker).unwrap(),
+        "{error}"
+    );
+    assert!(
+        error.starts_with("hearsay: warning: standard input:1: the spaces around the item"),
+        "{error}"
+    );
     assert_eq!(demo.print(&["batch", "output", "1"]), out);
 
     // The first item ends last, and the output takes several pages.
     let script = r"[ {} != 0 ] || sleep 0.3; head -c 300000 /dev/zero | tr '\0' {}";
     let ended = demo.run(&["batch", "run", "--on", "all", "--count", "4", "--", "sh", "-c", script]);
-    assert!(ended.out == ["0", "1", "2", "3"].map(|digit| digit.repeat(300_000)).concat(), "{}", ended.error);
+    assert!(
+        ended.out == ["0", "1", "2", "3"].map(|digit| digit.repeat(300_000)).concat(),
+        "{}",
+        ended.error
+    );
 
     // A list of this size is uploaded as an artifact.
     let lines: String = (0..20).map(|number| format!("{number:04000}\n")).collect();
     let list = demo.0.write("list", &lines);
-    assert!(demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"]).out == lines);
+    assert!(
+        demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"])
+            .out
+            == lines
+    );
     // The list of jobs has only its heading, because it leaves out the jobs of batches.
     assert_eq!(demo.print(&["job", "ls"]).lines().count(), 1);
     assert_eq!(demo.print(&["batch", "ls", "--json"]).lines().count(), 3);
 
     for (list, command, expected) in [
         ("\n", "true", "list gives no item"),
-        (&format!("a\n{}", "b".repeat(5000)), "true", "list:2: the item has 5000 bytes"),
+        (
+            &format!("a\n{}", "b".repeat(5000)),
+            "true",
+            "list:2: the item has 5000 bytes",
+        ),
         ("a", "echo {}", "in shell code"),
     ] {
         let list = demo.0.write("list", list);
-        let ended = demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "sh", "-c", command]);
+        let ended = demo.run(&[
+            "batch", "run", "--on", "all", "--each", &list, "--", "sh", "-c", command,
+        ]);
         assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
     }
 }
@@ -70,11 +110,34 @@ fn failed_items_are_named_and_only_they_are_retried() {
     let runs = demo.0.path("runs");
     let cure = demo.0.path("cure");
     // Item 2 fails until the file `cure` exists.
-    let script = format!("echo {{}} | tee -a {}; [ {{}} != 2 ] || [ -e {} ]", runs.display(), cure.display());
+    let script = format!(
+        "echo {{}} | tee -a {}; [ {{}} != 2 ] || [ -e {} ]",
+        runs.display(),
+        cure.display()
+    );
 
-    let ended = demo.run(&["batch", "run", "--on", "all", "--count", "4", "--retries", "1", "--", "sh", "-c", &script]);
-    assert!(ended.code == Some(1) && ended.error.contains("hearsay: item 2 failed on h"), "{ended:?}");
-    assert!(ended.error.contains("batch 1 FAILED: 3 successful, 1 failed in "), "{ended:?}");
+    let ended = demo.run(&[
+        "batch",
+        "run",
+        "--on",
+        "all",
+        "--count",
+        "4",
+        "--retries",
+        "1",
+        "--",
+        "sh",
+        "-c",
+        &script,
+    ]);
+    assert!(
+        ended.code == Some(1) && ended.error.contains("hearsay: item 2 failed on h"),
+        "{ended:?}"
+    );
+    assert!(
+        ended.error.contains("batch 1 FAILED: 3 successful, 1 failed in "),
+        "{ended:?}"
+    );
 
     let shown = demo.print(&["batch", "show", "1"]);
     let row: Vec<&str> = shown.lines().last().unwrap().split_whitespace().collect();
@@ -82,7 +145,10 @@ fn failed_items_are_named_and_only_they_are_retried() {
     assert_eq!(demo.run(&["batch", "output", "1"]).code, Some(1));
 
     fs::write(cure, "").unwrap();
-    assert!(demo.print(&["batch", "retry", "1"]).starts_with("batch 1 SUCCESSFUL: 4 successful in "));
+    assert!(
+        demo.print(&["batch", "retry", "1"])
+            .starts_with("batch 1 SUCCESSFUL: 4 successful in ")
+    );
     assert_eq!(demo.print(&["batch", "output", "1"]), "0\n1\n2\n3\n");
     // Each of the four items has run once, and item 2 twice more: for `--retries` and for `batch retry`.
     assert_eq!(fs::read_to_string(runs).unwrap().lines().count(), 6);
@@ -93,20 +159,31 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
     let demo = Demo::up("2");
     let gate = demo.0.path("gate");
     // Items from 3 on wait until the file `gate` exists.
-    let script = format!("echo {{}}; [ {{}} -lt 3 ] || until [ -e {} ]; do sleep 0.05; done", gate.display());
-    let arguments = ["batch", "run", "--on", "all", "--count", "30", "--", "sh", "-c", &script];
+    let script = format!(
+        "echo {{}}; [ {{}} -lt 3 ] || until [ -e {} ]; do sleep 0.05; done",
+        gate.display()
+    );
+    let arguments = [
+        "batch", "run", "--on", "all", "--count", "30", "--", "sh", "-c", &script,
+    ];
 
     let run = start(&demo, &arguments);
     until("the first items", || show(&demo, "1")["successful"] == 3);
     let partial = demo.run(&["batch", "output", "1"]);
-    assert!(partial.out == "0\n1\n2\n" && partial.error.contains("ends before item 3"), "{partial:?}");
+    assert!(
+        partial.out == "0\n1\n2\n" && partial.error.contains("ends before item 3"),
+        "{partial:?}"
+    );
 
     stop(&demo, "server");
     fs::write(&gate, "").unwrap();
     demo.print(&["demo", "up", "2"]);
 
     let ended = finish(run);
-    assert_eq!((ended.code, ended.out), (Some(0), (0..30).map(|number| format!("{number}\n")).collect()));
+    assert_eq!(
+        (ended.code, ended.out),
+        (Some(0), (0..30).map(|number| format!("{number}\n")).collect())
+    );
 
     fs::remove_file(&gate).unwrap();
     let mut run = start(&demo, &arguments);
@@ -115,16 +192,32 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
 
     kill_process(Pid::from_child(&run), Signal::INT).unwrap();
     let ended = finish(run);
-    assert!(ended.code == Some(1) && ended.error.contains("standard output was closed"), "{ended:?}");
-    assert!(ended.error.contains("batch 2 CANCELED: 3 successful, 27 canceled in "), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.error.contains("standard output was closed"),
+        "{ended:?}"
+    );
+    assert!(
+        ended.error.contains("batch 2 CANCELED: 3 successful, 27 canceled in "),
+        "{ended:?}"
+    );
 }
 
 #[test]
 fn the_habits_of_xargs_are_named() {
     let demo = Demo::up("1");
 
-    let run =
-        |list: &str| demo.run(&["batch", "run", "--on", "all", "--each", &demo.0.write("list", list), "--", "echo"]);
+    let run = |list: &str| {
+        demo.run(&[
+            "batch",
+            "run",
+            "--on",
+            "all",
+            "--each",
+            &demo.0.write("list", list),
+            "--",
+            "echo",
+        ])
+    };
 
     assert!(run("a\n").error.contains("warning: the command has no {}"));
     assert!(run("a\0b\0").error.contains("has NUL characters"));
@@ -135,7 +228,10 @@ fn the_demo_keeps_the_flags_of_its_server() {
     let demo = Demo::up("1");
 
     let refused = demo.run(&["demo", "up", "1", "--", "--nonsense"]);
-    assert!(refused.code == Some(1) && refused.error.contains("unexpected argument '--nonsense'"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && refused.error.contains("unexpected argument '--nonsense'"),
+        "{refused:?}"
+    );
 
     demo.print(&["demo", "up", "1", "--", "--advertise", "localhost"]);
     stop(&demo, "server");

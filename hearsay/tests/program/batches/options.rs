@@ -20,13 +20,27 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
     let list = demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n");
     let folder = demo.0.path("").display().to_string();
     let rename = |more: &[&str]| {
-        run(&demo, &[&["--each", &list, "--cwd", &folder], more, &["--", "mv", "{}", "{.}.md"]].concat())
+        run(
+            &demo,
+            &[
+                &["--each", &list, "--cwd", &folder],
+                more,
+                &["--", "mv", "{}", "{.}.md"],
+            ]
+            .concat(),
+        )
     };
 
     let plain = rename(&["--dry-run"]);
-    assert!(plain.out.starts_with("mv a.txt '{.}.md'\n") && plain.error.contains("gets `{.}` unchanged"), "{plain:?}");
+    assert!(
+        plain.out.starts_with("mv a.txt '{.}.md'\n") && plain.error.contains("gets `{.}` unchanged"),
+        "{plain:?}"
+    );
     assert_eq!(rename(&["--dry-run", "-I", "{}"]).error, "dry run: 3 items on h1\n");
-    assert_eq!(rename(&["--dry-run", "--expand"]).out, "mv a.txt a.md\nmv 'b c.txt' 'b c.md'\nmv .d.txt .d.md\n");
+    assert_eq!(
+        rename(&["--dry-run", "--expand"]).out,
+        "mv a.txt a.md\nmv 'b c.txt' 'b c.md'\nmv .d.txt .d.md\n"
+    );
     assert_eq!(demo.print(&["batch", "ls", "--json"]), "");
 
     for name in ["a", "b c", ".d"] {
@@ -37,8 +51,15 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
         assert_eq!(fs::read_to_string(demo.0.path(&format!("{name}.md"))).unwrap(), name);
     }
 
-    assert_eq!(run(&demo, &["--count", "2", "-I", "@", "--", "echo", "{}", "@"]).out, "{} 0\n{} 1\n");
-    assert!(run(&demo, &["--count", "1", "--", "echo", "{/}"]).error.contains("gets `{/}` unchanged"));
+    assert_eq!(
+        run(&demo, &["--count", "2", "-I", "@", "--", "echo", "{}", "@"]).out,
+        "{} 0\n{} 1\n"
+    );
+    assert!(
+        run(&demo, &["--count", "1", "--", "echo", "{/}"])
+            .error
+            .contains("gets `{/}` unchanged")
+    );
     let unknown = demo.run(&["batch", "run", "--on", "h9", "--count", "1", "--dry-run", "--", "true"]);
     assert!(unknown.code == Some(1) && unknown.out.is_empty(), "{unknown:?}");
 }
@@ -47,31 +68,71 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
 fn items_get_the_options_of_exec_also_in_a_retry() {
     let demo = Demo::up("1");
     // The script fails until the file `cure` exists.
-    let script = demo.0.write("work.sh", "test -e cure && echo $1 $HEARSAY_ITEM $A $B $(cat) $(id -u)\n");
+    let script = demo.0.write(
+        "work.sh",
+        "test -e cure && echo $1 $HEARSAY_ITEM $A $B $(cat) $(id -u)\n",
+    );
     let secrets = demo.0.write("secrets", "B=from-file\n");
     let folder = demo.0.path("").display().to_string();
     let user = rustix::process::geteuid().as_raw().to_string();
-    let flags = ["--script", &script, "--env", "A=hunter2", "--env-file", &secrets, "--cwd", &folder, "--user", &user];
+    let flags = [
+        "--script",
+        &script,
+        "--env",
+        "A=hunter2",
+        "--env-file",
+        &secrets,
+        "--cwd",
+        &folder,
+        "--user",
+        &user,
+    ];
 
     let mut first = start(
         &demo,
-        &[&["batch", "run", "--on", "h1", "--count", "2", "--stdin"][..], &flags, &["--", "n{}"]].concat(),
+        &[
+            &["batch", "run", "--on", "h1", "--count", "2", "--stdin"][..],
+            &flags,
+            &["--", "n{}"],
+        ]
+        .concat(),
     );
     first.stdin.take().unwrap().write_all(b"typed").unwrap();
     assert_eq!(finish(first).code, Some(1));
 
     demo.0.write("cure", "");
     demo.print(&["batch", "retry", "1"]);
-    let expected = [0, 1].map(|item| format!("n{item} {item} hunter2 from-file typed {user}\n")).concat();
+    let expected = [0, 1]
+        .map(|item| format!("n{item} {item} hunter2 from-file typed {user}\n"))
+        .concat();
     assert_eq!(demo.print(&["batch", "output", "1"]), expected);
 
-    assert!(demo.print(&["batch", "show", "1"]).contains(&format!("user {user} · cwd {folder} · env A · env file")));
-    let shown = [show(&demo, "1").to_string(), demo.print(&["job", "show", "1", "--json"]), demo.print(&["history"])];
+    assert!(
+        demo.print(&["batch", "show", "1"])
+            .contains(&format!("user {user} · cwd {folder} · env A · env file"))
+    );
+    let shown = [
+        show(&demo, "1").to_string(),
+        demo.print(&["job", "show", "1", "--json"]),
+        demo.print(&["history"]),
+    ];
     // dHlwZWQ is "typed" in base64.
-    assert!(!["hunter2", "typed", "dHlwZWQ"].iter().any(|secret| shown.concat().contains(secret)), "{shown:?}");
+    assert!(
+        !["hunter2", "typed", "dHlwZWQ"]
+            .iter()
+            .any(|secret| shown.concat().contains(secret)),
+        "{shown:?}"
+    );
 
-    assert_eq!(run(&demo, &["--count", "2", "--shell", "echo {} | tr 01 ab"]).out, "a\nb\n");
-    assert!(run(&demo, &["--each", "-", "--stdin", "--", "cat"]).error.contains("cannot share standard input"));
+    assert_eq!(
+        run(&demo, &["--count", "2", "--shell", "echo {} | tr 01 ab"]).out,
+        "a\nb\n"
+    );
+    assert!(
+        run(&demo, &["--each", "-", "--stdin", "--", "cat"])
+            .error
+            .contains("cannot share standard input")
+    );
 }
 
 #[test]
@@ -79,7 +140,10 @@ fn a_mistyped_program_stops_at_the_failure_limit() {
     let demo = Demo::up("1");
     demo.print(&["host", "label", "h1", "slots=1"]);
     let ended = run(&demo, &["--count", "300", "--max-failures", "2", "--", "gzpi", "{}"]);
-    assert!(ended.code == Some(1) && ended.error.contains("FAILED: 0 successful, 2 failed, 298 canceled"), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.error.contains("FAILED: 0 successful, 2 failed, 298 canceled"),
+        "{ended:?}"
+    );
 }
 
 #[test]
@@ -91,16 +155,24 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
     let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
     let output = |more: &[&str]| {
-        start(&demo, &[&["batch", "run", "--on", "h1"], more, &flags].concat()).wait_with_output().unwrap()
+        start(&demo, &[&["batch", "run", "--on", "h1"], more, &flags].concat())
+            .wait_with_output()
+            .unwrap()
     };
 
     let mixed = String::from_utf8_lossy(&output(&[]).stdout).into_owned();
     assert!(mixed.contains("hearsay: warning") && mixed.contains("trouble0"));
 
     let ended = output(&["--stdout-only"]);
-    assert_eq!((ended.status.code(), &ended.stdout[..]), (Some(1), &b"out0\xffout2\xff"[..]));
+    assert_eq!(
+        (ended.status.code(), &ended.stdout[..]),
+        (Some(1), &b"out0\xffout2\xff"[..])
+    );
     let error = String::from_utf8(ended.stderr).unwrap();
-    assert!(error.contains("item 1 failed on h1") && error.contains("\n  30000\n  trouble1\nbatch 2"), "{error}");
+    assert!(
+        error.contains("item 1 failed on h1") && error.contains("\n  30000\n  trouble1\nbatch 2"),
+        "{error}"
+    );
     assert!(!error.contains("trouble0"), "{error}");
 }
 
@@ -108,11 +180,29 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
 fn a_secret_is_masked_in_both_streams_and_never_shown() {
     let demo = Demo::up("1");
     let line = "echo ${#A}; echo $A >&2; [ {} = 0 ] || { echo $A; exit 1; }";
-    let ended =
-        run(&demo, &["--count", "2", "--secret-env", "A=hunter2", "--stdout-only", "-I", "{}", "--shell", line]);
+    let ended = run(
+        &demo,
+        &[
+            "--count",
+            "2",
+            "--secret-env",
+            "A=hunter2",
+            "--stdout-only",
+            "-I",
+            "{}",
+            "--shell",
+            line,
+        ],
+    );
 
     // The first line is the secret's length, which proves that the command got the real value.
-    assert!(ended.out == "7\n" && ended.error.contains("\n  7\n  ***\n  ***\n"), "{ended:?}");
+    assert!(
+        ended.out == "7\n" && ended.error.contains("\n  7\n  ***\n  ***\n"),
+        "{ended:?}"
+    );
     let shown = show(&demo, "1").to_string();
-    assert!(shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"), "{shown}");
+    assert!(
+        shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"),
+        "{shown}"
+    );
 }

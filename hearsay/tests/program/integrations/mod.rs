@@ -29,11 +29,23 @@ fn services_that_never_respond_delay_no_job() {
     let redis = format!("redis://:secret@{address}");
     let flags =
         format!("--kafka {kafka} --kafka-account admin --redis {redis} --redis-account admin --drop-account admin");
-    let demo = up(place, &flags.split(' ').chain(["--drop", folder.to_str().unwrap()]).collect::<Vec<_>>());
+    let demo = up(
+        place,
+        &flags
+            .split(' ')
+            .chain(["--drop", folder.to_str().unwrap()])
+            .collect::<Vec<_>>(),
+    );
 
-    assert!(demo.print(&["exec", "--on", "all", "--", "echo", "rest"]).starts_with("h1  rest\n"));
+    assert!(
+        demo.print(&["exec", "--on", "all", "--", "echo", "rest"])
+            .starts_with("h1  rest\n")
+    );
 
-    demo.0.write("drop/in/a.toml", "stage = [{ on = 'h1', exec.command = ['echo', 'dropped'] }]");
+    demo.0.write(
+        "drop/in/a.toml",
+        "stage = [{ on = 'h1', exec.command = ['echo', 'dropped'] }]",
+    );
     demo.0.write("drop/in/a.ready", "");
     wait_for(&folder.join("out/a.json"), "\"SUCCESSFUL\"");
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "dropped\n");
@@ -52,10 +64,22 @@ fn via_needs_no_login_and_tells_what_is_wrong() {
     std::thread::spawn(move || broker.incoming().for_each(drop));
 
     for (arguments, code, error) in [
-        (&["exec", "--via", &url, "--on", "all", "--", "true"][..], 3, "cannot use Kafka at 127.0.0.1:"),
+        (
+            &["exec", "--via", &url, "--on", "all", "--", "true"][..],
+            3,
+            "cannot use Kafka at 127.0.0.1:",
+        ),
         (&["job", "log", "7", "--via", &url], 3, "cannot use Kafka at 127.0.0.1:"),
-        (&["job", "log", "7", "--via", "http://ci:secret@b1"], 2, "must begin with kafka://"),
-        (&["exec", "--via", &url, "--dry-run", "--on", "all", "--", "true"], 2, "cannot be used with"),
+        (
+            &["job", "log", "7", "--via", "http://ci:secret@b1"],
+            2,
+            "must begin with kafka://",
+        ),
+        (
+            &["exec", "--via", &url, "--dry-run", "--on", "all", "--", "true"],
+            2,
+            "cannot be used with",
+        ),
     ] {
         let ended = run(arguments);
         assert!(
@@ -68,33 +92,65 @@ fn via_needs_no_login_and_tells_what_is_wrong() {
 /// Plays the language model for one chat completion request, and proposes a job on `host`.
 fn play_model(listener: &TcpListener, host: &str) {
     let mut stream = BufReader::new(listener.accept().unwrap().0);
-    let head: Vec<String> = (&mut stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
-    let length = head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap();
+    let head: Vec<String> = (&mut stream)
+        .lines()
+        .map(Result::unwrap)
+        .take_while(|line| !line.is_empty())
+        .collect();
+    let length = head
+        .iter()
+        .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+        .unwrap();
     stream.read_exact(&mut vec![0; length]).unwrap();
 
     let job = json!({ "exclusive": null, "stage": [{ "on": host, "exec": { "command": ["echo", "advised"] } }] });
     let content = json!({ "answer": "Look.\nThen act.", "job": job }).to_string();
     let body = json!({ "choices": [{ "message": { "content": content } }] }).to_string();
-    write!(stream.get_mut(), "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    write!(
+        stream.get_mut(),
+        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .unwrap();
 }
 
 #[test]
 fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
     let model = TcpListener::bind("127.0.0.1:0").unwrap();
-    let demo = up(Place::new(0), &["--llm", &format!("http://{}/v1", model.local_addr().unwrap()), "--llm-model", "m"]);
-    assert!(demo.print(&["ask", "why?", "--dry-run"]).contains("\n- h1 in cluster demo\n\nQuestion: why?\n"));
+    let demo = up(
+        Place::new(0),
+        &[
+            "--llm",
+            &format!("http://{}/v1", model.local_addr().unwrap()),
+            "--llm-model",
+            "m",
+        ],
+    );
+    assert!(
+        demo.print(&["ask", "why?", "--dry-run"])
+            .contains("\n- h1 in cluster demo\n\nQuestion: why?\n")
+    );
 
     std::thread::spawn(move || ["h1", "h9"].map(|host| play_model(&model, host)));
     let file = demo.0.path("job.toml").display().to_string();
     let asked = demo.run(&["ask", "why?", "--save", &file]);
-    assert!(asked.code == Some(0) && asked.out.starts_with("Look.\nThen act.\n\nProposed job"), "{asked:?}");
+    assert!(
+        asked.code == Some(0) && asked.out.starts_with("Look.\nThen act.\n\nProposed job"),
+        "{asked:?}"
+    );
 
     // `--save` refuses to overwrite the file.
     assert_eq!(demo.run(&["ask", "why?", "--save", &file]).code, Some(2));
-    assert_eq!(demo.print(&["job", "submit", &file]), "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n");
+    assert_eq!(
+        demo.print(&["job", "submit", &file]),
+        "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n"
+    );
 
     let said = demo.print(&["ask", "why?"]);
-    assert!(said.contains("\n\nThe proposed job was dropped: it fails a dry run: ") && said.contains("h9"), "{said}");
+    assert!(
+        said.contains("\n\nThe proposed job was dropped: it fails a dry run: ") && said.contains("h9"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -103,12 +159,21 @@ fn the_model_is_told_why_a_service_is_down() {
     let demo = up(Place::new(0), &["--llm", "http://127.0.0.1:1/v1", "--llm-model", "m"]);
 
     fs::create_dir_all(demo.0.path("stack/node")).unwrap();
-    demo.0.write("stack/stack.toml", "name = 'broken'\nversion = '1'\n[[role]]\nname = 'node'\n");
+    demo.0.write(
+        "stack/stack.toml",
+        "name = 'broken'\nversion = '1'\n[[role]]\nname = 'node'\n",
+    );
     demo.0.write("stack/node/run.sh", "exit 3\n");
     demo.0.write("stack/node/check.sh", "false\n");
     demo.print(&["stack", "add", demo.0.path("stack").to_str().unwrap()]);
 
-    assert_eq!(demo.run(&["service", "add", "zk", "--stack", "broken", "--on", "h1", "--ready", "1s"]).code, Some(1));
+    assert_eq!(
+        demo.run(&[
+            "service", "add", "zk", "--stack", "broken", "--on", "h1", "--ready", "1s"
+        ])
+        .code,
+        Some(1)
+    );
 
     let told = demo.print(&["ask", "why is zk down?", "--dry-run"]);
     assert!(told.contains("0 of 1 members healthy\n- zk, node on h1: "), "{told}");

@@ -43,7 +43,9 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
 
     let token = site.join_token().to_string();
     let data = site.file("host");
-    let mut agent = site.place.start(1, &["--data", &data, "--join", "", "--server", &token]);
+    let mut agent = site
+        .place
+        .start(1, &["--data", &data, "--join", "", "--server", &token]);
     site.wait_for_host();
     let enrolment = site.read("host/server");
 
@@ -52,20 +54,49 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     server.terminate();
     let new = "127.0.191.202:7411";
     let mut server = site.serve(&["--http", &http, "--listen", new]);
-    let mut agent = site.place.start(1, &["--data", &data, "--join", "", "--server", &token.replace(&old, new)]);
+    let mut agent = site.place.start(
+        1,
+        &["--data", &data, "--join", "", "--server", &token.replace(&old, new)],
+    );
     site.wait_for_host();
-    assert!(site.print("login", &["exec", "--on", "n1", "--", "echo", "moved"]).contains("n1  moved"));
+    assert!(
+        site.print("login", &["exec", "--on", "n1", "--", "echo", "moved"])
+            .contains("n1  moved")
+    );
 
     // The server then advertises a name, and the agent gets the changed token on standard input.
     agent.process.terminate();
     server.terminate();
-    let _server = site.serve(&["--http", &http, "--listen", "127.0.0.1:7191", "--advertise", "localhost"]);
+    let _server = site.serve(&[
+        "--http",
+        &http,
+        "--listen",
+        "127.0.0.1:7191",
+        "--advertise",
+        "localhost",
+    ]);
     assert_eq!(site.join_token().server, "localhost:7191");
 
-    let mut command = hearsay(&["agent", "--name", "n1", "--bind", &site.place.address(1), "--server", "-"]);
-    command.args(["--data", &data, "--api", &site.file("n1.sock")]).stdin(Stdio::piped()).stderr(Stdio::null());
+    let mut command = hearsay(&[
+        "agent",
+        "--name",
+        "n1",
+        "--bind",
+        &site.place.address(1),
+        "--server",
+        "-",
+    ]);
+    command
+        .args(["--data", &data, "--api", &site.file("n1.sock")])
+        .stdin(Stdio::piped())
+        .stderr(Stdio::null());
     let mut agent = Process(command.spawn().unwrap());
-    writeln!(agent.0.stdin.take().unwrap(), "{}", token.replace(&old, "localhost:7191")).unwrap();
+    writeln!(
+        agent.0.stdin.take().unwrap(),
+        "{}",
+        token.replace(&old, "localhost:7191")
+    )
+    .unwrap();
 
     site.wait_for_host();
     assert_eq!(site.read("host/server"), enrolment);
@@ -80,7 +111,10 @@ fn tokens_and_gossip_have_the_advertised_address() {
     site.print("login", &["login", &http]);
 
     let token = site.join_token();
-    assert_eq!((token.server.as_str(), token.gossip_port), ("127.0.192.9:17481", Some(17481)));
+    assert_eq!(
+        (token.server.as_str(), token.gossip_port),
+        ("127.0.192.9:17481", Some(17481))
+    );
     site.wait_for_log("started address=127.0.192.9:17481", 1);
     assert!(!site.read("log").contains("only this machine"));
 
@@ -89,8 +123,22 @@ fn tokens_and_gossip_have_the_advertised_address() {
     site.wait_for_log("there is no --certificate to reload", 1);
     server.terminate();
 
-    let flags = ["server", "--data", &site.file("server"), "--http", &http, "--listen", &listen, "--advertise"];
-    site.expect("login", &[&flags[..], &["https://h1"]].concat(), 1, "cannot advertise \"https://h1\": ");
+    let flags = [
+        "server",
+        "--data",
+        &site.file("server"),
+        "--http",
+        &http,
+        "--listen",
+        &listen,
+        "--advertise",
+    ];
+    site.expect(
+        "login",
+        &[&flags[..], &["https://h1"]].concat(),
+        1,
+        "cannot advertise \"https://h1\": ",
+    );
     site.expect("login", &[&flags[..], &["::1"]].concat(), 1, "advertise: ::1 is IPv6");
 }
 
@@ -101,11 +149,29 @@ fn the_api_is_plain_for_other_machines_only_on_request() {
     site.wait_for_log("is not encrypted: let only the proxy reach it", 1);
 
     let log = site.read("log");
-    let port = log.split("api=http://0.0.0.0:").nth(1).unwrap().split(' ').next().unwrap();
+    let port = log
+        .split("api=http://0.0.0.0:")
+        .nth(1)
+        .unwrap()
+        .split(' ')
+        .next()
+        .unwrap();
     site.print("login", &["login", &format!("http://127.0.0.1:{port}")]);
-    site.expect("other", &["login", &format!("https://127.0.0.1:{port}")], 1, "it does not speak HTTPS");
+    site.expect(
+        "other",
+        &["login", &format!("https://127.0.0.1:{port}")],
+        1,
+        "it does not speak HTTPS",
+    );
 
-    let flags = ["server", "--data", &site.file("other"), "--plain-http", "--certificate=a", "--certificate-key=b"];
+    let flags = [
+        "server",
+        "--data",
+        &site.file("other"),
+        "--plain-http",
+        "--certificate=a",
+        "--certificate-key=b",
+    ];
     site.expect("login", &flags, 1, "exclude each other");
 }
 
@@ -116,16 +182,31 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
     let addresses = [201, 202].map(|number| site.place.address(number));
     let listeners = addresses.each_ref().map(|address| TcpListener::bind(address).unwrap());
 
-    let certificate = rcgen::generate_simple_self_signed(["hearsay".to_owned()]).unwrap().cert.der().to_vec();
+    let certificate = rcgen::generate_simple_self_signed(["hearsay".to_owned()])
+        .unwrap()
+        .cert
+        .der()
+        .to_vec();
     let [new, enrolled] = addresses.map(|server| {
-        JoinToken { server, secret: vec![7; 16], certificate: certificate.clone(), gossip_port: None }.to_string()
+        JoinToken {
+            server,
+            secret: vec![7; 16],
+            certificate: certificate.clone(),
+            gossip_port: None,
+        }
+        .to_string()
     });
 
     // This stored enrolment makes the second agent start as a host that has already enrolled.
     fs::create_dir(site.file("enrolled")).unwrap();
-    site.place.write("enrolled/server", &serde_json::json!({ "token": enrolled, "key": "0f" }).to_string());
-    let agents = [(1, "new", new), (2, "enrolled", enrolled)]
-        .map(|(number, data, token)| site.place.start(number, &["--data", &site.file(data), "--server", &token]));
+    site.place.write(
+        "enrolled/server",
+        &serde_json::json!({ "token": enrolled, "key": "0f" }).to_string(),
+    );
+    let agents = [(1, "new", new), (2, "enrolled", enrolled)].map(|(number, data, token)| {
+        site.place
+            .start(number, &["--data", &site.file(data), "--server", &token])
+    });
 
     for (listener, agent) in listeners.iter().zip(&agents) {
         listener.set_nonblocking(true).unwrap();
@@ -136,7 +217,9 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
             connections.len()
         };
 
-        within(Duration::from_secs(60), "a second connection", count, |&count| count == 2);
+        within(Duration::from_secs(60), "a second connection", count, |&count| {
+            count == 2
+        });
         wait_for(&agent.log, "no answer within 15 s");
     }
 }

@@ -26,7 +26,10 @@ const VALID: i32 = 3000;
 const EXPIRED: i32 = 2020;
 
 fn pem(label: &str, der: &[u8]) -> String {
-    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der))
+    format!(
+        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+        STANDARD.encode(der)
+    )
 }
 
 fn key() -> KeyPair {
@@ -50,7 +53,10 @@ impl Authority {
     fn new() -> Self {
         let params = Self::params();
         let key = key();
-        Self { pem: pem("CERTIFICATE", params.self_signed(&key).unwrap().der()), issuer: Issuer::new(params, key) }
+        Self {
+            pem: pem("CERTIFICATE", params.self_signed(&key).unwrap().der()),
+            issuer: Issuer::new(params, key),
+        }
     }
 
     /// Returns a certificate in PEM for `key` and the host `name`, which expires on 1 January of the year `until`.
@@ -76,16 +82,33 @@ impl Server {
         let site = Site::new(network);
         let (chain, key) = Self::write(&site, chain, key);
         let any = "127.0.0.1:0";
-        let process = site.serve(&["--http", any, "--listen", any, "--certificate", &chain, "--certificate-key", &key]);
+        let process = site.serve(&[
+            "--http",
+            any,
+            "--listen",
+            any,
+            "--certificate",
+            &chain,
+            "--certificate-key",
+            &key,
+        ]);
 
         let log = site.read("log");
         let by_address = log.split("api=").nth(1).unwrap().split(' ').next().unwrap().to_owned();
-        Self { site, process, url: by_address.replace("127.0.0.1", "localhost"), by_address }
+        Self {
+            site,
+            process,
+            url: by_address.replace("127.0.0.1", "localhost"),
+            by_address,
+        }
     }
 
     /// Writes the certificate chain and the key to the server's files, and returns their paths.
     fn write(site: &Site, chain: &str, key: &KeyPair) -> (String, String) {
-        (site.place.write("chain.pem", chain), site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der())))
+        (
+            site.place.write("chain.pem", chain),
+            site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der())),
+        )
     }
 
     /// Replaces the certificate and the key, sends SIGHUP, and waits until `line` appears once more in the log.
@@ -103,7 +126,15 @@ impl Server {
 
     /// Returns the certificate fingerprint that the server logged last.
     fn fingerprint(&self) -> String {
-        self.site.read("log").rsplit("fingerprint=\"").next().unwrap().split('"').next().unwrap().to_owned()
+        self.site
+            .read("log")
+            .rsplit("fingerprint=\"")
+            .next()
+            .unwrap()
+            .split('"')
+            .next()
+            .unwrap()
+            .to_owned()
     }
 }
 
@@ -114,12 +145,22 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     let first = key();
     let server = Server::start(186, &authority.issue(&first, "hearsay.example.org", VALID), &first);
     let site = &server.site;
-    site.expect("login", &["login", &server.by_address], 0, "the password is sent although nothing confirms");
+    site.expect(
+        "login",
+        &["login", &server.by_address],
+        0,
+        "the password is sent although nothing confirms",
+    );
 
     let token = site.print("login", &["token", "add"]);
     let keys: Vec<_> = token.lines().filter_map(|line| line.split(' ').next()).collect();
-    assert_eq!(keys, ["server", "certificate", "account", "token"], "the form of release 5318529");
-    site.place.write("cron", &format!("\u{feff}{}", token.replace('\n', "\r\n")));
+    assert_eq!(
+        keys,
+        ["server", "certificate", "account", "token"],
+        "the form of release 5318529"
+    );
+    site.place
+        .write("cron", &format!("\u{feff}{}", token.replace('\n', "\r\n")));
 
     // Renews the certificate with a new key. `more` has further certificates that the server presents after its own.
     let issue = |by: &Authority, name: &str, more: &str| {
@@ -144,13 +185,27 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     // from another authority, even if the chain includes the true authority and a signature on its key.
     issue(&authority, "other.example.org", &authority.pem);
     site.expect("cron", LS, 1, "a new certificate");
-    let vouched = Authority::params().signed_by(authority.issuer.key(), &stranger.issuer).unwrap();
-    let issuers = [pem("CERTIFICATE", vouched.der()), stranger.pem.clone(), authority.pem.clone()];
+    let vouched = Authority::params()
+        .signed_by(authority.issuer.key(), &stranger.issuer)
+        .unwrap();
+    let issuers = [
+        pem("CERTIFICATE", vouched.der()),
+        stranger.pem.clone(),
+        authority.pem.clone(),
+    ];
     issue(&stranger, "hearsay.example.org", &issuers.concat());
     site.expect("cron", LS, 1, "a new certificate");
 
-    site.expect("login", &["login", &server.by_address], 1, "log in again with --fingerprint");
-    site.print("login", &["login", &server.by_address, "--fingerprint", &server.fingerprint()]);
+    site.expect(
+        "login",
+        &["login", &server.by_address],
+        1,
+        "log in again with --fingerprint",
+    );
+    site.print(
+        "login",
+        &["login", &server.by_address, "--fingerprint", &server.fingerprint()],
+    );
     site.print("login", LS);
 }
 
@@ -166,8 +221,18 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
     let other = site.place.write("other.pem", &stranger.pem);
 
     site.expect("ca", &["login", url, "--ca", &other], 1, "is not from an authority in ");
-    site.expect("ca", &["login", &server.by_address, "--ca", &ca], 1, "is not for 127.0.0.1, but for localhost");
-    site.expect("ca", &["login", url, "--ca", &site.file("key.pem")], 2, "there is no certificate in it");
+    site.expect(
+        "ca",
+        &["login", &server.by_address, "--ca", &ca],
+        1,
+        "is not for 127.0.0.1, but for localhost",
+    );
+    site.expect(
+        "ca",
+        &["login", url, "--ca", &site.file("key.pem")],
+        2,
+        "there is no certificate in it",
+    );
 
     site.print("ca", &["login", url, "--ca", &ca]);
     fs::remove_file(ca).unwrap();
@@ -175,7 +240,12 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
 
     site.place.write("system.pem", &authority.pem);
     site.print("system", &["login", url]);
-    site.expect("address", &["login", &server.by_address], 0, "warning: its certificate is not for 127.0.0.1");
+    site.expect(
+        "address",
+        &["login", &server.by_address],
+        0,
+        "warning: its certificate is not for 127.0.0.1",
+    );
 
     let second = key();
     server.renew(&authority.issue(&second, "localhost", VALID), &second);
@@ -198,13 +268,41 @@ fn a_fingerprint_is_compared_before_the_password_is_sent() {
     let site = &server.site;
     let url = server.url.as_str();
 
-    site.expect("login", &["login", url, "--fingerprint", &"0".repeat(64)], 1, "The password was not sent");
-    site.expect("login", &["login", url, "--fingerprint", "AB:CD"], 2, "64 hexadecimal digits");
+    site.expect(
+        "login",
+        &["login", url, "--fingerprint", &"0".repeat(64)],
+        1,
+        "The password was not sent",
+    );
+    site.expect(
+        "login",
+        &["login", url, "--fingerprint", "AB:CD"],
+        2,
+        "64 hexadecimal digits",
+    );
     let plain = url.replace("https", "http");
-    site.expect("login", &["login", &plain, "--fingerprint", &server.fingerprint()], 2, "write https://");
-    site.expect("login", LS, 1, &format!("HEARSAY_LOGIN names {}, which does not exist", site.file("login")));
+    site.expect(
+        "login",
+        &["login", &plain, "--fingerprint", &server.fingerprint()],
+        2,
+        "write https://",
+    );
+    site.expect(
+        "login",
+        LS,
+        1,
+        &format!("HEARSAY_LOGIN names {}, which does not exist", site.file("login")),
+    );
 
-    site.print("login", &["login", url, "--fingerprint", &server.fingerprint().replace(':', "").to_lowercase()]);
+    site.print(
+        "login",
+        &[
+            "login",
+            url,
+            "--fingerprint",
+            &server.fingerprint().replace(':', "").to_lowercase(),
+        ],
+    );
     assert_eq!(site.print("login", &["token", "ls"]).matches(" login ").count(), 1);
     site.print("own", &["login", &server.by_address, "--ca", &site.file("chain.pem")]);
 }
@@ -221,11 +319,19 @@ fn an_expired_certificate_is_refused() {
 
     let der: String = expired.lines().filter(|line| !line.starts_with('-')).collect();
     let address = url.trim_start_matches("https://");
-    site.place.write("old", &format!("server = '{address}'\ncertificate = '{der}'\naccount = 'a'\ntoken = 't'\n"));
+    site.place.write(
+        "old",
+        &format!("server = '{address}'\ncertificate = '{der}'\naccount = 'a'\ntoken = 't'\n"),
+    );
 
     site.expect("old", LS, 1, "its certificate expired at 2020-01-01");
     site.expect("login", &["login", url], 1, "its certificate expired at 2020-01-01");
-    site.expect("login", &["login", url, "--fingerprint", &server.fingerprint()], 1, "expired at");
+    site.expect(
+        "login",
+        &["login", url, "--fingerprint", &server.fingerprint()],
+        1,
+        "expired at",
+    );
 
     // After the renewal the connection succeeds, and the API rejects the login's made-up token.
     server.renew(&(authority.issue(&first, "localhost", VALID)), &first);
@@ -243,7 +349,16 @@ fn a_bad_file_leaves_the_old_certificate_in_use() {
     let fingerprint = server.fingerprint();
     let chain = site.file("chain.pem");
     let key = site.file("key.pem");
-    let check = ["server", "--data", "-", "--check-certificate", "--certificate", &chain, "--certificate-key", &key];
+    let check = [
+        "server",
+        "--data",
+        "-",
+        "--check-certificate",
+        "--certificate",
+        &chain,
+        "--certificate-key",
+        &key,
+    ];
     assert!(site.print("login", &check).contains(&fingerprint));
 
     for (chain, reason) in [
@@ -266,7 +381,13 @@ fn the_stored_logins_of_version_2_are_used() {
         let file = format!("{}/tests/samples/{name}", env!("CARGO_MANIFEST_DIR"));
         let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
         let listener = TcpListener::bind(login["server"].as_str().unwrap().split('/').nth(2).unwrap()).unwrap();
-        let process = Process(hearsay(LS).env("HEARSAY_LOGIN", file).stderr(Stdio::null()).spawn().unwrap());
+        let process = Process(
+            hearsay(LS)
+                .env("HEARSAY_LOGIN", file)
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+        );
 
         listener.set_nonblocking(true).unwrap();
         let mut accepted = None;
@@ -278,9 +399,16 @@ fn the_stored_logins_of_version_2_are_used() {
     };
 
     let (_process, stream, login) = start("login-2-path.toml");
-    let head: Vec<_> = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+    let head: Vec<_> = BufReader::new(stream)
+        .lines()
+        .map(Result::unwrap)
+        .take_while(|line| !line.is_empty())
+        .collect();
     assert!(head[0].starts_with("GET /hearsay/api/hosts"), "{head:?}");
-    assert!(head.contains(&format!("authorization: Bearer {}", login["token"].as_str().unwrap())), "{head:?}");
+    assert!(
+        head.contains(&format!("authorization: Bearer {}", login["token"].as_str().unwrap())),
+        "{head:?}"
+    );
 
     for name in ["login-2-system.toml", "login-2-authorities.toml"] {
         let (_process, mut stream, _) = start(name);

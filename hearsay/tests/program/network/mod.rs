@@ -39,25 +39,43 @@ impl Site {
     /// Starts the server with a new log, and waits until it serves.
     fn serve(&self, flags: &[&str]) -> Process {
         let mut command = hearsay(&["server", "--data", &self.file("server")]);
-        let process = Process(command.args(flags).stderr(File::create(self.file("log")).unwrap()).spawn().unwrap());
+        let process = Process(
+            command
+                .args(flags)
+                .stderr(File::create(self.file("log")).unwrap())
+                .spawn()
+                .unwrap(),
+        );
         self.wait_for_log("serving", 1);
         process
     }
 
     /// Waits until the server's log contains `text` at least `times` times.
     fn wait_for_log(&self, text: &str, times: usize) {
-        until(&format!("{text:?} in the server's log"), || self.read("log").matches(text).count() >= times);
+        until(&format!("{text:?} in the server's log"), || {
+            self.read("log").matches(text).count() >= times
+        });
     }
 
     /// Runs `hearsay` with the login file that `login` names. The subcommand `login` gets the admin's first password on
     /// standard input.
     fn run(&self, login: &str, arguments: &[&str]) -> Ended {
         let mut command = hearsay(arguments);
-        command.env("HEARSAY_LOGIN", self.file(login)).env("SSL_CERT_FILE", self.file("system.pem"));
-        command.env_remove("SSL_CERT_DIR").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .env("HEARSAY_LOGIN", self.file(login))
+            .env("SSL_CERT_FILE", self.file("system.pem"));
+        command
+            .env_remove("SSL_CERT_DIR")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
 
-        let password = if arguments[0] == "login" { self.read("server/first-password") } else { String::new() };
+        let password = if arguments[0] == "login" {
+            self.read("server/first-password")
+        } else {
+            String::new()
+        };
         // The write may fail, because the program can exit without reading the password.
         let _ = process.stdin.take().unwrap().write_all(password.as_bytes());
 
@@ -68,7 +86,11 @@ impl Site {
     #[track_caller]
     fn print(&self, login: &str, arguments: &[&str]) -> String {
         let ended = self.run(login, arguments);
-        assert_eq!((ended.code, ended.error.as_str()), (Some(0), ""), "{login} {arguments:?}: {ended:?}");
+        assert_eq!(
+            (ended.code, ended.error.as_str()),
+            (Some(0), ""),
+            "{login} {arguments:?}: {ended:?}"
+        );
         ended.out
     }
 
@@ -76,6 +98,9 @@ impl Site {
     #[track_caller]
     fn expect(&self, login: &str, arguments: &[&str], code: i32, text: &str) {
         let ended = self.run(login, arguments);
-        assert!(ended.code == Some(code) && ended.error.contains(text), "{login} {arguments:?}: {ended:?}");
+        assert!(
+            ended.code == Some(code) && ended.error.contains(text),
+            "{login} {arguments:?}: {ended:?}"
+        );
     }
 }

@@ -25,7 +25,10 @@ fn as_windows(text: &str) -> String {
 
 /// Encodes a certificate or key as PEM, in the Windows format.
 fn pem(label: &str, der: &[u8]) -> String {
-    as_windows(&format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(der)))
+    as_windows(&format!(
+        "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+        STANDARD.encode(der)
+    ))
 }
 
 /// A certificate for 127.0.0.1 from an intermediate authority. The site's folder has the root certificate in `ca.pem`,
@@ -47,14 +50,21 @@ impl Issued {
 
         let [root_key, middle_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
         let root = authority("root").self_signed(&root_key).unwrap();
-        let middle = authority("middle").signed_by(&middle_key, &Issuer::new(authority("root"), root_key)).unwrap();
+        let middle = authority("middle")
+            .signed_by(&middle_key, &Issuer::new(authority("root"), root_key))
+            .unwrap();
         let own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
-        let own = own.signed_by(&key, &Issuer::new(authority("middle"), middle_key)).unwrap();
+        let own = own
+            .signed_by(&key, &Issuer::new(authority("middle"), middle_key))
+            .unwrap();
 
         let site = Site::new(0);
         let chain = vec![own.der().clone(), middle.der().clone()];
         site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
-        site.place.write("chain.pem", &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>());
+        site.place.write(
+            "chain.pem",
+            &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>(),
+        );
         site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der()));
         Self { site, chain, key }
     }
@@ -71,7 +81,10 @@ impl Issued {
         #[allow(deprecated, reason = "the program has no other library of this kind")]
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap();
-        let config = config.with_no_client_auth().with_single_cert(self.chain.clone(), key).unwrap();
+        let config = config
+            .with_no_client_auth()
+            .with_single_cert(self.chain.clone(), key)
+            .unwrap();
 
         let is_postgres = url.starts_with("postgres");
         let (report, handshake) = mpsc::channel();
@@ -79,9 +92,16 @@ impl Issued {
             let (mut socket, _) = listener.accept().unwrap();
             if is_postgres {
                 // A PostgreSQL client first asks for TLS with a message of 8 bytes, and the server agrees with `S`.
-                socket.read_exact(&mut [0; 8]).and_then(|()| socket.write_all(b"S")).unwrap();
+                socket
+                    .read_exact(&mut [0; 8])
+                    .and_then(|()| socket.write_all(b"S"))
+                    .unwrap();
             }
-            report.send(ServerConnection::new(Arc::new(config)).unwrap().complete_io(&mut socket))
+            report.send(
+                ServerConnection::new(Arc::new(config))
+                    .unwrap()
+                    .complete_io(&mut socket),
+            )
         });
 
         let mut server = hearsay(&["server", "--data", &self.site.file("server"), flag, &url]);
@@ -89,14 +109,23 @@ impl Issued {
         let _server = Process(server.args(FREE_PORTS).args(more).stderr(log).spawn().unwrap());
 
         let handshake = handshake.recv_timeout(Duration::from_secs(60));
-        assert!(matches!(handshake, Ok(Ok(_))), "{handshake:?}: {}", self.site.read("log"));
+        assert!(
+            matches!(handshake, Ok(Ok(_))),
+            "{handshake:?}: {}",
+            self.site.read("log")
+        );
     }
 }
 
 #[test]
 fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
     let site = Issued::new().site;
-    let files = ["--certificate", &site.file("chain.pem"), "--certificate-key", &site.file("key.pem")];
+    let files = [
+        "--certificate",
+        &site.file("chain.pem"),
+        "--certificate-key",
+        &site.file("key.pem"),
+    ];
     let _server = site.serve(&[FREE_PORTS, files].concat());
     let log = site.read("log");
     let url = log.split("api=").nth(1).unwrap().split(' ').next().unwrap();
@@ -135,7 +164,11 @@ fn kafka_is_trusted_by_such_an_authority() {
 #[test]
 #[cfg(feature = "postgres")]
 fn postgresql_is_trusted_by_such_an_authority() {
-    Issued::new().assert_trusted("--database", "postgres://user@HOST/name?sslmode=verify-full&sslrootcert=", &[]);
+    Issued::new().assert_trusted(
+        "--database",
+        "postgres://user@HOST/name?sslmode=verify-full&sslrootcert=",
+        &[],
+    );
 }
 
 #[test]

@@ -17,34 +17,70 @@ fn bad_input_names_its_place_and_starts_nothing() {
 
     cluster.0.0.write("stack/node/templates/more.j2", "{{ host.nmae }}");
     for (arguments, expected) in [
-        (&["stack", "add", &stack][..], "quorum 1 exists with other content: raise `version`"),
-        (&["service", "set", "q", "wrod=1"], "no setting \"wrod\". Its settings: spare, word"),
+        (
+            &["stack", "add", &stack][..],
+            "quorum 1 exists with other content: raise `version`",
+        ),
+        (
+            &["service", "set", "q", "wrod=1"],
+            "no setting \"wrod\". Its settings: spare, word",
+        ),
         (&["service", "set", "q", "spare=many"], "spare must be an integer"),
-        (&["service", "set", "q", "--stack", "redis"], "cannot become one of redis"),
-        (&["service", "revert", "q", "9"], "has the settings versions 1 to 1, and no 9"),
+        (
+            &["service", "set", "q", "--stack", "redis"],
+            "cannot become one of redis",
+        ),
+        (
+            &["service", "revert", "q", "9"],
+            "has the settings versions 1 to 1, and no 9",
+        ),
         (&["service", "grow", "q", "--role", "node=h1"], "cannot grow"),
         (&["service", "start", "x"], "there is no service x"),
-        (&["service", "add", "q", "--stack", "quorum", "--on", "all"], "has a service q already"),
-        (&["service", "add", "r", "--stack", "redis", "--role", "primary=all"], "has 3 hosts, and needs at most 1"),
-        (&["service", "add", "k", "--stack", "kafka", "--on", "all"], "use --package"),
+        (
+            &["service", "add", "q", "--stack", "quorum", "--on", "all"],
+            "has a service q already",
+        ),
+        (
+            &["service", "add", "r", "--stack", "redis", "--role", "primary=all"],
+            "has 3 hosts, and needs at most 1",
+        ),
+        (
+            &["service", "add", "k", "--stack", "kafka", "--on", "all"],
+            "use --package",
+        ),
     ] {
         let ended = cluster.0.run(arguments);
-        assert!(ended.code == Some(1) && ended.error.contains(expected), "{arguments:?}: {ended:?}");
+        assert!(
+            ended.code == Some(1) && ended.error.contains(expected),
+            "{arguments:?}: {ended:?}"
+        );
     }
 
     cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
     cluster.0.print(&["stack", "add", &stack]);
     let ended = cluster.0.run(&["service", "set", "q", "--stack", "quorum"]);
-    assert!(ended.error.contains("node/templates/more.j2:1: undefined value"), "{ended:?}");
+    assert!(
+        ended.error.contains("node/templates/more.j2:1: undefined value"),
+        "{ended:?}"
+    );
 
     assert_eq!(cluster.0.print(&["job", "ls", "--json"]).lines().count(), 1);
-    assert!(cluster.0.print(&["stack", "ls"]).lines().any(|it| it.starts_with("kafka") && it.contains("untested")));
+    assert!(
+        cluster
+            .0
+            .print(&["stack", "ls"])
+            .lines()
+            .any(|it| it.starts_with("kafka") && it.contains("untested"))
+    );
 
     // The server refuses to remove an artifact that a stack or a service uses.
     for line in cluster.0.print(&["artifact", "ls"]).lines().skip(1) {
         // Each row begins with the artifact's SHA-256 in 64 hexadecimal digits.
         let removed = cluster.0.run(&["artifact", "rm", &line[..64]]);
-        assert!(removed.code == Some(0) || removed.error.contains("uses the artifact"), "{removed:?}");
+        assert!(
+            removed.code == Some(0) || removed.error.contains("uses the artifact"),
+            "{removed:?}"
+        );
     }
     assert_eq!(cluster.0.print(&["artifact", "ls", "--json"]).lines().count(), 3);
 
@@ -58,20 +94,47 @@ fn bad_input_names_its_place_and_starts_nothing() {
 fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
     let cluster = Cluster::with_service();
     let run = |account: &str, arguments: &[&str]| {
-        let output = hearsay(arguments).env("HEARSAY_LOGIN", cluster.path(account)).output().unwrap();
+        let output = hearsay(arguments)
+            .env("HEARSAY_LOGIN", cluster.path(account))
+            .output()
+            .unwrap();
         crate::support::Ended::from(output)
     };
 
     for (account, role, place) in [("vera", "viewer", "demo"), ("otto", "operator", "other")] {
-        cluster.0.print(&["account", "add", account, "--role", role, "--cluster", place, "--no-password"]);
-        cluster.0.0.write(account, &cluster.0.print(&["token", "add", "--account", account]));
+        cluster.0.print(&[
+            "account",
+            "add",
+            account,
+            "--role",
+            role,
+            "--cluster",
+            place,
+            "--no-password",
+        ]);
+        cluster
+            .0
+            .0
+            .write(account, &cluster.0.print(&["token", "add", "--account", account]));
     }
 
     assert_eq!(run("vera", &["service", "status", "q"]).code, Some(0));
-    assert!(run("vera", &["service", "stop", "q"]).error.contains("needs the role operator"));
-    assert!(run("otto", &["service", "stop", "q", "--cluster", "demo"]).error.contains("demo has no service q"));
+    assert!(
+        run("vera", &["service", "stop", "q"])
+            .error
+            .contains("needs the role operator")
+    );
+    assert!(
+        run("otto", &["service", "stop", "q", "--cluster", "demo"])
+            .error
+            .contains("demo has no service q")
+    );
     assert_eq!(run("otto", &["service", "ls", "--json"]).out, "");
-    assert!(run("otto", &["stack", "add", &cluster.path("stack")]).error.contains("needs the role admin"));
+    assert!(
+        run("otto", &["stack", "add", &cluster.path("stack")])
+            .error
+            .contains("needs the role admin")
+    );
 }
 
 #[test]
@@ -79,15 +142,23 @@ fn a_stored_record_of_format_2_opens() {
     let record: control::services::member::Record =
         serde_json::from_str(include_str!("../../samples/member-2.json")).unwrap();
     let roles: Vec<_> = record.releases().map(|release| release.role.as_deref()).collect();
-    assert!(roles.contains(&Some("primary")) && roles.last() == Some(&None), "{roles:?}");
+    assert!(
+        roles.contains(&Some("primary")) && roles.last() == Some(&None),
+        "{roles:?}"
+    );
 
     let cluster = Cluster::with_service();
     crate::following::stop(&cluster.0, "h1");
-    cluster.0.0.write("demo/h1/services/q/node/state/record.json", &json!(record).to_string());
+    cluster
+        .0
+        .0
+        .write("demo/h1/services/q/node/state/record.json", &json!(record).to_string());
     cluster.0.print(&["demo", "up", "3"]);
 
     // The sample has settings version 8.
-    until("h1 reports its record", || cluster.each("settings_version") == json!([8, 1, 1]));
+    until("h1 reports its record", || {
+        cluster.each("settings_version") == json!([8, 1, 1])
+    });
 }
 
 #[test]
@@ -96,12 +167,17 @@ fn a_stored_record_of_format_1_opens() {
     let state = cluster.path("demo/h1/services/q/node/state");
 
     crate::following::stop(&cluster.0, "h1");
-    fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/member-1.json"), format!("{state}/record.json"))
-        .unwrap();
+    fs::copy(
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/member-1.json"),
+        format!("{state}/record.json"),
+    )
+    .unwrap();
     cluster.0.print(&["demo", "up", "3"]);
 
     // The sample has settings version 7.
-    until("h1 reports its record", || cluster.each("settings_version") == json!([7, 1, 1]));
+    until("h1 reports its record", || {
+        cluster.each("settings_version") == json!([7, 1, 1])
+    });
     assert_eq!(cluster.status()["stale"], true);
 
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");

@@ -35,13 +35,22 @@ const SCRIPTS: [(&str, &str); 12] = [
     ),
     ("safe.sh", "called"),
     ("leader.sh", r#"[ "$HEARSAY_ROLE" = head ]"#),
-    ("rotate.sh", r#"called "$HEARSAY_ROTATION" $HEARSAY_OLD_SECRET $HEARSAY_NEW_SECRET"#),
+    (
+        "rotate.sh",
+        r#"called "$HEARSAY_ROTATION" $HEARSAY_OLD_SECRET $HEARSAY_NEW_SECRET"#,
+    ),
     ("join.sh", "called"),
     ("admit.sh", "called"),
     ("leave.sh", r#"called "$HEARSAY_MEMBER_HOST" "$HEARSAY_MEMBER_ID""#),
     ("reload.sh", r#"called "$HEAD" $HANDS"#),
-    ("promote.sh", r#"called "$HEARSAY_MEMBER_HOST"; echo "took over from $HEARSAY_MEMBER_HOST""#),
-    ("guard.sh", r#"[ ! -e "$at/deposed" ] || { echo "$HEARSAY_ROLE is deposed"; exit 1; }"#),
+    (
+        "promote.sh",
+        r#"called "$HEARSAY_MEMBER_HOST"; echo "took over from $HEARSAY_MEMBER_HOST""#,
+    ),
+    (
+        "guard.sh",
+        r#"[ ! -e "$at/deposed" ] || { echo "$HEARSAY_ROLE is deposed"; exit 1; }"#,
+    ),
     ("init.sh", r#"touch "$HEARSAY_STORAGE/data""#),
 ];
 
@@ -62,7 +71,10 @@ impl Cluster {
         for folder in ["head", "hand", "templates"] {
             fs::create_dir_all(place.path(&format!("stack/{folder}"))).unwrap();
         }
-        for (role, (name, lines)) in ["head", "hand"].into_iter().flat_map(|role| SCRIPTS.map(|it| (role, it))) {
+        for (role, (name, lines)) in ["head", "hand"]
+            .into_iter()
+            .flat_map(|role| SCRIPTS.map(|it| (role, it)))
+        {
             place.write(&format!("stack/{role}/{name}"), &format!("{head}\n{lines}\n"));
         }
 
@@ -71,7 +83,20 @@ impl Cluster {
         cluster.0.print(&["stack", "add", &cluster.path("stack")]);
 
         let secrets = place.write("secrets", "SECRET=A\n");
-        cluster.ends(&["add", "q", "--stack", "pair", "--on", "h1,h2,h3", "--env-file", &secrets], 0, "add q SUCC");
+        cluster.ends(
+            &[
+                "add",
+                "q",
+                "--stack",
+                "pair",
+                "--on",
+                "h1,h2,h3",
+                "--env-file",
+                &secrets,
+            ],
+            0,
+            "add q SUCC",
+        );
         // This discards the calls that the addition has recorded.
         cluster.calls(&[]);
         cluster
@@ -81,7 +106,11 @@ impl Cluster {
     fn calls(&self, names: &[&str]) -> Vec<String> {
         let calls = self.read("calls");
         self.0.0.write("calls", "");
-        calls.lines().filter(|line| names.contains(&line.split(' ').nth(1).unwrap())).map(str::to_owned).collect()
+        calls
+            .lines()
+            .filter(|line| names.contains(&line.split(' ').nth(1).unwrap()))
+            .map(str::to_owned)
+            .collect()
     }
 
     fn sorted_calls(&self, names: &[&str]) -> Vec<String> {
@@ -95,7 +124,9 @@ impl Cluster {
         stop(&self.0, host);
         let is_absent =
             |line: &str| line.contains(&format!(r#""name":"{host}""#)) && line.contains(r#""connected":false"#);
-        until("the host is absent", || self.0.print(&["--json", "host", "ls"]).lines().any(is_absent));
+        until("the host is absent", || {
+            self.0.print(&["--json", "host", "ls"]).lines().any(is_absent)
+        });
     }
 }
 
@@ -106,20 +137,39 @@ fn new_secrets_roll_like_any_change_and_are_rolled_back() {
     cluster.ends(&["set", "q", "word=fatal_head"], 1, "set q ROLLED_BACK");
     // `run.sh` records the setting `word` and the secret without a separator. The word `fatal_head` makes the head
     // exit.
-    let starts = ["h2 run fatal_headB", "h3 run fatal_headB", "h1 run fatal_headB", "h1 run oneA", "h2 run oneA"];
+    let starts = [
+        "h2 run fatal_headB",
+        "h3 run fatal_headB",
+        "h1 run fatal_headB",
+        "h1 run oneA",
+        "h2 run oneA",
+    ];
     assert_eq!(cluster.calls(&["run"]), [&starts[..], &["h3 run oneA"]].concat());
 
     cluster.ends(&["restart", "q", "--on", "h3"], 0, "restart q SUCCESSFUL");
-    let begun = ["h1 rotate begin A B", "h2 rotate begin A B", "h3 rotate begin A B", "h3 run oneB"];
+    let begun = [
+        "h1 rotate begin A B",
+        "h2 rotate begin A B",
+        "h3 rotate begin A B",
+        "h3 run oneB",
+    ];
     assert_eq!(cluster.sorted_calls(&["rotate", "run"]), begun);
 
     cluster.ends(&["set", "q", "word=one"], 0, "set q SUCCESSFUL");
     let calls = cluster.calls(&["rotate", "safe", "run"]);
-    assert_eq!(calls[2..7], ["h2 safe", "h2 run oneB", "h1 safe", "h1 run oneB", "h1 rotate end"]);
+    assert_eq!(
+        calls[2..7],
+        ["h2 safe", "h2 run oneB", "h1 safe", "h1 run oneB", "h1 rotate end"]
+    );
 
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
-    assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/head/state/secrets")).unwrap().count(), 1);
+    assert_eq!(
+        fs::read_dir(cluster.path("demo/h1/services/q/head/state/secrets"))
+            .unwrap()
+            .count(),
+        1
+    );
 }
 
 #[test]
@@ -131,7 +181,14 @@ fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
 
     cluster.ends(&["set", "q", "conf.any=1"], 0, "set q SUCCESSFUL");
     // The template appends the number of entries in `conf` to the word, so `one` becomes `one1`.
-    let calls = ["h1 safe", "h1 run one1A", "h3 safe", "h3 run one1A", "h2 safe", "h2 run one1A"];
+    let calls = [
+        "h1 safe",
+        "h1 run one1A",
+        "h3 safe",
+        "h3 run one1A",
+        "h2 safe",
+        "h2 run one1A",
+    ];
     assert_eq!(cluster.calls(&["safe", "run"]), calls);
 }
 
@@ -139,29 +196,49 @@ fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
 fn members_come_and_go_while_the_others_keep_running() {
     let cluster = Cluster::with_pair();
     let all = ["run", "safe", "join", "admit", "leave"];
-    cluster.ends(&["replace", "q", "h2", "h4"], 0, "replace q SUCCESSFUL (job 2): h2 leaves, h4 joins as hand");
+    cluster.ends(
+        &["replace", "q", "h2", "h4"],
+        0,
+        "replace q SUCCESSFUL (job 2): h2 leaves, h4 joins as hand",
+    );
 
     let mut calls = cluster.calls(&all);
     calls.retain(|call| call != "h4 run oneA");
     assert_eq!(calls, ["h4 join", "h4 admit", "h2 safe", "h3 leave h2 2"]);
     // Each detail has the member's role, its offset, and the host that it takes for the head.
-    assert_eq!(cluster.each("detail"), json!(["head 0 of h1", "hand 2 of h1", "hand 3 of h1"]));
+    assert_eq!(
+        cluster.each("detail"),
+        json!(["head 0 of h1", "hand 2 of h1", "hand 3 of h1"])
+    );
     assert!(cluster.status()["stale"] == false && !super::runs(&cluster.read("h2.pid")));
     assert_eq!(cluster.read("demo/h2/services/q/hand/storage/set-aside-1/secret"), "A");
 
     cluster.0.0.write("h2.admit", "");
     let ended = cluster.ends(&["grow", "q", "--role", "hand=h2", "--ready", "1s"], 1, "grow q FAILED");
-    assert!(ended.error.contains("`hearsay service shrink q --on HOSTS`"), "{ended:?}");
-    assert_eq!((cluster.each("id"), &cluster.each("joining")[3]), (json!([1, 3, 4, 5]), &json!(true)));
+    assert!(
+        ended.error.contains("`hearsay service shrink q --on HOSTS`"),
+        "{ended:?}"
+    );
+    assert_eq!(
+        (cluster.each("id"), &cluster.each("joining")[3]),
+        (json!([1, 3, 4, 5]), &json!(true))
+    );
 
     cluster.0.0.write("h3.leave", "");
-    cluster.ends(&["shrink", "q", "--on", "h2"], 1, "shrink q FAILED (job 4): h3: no leave");
+    cluster.ends(
+        &["shrink", "q", "--on", "h2"],
+        1,
+        "shrink q FAILED (job 4): h3: no leave",
+    );
     fs::remove_file(cluster.path("h3.leave")).unwrap();
     cluster.ends(&["shrink", "q", "--on", "h2"], 0, "shrink q SUCCESSFUL");
 
     cluster.lose("h4");
     let ended = cluster.ends(&["shrink", "q", "--on", "h4"], 0, "shrink q SUCCESSFUL");
-    assert!(ended.error.contains("it is stopped when that host connects"), "{ended:?}");
+    assert!(
+        ended.error.contains("it is stopped when that host connects"),
+        "{ended:?}"
+    );
 
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(0));
     cluster.0.print(&["demo", "up", "4"]);
@@ -172,27 +249,44 @@ fn members_come_and_go_while_the_others_keep_running() {
 fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
     let cluster = Cluster::with_pair();
     cluster.0.0.write("h2.promote", "");
-    cluster.ends(&["promote", "q", "h2"], 1, "promote q ROLLED_BACK (job 2): h2: no promote");
+    cluster.ends(
+        &["promote", "q", "h2"],
+        1,
+        "promote q ROLLED_BACK (job 2): h2: no promote",
+    );
 
     let guard = |host: &str, role| {
-        cluster.0.run(&["step", "guard-member", &cluster.path(&format!("demo/{host}/services/q/{role}"))])
+        cluster.0.run(&[
+            "step",
+            "guard-member",
+            &cluster.path(&format!("demo/{host}/services/q/{role}")),
+        ])
     };
     assert_eq!((guard("h1", "head").code, guard("h2", "hand").code), (Some(0), Some(0)));
 
     cluster.0.0.write("deposed", "");
     let refused = guard("h1", "head");
-    assert!(refused.code == Some(1) && format!("{refused:?}").contains("head is deposed"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && format!("{refused:?}").contains("head is deposed"),
+        "{refused:?}"
+    );
 
     let ended = cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
     assert!(ended.error.contains("took over from h1"), "{ended:?}");
     let calls = ["h1 reload h3 h1 h2", "h2 reload h3 h1 h2", "h3 promote h1"];
     assert_eq!(cluster.sorted_calls(&["run", "reload", "promote"]), calls);
-    assert_eq!(cluster.each("detail"), json!(["hand 0 of h3", "hand 1 of h3", "head 2 of h3"]));
+    assert_eq!(
+        cluster.each("detail"),
+        json!(["hand 0 of h3", "hand 1 of h3", "head 2 of h3"])
+    );
     assert_eq!(cluster.each("storage")[2], "services/q/hand/storage");
 
     cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
     cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
-    assert_eq!(cluster.calls(&["run", "promote"]), ["h1 run oneA", "h2 run oneA", "h3 run oneA"]);
+    assert_eq!(
+        cluster.calls(&["run", "promote"]),
+        ["h1 run oneA", "h2 run oneA", "h3 run oneA"]
+    );
 
     cluster.lose("h3");
     cluster.kill("h3");
@@ -200,7 +294,9 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 
     stop(&cluster.0, "server");
     cluster.0.print(&["demo", "up", "4"]);
-    until("h3 follows", || cluster.each("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"]));
+    until("h3 follows", || {
+        cluster.each("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"])
+    });
     assert_eq!(cluster.read("demo/h3/services/q/hand/storage/set-aside-1/secret"), "A");
     assert_eq!(cluster.status()["stale"], false);
 }
@@ -209,40 +305,75 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     let cluster = Cluster::with_pair();
     let logs = cluster.0.print(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);
-    assert!(logs.contains("running as head") && logs.matches("running as hand").count() == 1, "{logs}");
+    assert!(
+        logs.contains("running as head") && logs.matches("running as hand").count() == 1,
+        "{logs}"
+    );
 
     let copy = cluster.path("copy");
     cluster.0.print(&["stack", "export", "redis", &copy]);
-    cluster
-        .0
-        .0
-        .write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"redis\"\nversion", "\"own\"\nversion"));
+    cluster.0.0.write(
+        "copy/stack.toml",
+        &cluster
+            .read("copy/stack.toml")
+            .replace("\"redis\"\nversion", "\"own\"\nversion"),
+    );
     assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 3\n");
 
-    cluster.0.0.write("copy/stack.toml", &cluster.read("copy/stack.toml").replace("\"own\"", "\"redis\""));
-    assert!(cluster.0.run(&["stack", "add", &copy]).error.contains("hides the built-in redis 3"));
+    cluster.0.0.write(
+        "copy/stack.toml",
+        &cluster.read("copy/stack.toml").replace("\"own\"", "\"redis\""),
+    );
+    assert!(
+        cluster
+            .0
+            .run(&["stack", "add", &copy])
+            .error
+            .contains("hides the built-in redis 3")
+    );
     assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 3\n");
 
     cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
         (&["stack", "export", "pair", &copy][..], "is no empty folder"),
         (&["stack", "add", &copy], "exists with other content"),
-        (&["stack", "export", "pair=7", &cluster.path("none")], "there is no stack"),
+        (
+            &["stack", "export", "pair=7", &cluster.path("none")],
+            "there is no stack",
+        ),
         (&["service", "logs", "q", "--on", "h4"], "does not fit the hosts of q"),
-        (&["service", "restart", "q", "--on", "h4"], "does not fit the members of q"),
-        (&["service", "shrink", "q", "--on", "h1"], "first give its role to a hand"),
-        (&["service", "replace", "q", "h1", "h4"], "first give its role to a hand"),
+        (
+            &["service", "restart", "q", "--on", "h4"],
+            "does not fit the members of q",
+        ),
+        (
+            &["service", "shrink", "q", "--on", "h1"],
+            "first give its role to a hand",
+        ),
+        (
+            &["service", "replace", "q", "h1", "h4"],
+            "first give its role to a hand",
+        ),
         (&["service", "replace", "q", "h2", "h3"], "h3 is a hand of q already"),
         (&["service", "replace", "q", "h2", "h2"], "cannot replace itself"),
         (&["service", "replace", "q", "h2", "h9"], "has no host h9"),
         (&["service", "promote", "q", "h4"], "q has no member on h4"),
     ] {
         let ended = cluster.0.run(arguments);
-        assert!(ended.code != Some(0) && ended.error.contains(expected), "{arguments:?}: {ended:?}");
+        assert!(
+            ended.code != Some(0) && ended.error.contains(expected),
+            "{arguments:?}: {ended:?}"
+        );
     }
 
     assert_eq!(cluster.0.print(&["job", "ls", "--json"]).lines().count(), 2);
-    assert!(cluster.0.run(&["host", "rm", "h3"]).error.contains("hearsay service shrink q --on h3"));
+    assert!(
+        cluster
+            .0
+            .run(&["host", "rm", "h3"])
+            .error
+            .contains("hearsay service shrink q --on h3")
+    );
     cluster.ends(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");
 }
 
@@ -250,19 +381,37 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
 fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let cluster = Cluster::with_pair();
     cluster.ends(&["promote", "q", "h2"], 0, "promote q SUCC");
-    assert!(cluster.0.run(&["host", "move", "h2", "--cluster", "db"]).error.contains("a member of the service q"));
+    assert!(
+        cluster
+            .0
+            .run(&["host", "move", "h2", "--cluster", "db"])
+            .error
+            .contains("a member of the service q")
+    );
     cluster.ends(&["rm", "q"], 0, "");
 
     let secrets = cluster.path("secrets");
     let add = ["add", "q", "--stack", "pair", "--env-file", &secrets];
     let refused = cluster.ends(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
-    assert!(refused.out.contains("with --role head=h2. --force starts empty"), "{refused:?}");
+    assert!(
+        refused.out.contains("with --role head=h2. --force starts empty"),
+        "{refused:?}"
+    );
     assert!(refused.out.contains("with --role hand=h1."), "{refused:?}");
     let refused = cluster.ends(&["start", "q"], 1, "start q FAILED");
-    assert!(refused.out.contains("`hearsay service shrink q --on h2` and grow, or if q has never run"), "{refused:?}");
+    assert!(
+        refused
+            .out
+            .contains("`hearsay service shrink q --on h2` and grow, or if q has never run"),
+        "{refused:?}"
+    );
 
     cluster.ends(&["rm", "q"], 0, "");
-    cluster.ends(&[&add[..], &["--role", "head=h2", "--role", "hand=h1,h3"]].concat(), 0, "add q SUCC");
+    cluster.ends(
+        &[&add[..], &["--role", "head=h2", "--role", "hand=h1,h3"]].concat(),
+        0,
+        "add q SUCC",
+    );
 }
 
 #[test]
@@ -271,9 +420,25 @@ fn an_add_names_the_members_that_take_over_old_data() {
     cluster.ends(&["rm", "q"], 0, "");
 
     let secrets = cluster.path("secrets");
-    let add = ["add", "q", "--stack", "pair", "--env-file", &secrets, "--role", "head=h4", "--role", "hand=h2"];
+    let add = [
+        "add",
+        "q",
+        "--stack",
+        "pair",
+        "--env-file",
+        &secrets,
+        "--role",
+        "head=h4",
+        "--role",
+        "hand=h2",
+    ];
     let added = cluster.ends(&add, 0, "add q SUCC");
-    assert!(added.out.contains("h2  warning: the new hand starts with the data that is already in"), "{added:?}");
+    assert!(
+        added
+            .out
+            .contains("h2  warning: the new hand starts with the data that is already in"),
+        "{added:?}"
+    );
     assert!(!added.out.contains("h4  warning"), "{added:?}");
 
     let restarted = cluster.ends(&["restart", "q"], 0, "restart q SUCC");

@@ -26,8 +26,14 @@ const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'
 ///
 /// `Cluster::up` puts a preamble before each script, which defines `$at` (the test's folder), `runs` and `count`.
 const SCRIPTS: [(&str, &str); 5] = [
-    ("install.sh", r#"[ ! -e "$at/$HEARSAY_HOST.missing" ] || { echo no package; exit 1; }"#),
-    ("init.sh", r#"echo "$HEARSAY_HOST" >>"$at/formats"; echo data >"$HEARSAY_STORAGE/data""#),
+    (
+        "install.sh",
+        r#"[ ! -e "$at/$HEARSAY_HOST.missing" ] || { echo no package; exit 1; }"#,
+    ),
+    (
+        "init.sh",
+        r#"echo "$HEARSAY_HOST" >>"$at/formats"; echo data >"$HEARSAY_STORAGE/data""#,
+    ),
     (
         "run.sh",
         r#"[ "$WORD" != "fatal on $HEARSAY_HOST" ] || { echo cannot bear it >&2; exit 3; }
@@ -39,7 +45,10 @@ const SCRIPTS: [(&str, &str); 5] = [
         r#"while [ -e "$at/$HEARSAY_HOST.waits" ] && [ "$WORD" = slow ]; do sleep 0.05; done
            runs "$HEARSAY_HOST" && [ "$(count)" -ge 2 ] || { echo no quorum; exit 1; }; echo "says $WORD""#,
     ),
-    ("safe.sh", r#"[ "$(count)" = 3 ] || { echo the quorum needs it; exit 1; }"#),
+    (
+        "safe.sh",
+        r#"[ "$(count)" = 3 ] || { echo the quorum needs it; exit 1; }"#,
+    ),
 ];
 
 /// The flags that keep operations short: a member needs no soak time, and has 30 s to become healthy.
@@ -67,14 +76,21 @@ impl Cluster {
             place.write(&format!("stack/node/{name}"), &format!("{head}\n{lines}\n"));
         }
 
-        assert_eq!(cluster.0.print(&["stack", "add", &cluster.path("stack")]), "stack quorum 1\n");
+        assert_eq!(
+            cluster.0.print(&["stack", "add", &cluster.path("stack")]),
+            "stack quorum 1\n"
+        );
         cluster
     }
 
     /// Starts three hosts, and runs the stack `quorum` on all of them as the service `q`.
     fn with_service() -> Self {
         let cluster = Self::up();
-        cluster.ends(&["add", "q", "--stack", "quorum", "--on", "all"], 0, "add q SUCCESSFUL (job 1)");
+        cluster.ends(
+            &["add", "q", "--stack", "quorum", "--on", "all"],
+            0,
+            "add q SUCCESSFUL (job 1)",
+        );
         cluster
     }
 
@@ -84,15 +100,25 @@ impl Cluster {
 
     /// Returns the trimmed text of a file in the test's folder, or an empty string if it cannot be read.
     fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap_or_default().trim().to_owned()
+        fs::read_to_string(self.path(name))
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
     }
 
     /// Runs `hearsay service` with these arguments and the `QUICK` flags. Asserts that it exits with `code`, and that
     /// its last line of output begins with `line`.
     fn ends(&self, arguments: &[&str], code: i32, line: &str) -> Ended {
-        let quick = if arguments.contains(&"--ready") { &QUICK[..2] } else { &QUICK[..] };
+        let quick = if arguments.contains(&"--ready") {
+            &QUICK[..2]
+        } else {
+            &QUICK[..]
+        };
         let ended = self.0.run(&[&["service"], arguments, quick].concat());
-        assert!(ended.code == Some(code) && ended.out.lines().last().unwrap_or("").starts_with(line), "{ended:?}");
+        assert!(
+            ended.code == Some(code) && ended.out.lines().last().unwrap_or("").starts_with(line),
+            "{ended:?}"
+        );
         ended
     }
 
@@ -103,7 +129,12 @@ impl Cluster {
 
     /// Returns an array with the field `key` from the status of each member.
     fn each(&self, key: &str) -> Value {
-        self.status()["members"].as_array().unwrap().iter().map(|member| member[key].clone()).collect()
+        self.status()["members"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|member| member[key].clone())
+            .collect()
     }
 
     /// Returns the contents of the files `HOST.extension` of the three hosts.
@@ -113,7 +144,11 @@ impl Cluster {
 
     /// Kills the process whose id is in the file `HOST.pid`.
     fn kill(&self, host: &str) {
-        kill_process(Pid::from_raw(self.read(&format!("{host}.pid")).parse().unwrap()).unwrap(), Signal::KILL).unwrap();
+        kill_process(
+            Pid::from_raw(self.read(&format!("{host}.pid")).parse().unwrap()).unwrap(),
+            Signal::KILL,
+        )
+        .unwrap();
     }
 }
 
@@ -128,22 +163,41 @@ fn a_service_from_its_addition_to_its_removal() {
     let add = ["add", "q", "--stack", "quorum", "--on", "all"];
 
     cluster.0.0.write("h2.missing", "");
-    cluster.ends(&add, 1, "add q FAILED (job 1): h2: install.sh exited with code 1: no package");
+    cluster.ends(
+        &add,
+        1,
+        "add q FAILED (job 1): h2: install.sh exited with code 1: no package",
+    );
     fs::remove_file(cluster.path("h2.missing")).unwrap();
 
     cluster.ends(&add, 0, "add q SUCCESSFUL (job 2): settings version 1");
-    assert!(cluster.0.print(&["service", "status", "q"]).contains("h2    node  healthy  1         says one"));
+    assert!(
+        cluster
+            .0
+            .print(&["service", "status", "q"])
+            .contains("h2    node  healthy  1         says one")
+    );
 
     let plan = cluster.0.print(&["service", "set", "q", "word=it's two", "--dry-run"]);
-    assert!(plan.contains("-WORD='one'\n+WORD='it'\\''s two'\n") && plan.ends_with("3 of 3 members\n"), "{plan}");
+    assert!(
+        plan.contains("-WORD='one'\n+WORD='it'\\''s two'\n") && plan.ends_with("3 of 3 members\n"),
+        "{plan}"
+    );
     let secrets = cluster.0.0.write("secrets", "\u{feff}SECRET='!'\r\n");
-    cluster.ends(&["set", "q", "word=it's two", "--env-file", &secrets], 0, "set q SUCCESSFUL");
+    cluster.ends(
+        &["set", "q", "word=it's two", "--env-file", &secrets],
+        0,
+        "set q SUCCESSFUL",
+    );
     assert_eq!(cluster.files("word"), ["it's two!"; 3]);
 
     // No template uses the setting `spare`, so changing it must not restart any member.
     let pids = cluster.files("pid");
     cluster.ends(&["set", "q", "spare=1"], 0, "set q SUCCESSFUL");
-    assert_eq!((cluster.files("pid"), cluster.each("settings_version")), (pids.clone(), json!([3, 3, 3])));
+    assert_eq!(
+        (cluster.files("pid"), cluster.each("settings_version")),
+        (pids.clone(), json!([3, 3, 3]))
+    );
 
     cluster.ends(&["stop", "q"], 0, "stop q SUCCESSFUL");
     cluster.ends(&["revert", "q", "1"], 0, "revert q SUCCESSFUL");
@@ -153,15 +207,30 @@ fn a_service_from_its_addition_to_its_removal() {
     cluster.ends(&["start", "q"], 0, "start q SUCCESSFUL (job 7): settings version 4");
     assert_eq!(cluster.files("word"), ["one"; 3]);
     assert!(cluster.0.print(&["service", "history", "q"]).contains("spare 0 -> 1"));
-    assert!(cluster.0.run(&["job", "retry", "1"]).error.contains("belongs to a service"));
+    assert!(
+        cluster
+            .0
+            .run(&["job", "retry", "1"])
+            .error
+            .contains("belongs to a service")
+    );
 
     cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
-    assert_eq!(fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(), 1);
+    assert_eq!(
+        fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(),
+        1
+    );
 
     cluster.ends(&add, 0, "add q SUCCESSFUL");
-    assert_eq!(cluster.0.print(&["service", "history", "q", "--json"]).lines().count(), 1);
     assert_eq!(
-        (cluster.read("formats").lines().count(), cluster.read("demo/h1/services/q/node/storage/data")),
+        cluster.0.print(&["service", "history", "q", "--json"]).lines().count(),
+        1
+    );
+    assert_eq!(
+        (
+            cluster.read("formats").lines().count(),
+            cluster.read("demo/h1/services/q/node/storage/data")
+        ),
         (3, "data".into())
     );
 
@@ -182,24 +251,47 @@ fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
     );
 
     cluster.kill("h3");
-    until("h3 is unhealthy", || cluster.each("state") == json!(["healthy", "healthy", "unhealthy"]));
+    until("h3 is unhealthy", || {
+        cluster.each("state") == json!(["healthy", "healthy", "unhealthy"])
+    });
     assert_eq!(cluster.each("detail")[2], "run.sh was ended by signal 9");
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(1));
-    assert!(cluster.0.print(&["history", "--host", "h3"]).contains("service.unhealthy"));
+    assert!(
+        cluster
+            .0
+            .print(&["history", "--host", "h3"])
+            .contains("service.unhealthy")
+    );
 
     stop(&cluster.0, "h3");
     until("h3 is absent", || cluster.each("state")[2] == "unknown");
-    assert!(cluster.0.run(&["service", "restart", "q"]).error.contains("no connection to h3"));
+    assert!(
+        cluster
+            .0
+            .run(&["service", "restart", "q"])
+            .error
+            .contains("no connection to h3")
+    );
 
     let pids = cluster.files("pid");
-    let ended = cluster.ends(&["restart", "q", "--skip-absent", "--ready", "1s"], 1, "restart q ROLLED_BACK");
-    assert!(ended.out.contains("not safe to stop: the quorum needs it") && cluster.files("pid") == pids, "{ended:?}");
+    let ended = cluster.ends(
+        &["restart", "q", "--skip-absent", "--ready", "1s"],
+        1,
+        "restart q ROLLED_BACK",
+    );
+    assert!(
+        ended.out.contains("not safe to stop: the quorum needs it") && cluster.files("pid") == pids,
+        "{ended:?}"
+    );
 
     // With all members down there is no quorum, so members that were started one at a time could never become healthy.
     cluster.0.print(&["demo", "up", "3"]);
     ["h1", "h2"].into_iter().for_each(|host| cluster.kill(host));
     cluster.ends(&["set", "q", "word=again"], 0, "set q SUCCESSFUL");
-    assert_eq!(cluster.each("detail"), json!(["says again", "says again", "says again"]));
+    assert_eq!(
+        cluster.each("detail"),
+        json!(["says again", "says again", "says again"])
+    );
 }
 
 #[test]
@@ -207,11 +299,19 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
     let cluster = Cluster::up();
     cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
     // The check passes at once, and the member exits as soon as an operation has checked it.
-    cluster.0.0.write("stack/node/check.sh", r#"[ -z "$HEARSAY_TASK" ] || touch "$HEARSAY_ROOT/checked""#);
-    cluster.0.0.write("stack/node/run.sh", r#"until [ -e "$HEARSAY_ROOT/checked" ]; do sleep 0.05; done; exit 7"#);
+    cluster.0.0.write(
+        "stack/node/check.sh",
+        r#"[ -z "$HEARSAY_TASK" ] || touch "$HEARSAY_ROOT/checked""#,
+    );
+    cluster.0.0.write(
+        "stack/node/run.sh",
+        r#"until [ -e "$HEARSAY_ROOT/checked" ]; do sleep 0.05; done; exit 7"#,
+    );
     cluster.0.print(&["stack", "add", &cluster.path("stack")]);
 
-    let ended = cluster.0.run(&["service", "add", "q", "--stack", "quorum", "--on", "h1", "--soak", "1m"]);
+    let ended = cluster
+        .0
+        .run(&["service", "add", "q", "--stack", "quorum", "--on", "h1", "--soak", "1m"]);
     assert!(
         ended.code == Some(1) && ended.out.contains("did not stay healthy: run.sh exited with code 7"),
         "{ended:?}"
@@ -222,11 +322,18 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
 fn voters_keep_a_copy_before_empty_ones_start() {
     let cluster = Cluster::up();
     // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters.
-    let manifest = MANIFEST.replace("quorum", "zookeeper").replace("'1'", "'test'").replace("node", "server");
+    let manifest = MANIFEST
+        .replace("quorum", "zookeeper")
+        .replace("'1'", "'test'")
+        .replace("node", "server");
     cluster.0.0.write("stack/stack.toml", &manifest);
     fs::rename(cluster.path("stack/node"), cluster.path("stack/server")).unwrap();
     cluster.0.print(&["stack", "add", &cluster.path("stack")]);
-    cluster.ends(&["add", "q", "--stack", "zookeeper", "--on", "all"], 0, "add q SUCCESSFUL");
+    cluster.ends(
+        &["add", "q", "--stack", "zookeeper", "--on", "all"],
+        0,
+        "add q SUCCESSFUL",
+    );
 
     cluster.kill("h2");
     fs::remove_file(cluster.path("demo/h2/services/q/server/storage/data")).unwrap();
@@ -234,7 +341,10 @@ fn voters_keep_a_copy_before_empty_ones_start() {
     until("h3 is absent", || cluster.each("detail")[2] == "not connected");
 
     let ended = cluster.ends(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
-    assert!(ended.out.contains("--- protect the data\n") && ended.out.contains("could outvote h3"), "{ended:?}");
+    assert!(
+        ended.out.contains("--- protect the data\n") && ended.out.contains("could outvote h3"),
+        "{ended:?}"
+    );
 
     cluster.0.print(&["demo", "up", "3"]);
     cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
@@ -246,14 +356,26 @@ fn a_change_outlasts_the_server_and_an_agent() {
     let cluster = Cluster::with_service();
     // While this file exists, the health check of h2 blocks for the word `slow`.
     cluster.0.0.write("h2.waits", "");
-    let set = start(&cluster.0, &[&["service", "set", "q", "word=slow", "--ready", "5m"], &QUICK[..2]].concat());
+    let set = start(
+        &cluster.0,
+        &[&["service", "set", "q", "word=slow", "--ready", "5m"], &QUICK[..2]].concat(),
+    );
     until("h2 is changing", || cluster.files("word") == ["slow", "slow", "one"]);
 
-    assert!(cluster.0.run(&["service", "stop", "q"]).error.contains("q is busy with `set`, job 2"));
+    assert!(
+        cluster
+            .0
+            .run(&["service", "stop", "q"])
+            .error
+            .contains("q is busy with `set`, job 2")
+    );
     ["server", "h2"].into_iter().for_each(|name| stop(&cluster.0, name));
     cluster.0.print(&["demo", "up", "3"]);
 
     fs::remove_file(cluster.path("h2.waits")).unwrap();
     let ended = finish(set);
-    assert!(ended.code == Some(0) && cluster.files("word") == ["slow"; 3], "{ended:?}");
+    assert!(
+        ended.code == Some(0) && cluster.files("word") == ["slow"; 3],
+        "{ended:?}"
+    );
 }

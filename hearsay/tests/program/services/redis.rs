@@ -40,23 +40,45 @@ impl Cluster {
         for (name, script) in [("redis-server", SERVER), ("redis-cli", CLIENT)] {
             fs::set_permissions(cluster.0.0.write(name, script), Permissions::from_mode(0o755)).unwrap();
         }
-        cluster.0.0.write("secrets", &format!("AT={0}\nPATH={0}:/usr/bin:/bin\n", cluster.path("")));
+        cluster.0.0.write(
+            "secrets",
+            &format!("AT={0}\nPATH={0}:/usr/bin:/bin\n", cluster.path("")),
+        );
 
         cluster.add_redis(["primary=h1", "replica=h2"], 0);
-        [PRIMARY, REPLICA].into_iter().for_each(|storage| cluster.log(storage, "a"));
+        [PRIMARY, REPLICA]
+            .into_iter()
+            .for_each(|storage| cluster.log(storage, "a"));
         cluster
     }
 
     /// Runs `service add` with these roles, asserts that it exits with `code`, and returns its output.
     fn add_redis(&self, [primary, replica]: [&str; 2], code: i32) -> String {
         // Port 70000 does not exist, so nothing can reach a real Redis on this machine.
-        let add = ["add", "q", "--stack", "redis=1", "--set", "port=70000", "--env-file", &self.path("secrets")];
-        self.ends(&[&add[..], &["--role", primary, "--role", replica]].concat(), code, "add q").out
+        let add = [
+            "add",
+            "q",
+            "--stack",
+            "redis=1",
+            "--set",
+            "port=70000",
+            "--env-file",
+            &self.path("secrets"),
+        ];
+        self.ends(
+            &[&add[..], &["--role", primary, "--role", replica]].concat(),
+            code,
+            "add q",
+        )
+        .out
     }
 
     /// Replaces the append-only file in `storage` with one `SET` command for each character of `values`.
     fn log(&self, storage: &str, values: &str) {
-        self.0.0.write(&format!("{storage}/appendonly.aof"), &values.chars().map(set).collect::<String>());
+        self.0.0.write(
+            &format!("{storage}/appendonly.aof"),
+            &values.chars().map(set).collect::<String>(),
+        );
     }
 
     /// Returns the value that was set last in `storage`, or `None` if the append-only file is empty or missing.
@@ -66,7 +88,9 @@ impl Cluster {
 
     /// Deletes everything in `storage`.
     fn empty(&self, storage: &str) {
-        fs::remove_dir_all(self.path(storage)).and_then(|()| fs::create_dir(self.path(storage))).unwrap();
+        fs::remove_dir_all(self.path(storage))
+            .and_then(|()| fs::create_dir(self.path(storage)))
+            .unwrap();
     }
 
     /// Asserts that an operation on the service fails, and that its output contains `text`.
@@ -93,12 +117,17 @@ fn an_empty_primary_needs_force_which_sets_the_data_aside() {
     cluster.kill("h1");
     cluster.empty(PRIMARY);
     // systemd runs this step before it restarts a member.
-    let guard = cluster.0.run(&["step", "guard-member", &cluster.path("demo/h1/services/q/primary")]);
+    let guard = cluster
+        .0
+        .run(&["step", "guard-member", &cluster.path("demo/h1/services/q/primary")]);
     assert!(guard.code == Some(1) && guard.error.contains("is lost"), "{guard:?}");
 
     stop(&cluster.0, "h2");
     until("h2 is absent", || cluster.each("detail")[1] == "not connected");
-    cluster.refuses(&["start", "q", "--force", "--skip-absent"], "the replica on h2 may have newer data");
+    cluster.refuses(
+        &["start", "q", "--force", "--skip-absent"],
+        "the replica on h2 may have newer data",
+    );
 }
 
 #[test]
@@ -113,7 +142,11 @@ fn neither_an_older_primary_nor_new_roles_erase_a_replica() {
     }
 
     cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
-    assert!(cluster.add_redis(["primary=h2", "replica=h1"], 1).contains("the former replica on h2 has data"));
+    assert!(
+        cluster
+            .add_redis(["primary=h2", "replica=h1"], 1)
+            .contains("the former replica on h2 has data")
+    );
     assert_eq!(cluster.value(REPLICA), Some('b'));
 }
 
@@ -123,11 +156,23 @@ fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
     cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
 
     cluster.empty(PRIMARY);
-    assert!(cluster.add_redis(["primary=h1", "replica=h2"], 1).contains("move the primary's files to a safe place"));
+    assert!(
+        cluster
+            .add_redis(["primary=h1", "replica=h2"], 1)
+            .contains("move the primary's files to a safe place")
+    );
 
     stop(&cluster.0, "h2");
-    until("h2 is absent", || cluster.0.print(&["--json", "host", "ls"]).contains(r#""connected":false"#));
-    cluster.refuses(&["start", "q", "--skip-absent"], "the replica on h2 may have newer data");
+    until("h2 is absent", || {
+        cluster
+            .0
+            .print(&["--json", "host", "ls"])
+            .contains(r#""connected":false"#)
+    });
+    cluster.refuses(
+        &["start", "q", "--skip-absent"],
+        "the replica on h2 may have newer data",
+    );
 }
 
 #[test]

@@ -25,12 +25,19 @@ fn any_file_arrives_as_it_is() {
     assert!(put(&[]).out.contains("unchanged") && put(&["--dry-run"]).out.contains("no change"));
 
     fs::write(&from, bytes(300)).unwrap();
-    assert!(put(&["--dry-run"]).out.contains("the content differs: 200000 bytes become 300 bytes"));
+    assert!(
+        put(&["--dry-run"])
+            .out
+            .contains("the content differs: 200000 bytes become 300 bytes")
+    );
     assert_fails(&put(&["--check", "false"]), "is as before");
 
     // This `df` reports a disk that is nearly full.
     world.program("df", "#!/bin/sh\nprintf 'head\\ndisk 9000 8999 1 99%% /\\n'\n");
-    assert_fails(&put(&[]), "cannot write 300 bytes to /var/tmp of root@db1: make room there");
+    assert_fails(
+        &put(&[]),
+        "cannot write 300 bytes to /var/tmp of root@db1: make room there",
+    );
     fs::remove_file(world.path("bin/df")).unwrap();
 
     // This `head` passes on only the first 100 bytes of the file.
@@ -39,5 +46,8 @@ fn any_file_arrives_as_it_is() {
     assert_eq!(fs::metadata(&to).unwrap().len(), 200_000);
 
     fs::create_dir(world.path("folder")).unwrap();
-    assert_fails(&world.run("put", &[&world.path("folder"), &world.path("copy")]), "there is only SSH to db1");
+    assert_fails(
+        &world.run("put", &[&world.path("folder"), &world.path("copy")]),
+        "there is only SSH to db1",
+    );
 }

@@ -60,7 +60,10 @@ struct World {
 /// Returns the command for the agent of `db1`, with the stand-ins first in `PATH`.
 fn agent(demo: &Demo, flags: &[&str]) -> Command {
     let mut agent = hearsay(&["agent", "--data", demo.0.path("db1").to_str().unwrap()]);
-    agent.args(flags).env("PATH", format!("{}:{}", demo.0.path("bin").display(), std::env::var("PATH").unwrap()));
+    agent.args(flags).env(
+        "PATH",
+        format!("{}:{}", demo.0.path("bin").display(), std::env::var("PATH").unwrap()),
+    );
     agent
 }
 
@@ -68,15 +71,39 @@ impl World {
     fn new() -> Self {
         let demo = Demo::up("1");
         fs::create_dir(demo.0.path("bin")).unwrap();
-        for (name, text) in [("ssh", SSH), ("cat", CAT), ("reboot", REBOOT), ("sudo", SUDO), ("boot", "first")] {
-            fs::set_permissions(demo.0.write(&format!("bin/{name}"), text), fs::Permissions::from_mode(0o755)).unwrap();
+        for (name, text) in [
+            ("ssh", SSH),
+            ("cat", CAT),
+            ("reboot", REBOOT),
+            ("sudo", SUDO),
+            ("boot", "first"),
+        ] {
+            fs::set_permissions(
+                demo.0.write(&format!("bin/{name}"), text),
+                fs::Permissions::from_mode(0o755),
+            )
+            .unwrap();
         }
 
         let commands = demo.print(&["host", "add", "db1", "--ssh", "root@db1"]);
-        assert!(commands.contains("systemctl restart hearsay-ssh@db1.service"), "{commands}");
-        let token = commands.split_once("'HEARSAY_SERVER=").unwrap().1.split('\'').next().unwrap();
+        assert!(
+            commands.contains("systemctl restart hearsay-ssh@db1.service"),
+            "{commands}"
+        );
+        let token = commands
+            .split_once("'HEARSAY_SERVER=")
+            .unwrap()
+            .1
+            .split('\'')
+            .next()
+            .unwrap();
         let mut agent = agent(&demo, &["--ssh", "root@db1", "--name", "db1", "--server", token]);
-        let agent = Process(agent.stderr(File::create(demo.0.path("db1.log")).unwrap()).spawn().unwrap());
+        let agent = Process(
+            agent
+                .stderr(File::create(demo.0.path("db1.log")).unwrap())
+                .spawn()
+                .unwrap(),
+        );
 
         let world = Self { _agent: agent, demo };
         until("the facts of db1", || world.host()["facts"]["ssh"] == "root@db1");
@@ -96,13 +123,18 @@ impl World {
     /// Returns the output of the newest job on `db1`.
     fn log(&self) -> String {
         let job: Value = serde_json::from_str(&self.demo.run(&["job", "ls", "--limit", "1", "--json"]).out).unwrap();
-        self.demo.run(&["job", "log", &job["id"].to_string(), "--host", "db1"]).out
+        self.demo
+            .run(&["job", "log", &job["id"].to_string(), "--host", "db1"])
+            .out
     }
 
     /// Adds a stand-in that hides the machine's own program of this name.
     fn program(&self, name: &str, text: &str) {
-        fs::set_permissions(self.demo.0.write(&format!("bin/{name}"), text), fs::Permissions::from_mode(0o755))
-            .unwrap();
+        fs::set_permissions(
+            self.demo.0.write(&format!("bin/{name}"), text),
+            fs::Permissions::from_mode(0o755),
+        )
+        .unwrap();
     }
 
     fn path(&self, name: &str) -> String {
@@ -112,7 +144,10 @@ impl World {
 
 /// Asserts that a command exited with 1, and printed `reason` on either output.
 fn assert_fails(ended: &Ended, reason: &str) {
-    assert!(ended.code == Some(1) && format!("{}{}", ended.out, ended.error).contains(reason), "{reason}: {ended:?}");
+    assert!(
+        ended.code == Some(1) && format!("{}{}", ended.out, ended.error).contains(reason),
+        "{reason}: {ended:?}"
+    );
 }
 
 /// Returns whether a process exists and is not a zombie.
@@ -124,7 +159,12 @@ fn is_alive(pid: &str) -> bool {
 fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     let world = World::new();
     let words = ["a  b", "$(id) `id`; '\"\\", "", "*", "-n\nü", "%s"];
-    assert_eq!(world.run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat()).code, Some(0));
+    assert_eq!(
+        world
+            .run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat())
+            .code,
+        Some(0)
+    );
     assert_eq!(world.log().trim_end(), words.map(|word| format!("<{word}>")).concat());
 
     let arguments = fs::read_to_string(world.path("bin/arguments")).unwrap();
@@ -134,18 +174,39 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     );
 
     let secrets = world.demo.0.write("secrets", "B='x y'\n");
-    let script =
-        world.demo.0.write("my script", "#!/bin/sh -e\necho \"${0##*/} $1 $A $B $PWD $HEARSAY_HOST\" >&2\nexit 3\n");
-    let options = ["--script", &script, "--env", "A=it's", "--env-file", &secrets, "--cwd", "/usr", "--", "one"];
+    let script = world.demo.0.write(
+        "my script",
+        "#!/bin/sh -e\necho \"${0##*/} $1 $A $B $PWD $HEARSAY_HOST\" >&2\nexit 3\n",
+    );
+    let options = [
+        "--script",
+        &script,
+        "--env",
+        "A=it's",
+        "--env-file",
+        &secrets,
+        "--cwd",
+        "/usr",
+        "--",
+        "one",
+    ];
     assert_fails(&world.run("exec", &options), "exit code 3");
     assert_eq!(world.log(), "my script one it's x y /usr db1\n");
-    assert_fails(&world.run("exec", &["--user", "nobody-at-all", "--", "true"]), "has no user nobody-at-all");
+    assert_fails(
+        &world.run("exec", &["--user", "nobody-at-all", "--", "true"]),
+        "has no user nobody-at-all",
+    );
     // `ssh` itself exits with 255 when it fails, so this code says nothing about the command.
     assert_fails(&world.run("exec", &["--shell", "exit 255"]), "outcome unknown");
 
-    let batch = world.demo.run(&["batch", "run", "--on", "db1", "--count", "5", "--", "echo", "{}"]);
+    let batch = world
+        .demo
+        .run(&["batch", "run", "--on", "db1", "--count", "5", "--", "echo", "{}"]);
     assert_eq!((batch.code, batch.out.as_str()), (Some(0), "0\n1\n2\n3\n4\n"));
-    assert_fails(&world.run("get", &["/etc/passwd", &world.path("got")]), "there is only SSH to db1");
+    assert_fails(
+        &world.run("get", &["/etc/passwd", &world.path("got")]),
+        "there is only SSH to db1",
+    );
     assert_fails(&world.run("update", &["web=1", "--apt"]), "there is only SSH to db1");
 
     // Before it reboots, the test makes sure that `reboot` is the stand-in, so that this machine never restarts.
@@ -154,8 +215,10 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
     assert_eq!(world.run("reboot", &["--timeout", "30s"]).code, Some(0));
     assert_eq!(fs::read_to_string(world.path("bin/boot")).unwrap(), "second\n");
 
-    let local =
-        agent(&world.demo, &["--api", &world.path("api"), "--server", "x"]).stdin(Stdio::null()).output().unwrap();
+    let local = agent(&world.demo, &["--api", &world.path("api"), "--server", "x"])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
     assert!(Ended::from(local).error.contains("is the folder of a host by SSH"));
 }
 
@@ -169,17 +232,30 @@ fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
 
     assert!(put(&["--dry-run"]).out.contains("-old"));
     assert_fails(&put(&["--check", "exit 4"]), "the check ended with exit code 4");
-    assert_fails(&put(&["--check", "sleep 60", "--timeout", "2s"]), "took longer than 2 s");
+    assert_fails(
+        &put(&["--check", "sleep 60", "--timeout", "2s"]),
+        "took longer than 2 s",
+    );
     assert_eq!(fs::read_to_string(&to).unwrap(), "old\n");
 
     assert!(put(&[]).out.contains(" changed (mode 640)"));
     assert_eq!(fs::read(&to).unwrap(), fs::read(&new).unwrap());
     assert!(put(&["--check", "true"]).out.contains("unchanged (mode 640)"));
 
-    assert!(world.run("put", &[&new, &world.path("fresh"), "--mode", "600"]).out.contains("(new file, mode 600)"));
-    assert_fails(&world.run("put", &[&new, &world.path("no/folder")]), "there is no folder");
+    assert!(
+        world
+            .run("put", &[&new, &world.path("fresh"), "--mode", "600"])
+            .out
+            .contains("(new file, mode 600)")
+    );
+    assert_fails(
+        &world.run("put", &[&new, &world.path("no/folder")]),
+        "there is no folder",
+    );
 
-    let mut names = fs::read_dir(world.path("")).unwrap().map(|entry| entry.unwrap().file_name());
+    let mut names = fs::read_dir(world.path(""))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().starts_with(".hearsay")));
 }
 
@@ -188,7 +264,10 @@ fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
     let world = World::new();
     let file = world.demo.0.path("pids");
     // Two processes try to escape: one starts a new session, and the other clears its environment.
-    let line = format!("(setsid sleep 99 & a=$!; env -i sleep 99 & echo $a $! end >{}); sleep 99", file.display());
+    let line = format!(
+        "(setsid sleep 99 & a=$!; env -i sleep 99 & echo $a $! end >{}); sleep 99",
+        file.display()
+    );
 
     for is_cancelled in [true, false] {
         let exec = start(&world.demo, &["exec", "--on", "db1", "--shell", &line]);
@@ -222,7 +301,10 @@ fn the_session_lasts_only_while_the_login_works() {
     let world = World::new();
 
     let down = world.demo.0.write("bin/down", "");
-    assert_fails(&world.run("exec", &["--", "true"]), "cannot log in to root@db1: Host key verification failed.");
+    assert_fails(
+        &world.run("exec", &["--", "true"]),
+        "cannot log in to root@db1: Host key verification failed.",
+    );
     // The agent probes the machine only every 15 s, so it takes a while to end the session.
     std::thread::sleep(std::time::Duration::from_secs(10));
     wait_for(&world.demo.0.path("db1.log"), "ending the session");
@@ -238,7 +320,19 @@ fn incomplete_settings_are_refused() {
         (&["--ssh=-oProxyCommand=x"][..], "is not a destination"),
         (&["--ssh", "db1"], "needs --server"),
         (&["--ssh", "db1", "--server", "x"], "needs --name"),
-        (&["--ssh", "db1", "--server", "x", "--name", "db1", "--ssh-config", "/missing"], "cannot read /missing"),
+        (
+            &[
+                "--ssh",
+                "db1",
+                "--server",
+                "x",
+                "--name",
+                "db1",
+                "--ssh-config",
+                "/missing",
+            ],
+            "cannot read /missing",
+        ),
         (&["--ssh-config", "/missing"], "needs --ssh"),
     ] {
         let ended = crate::support::run(&[&["agent"], flags].concat());

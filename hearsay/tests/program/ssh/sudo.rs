@@ -32,18 +32,30 @@ fn sudo_is_used_only_for_what_the_login_cannot_do() {
 
     assert!(!uses_sudo("put", &[&text, &world.path("new")]));
     assert!(uses_sudo("put", &[&text, &world.path("owned"), "--owner", &user]));
-    assert!(uses_sudo("put", &[&world.demo.0.write("binary", "\0\n"), &world.path("new")]));
+    assert!(uses_sudo(
+        "put",
+        &[&world.demo.0.write("binary", "\0\n"), &world.path("new")]
+    ));
     assert_eq!(fs::read(world.path("new")).unwrap(), b"\0\n");
 
     assert!(uses_sudo("reboot", &["--timeout", "30s"]));
-    assert_fails(&world.run("exec", &["--user", "nobody-at-all", "--", "true"]), "has no user nobody-at-all");
+    assert_fails(
+        &world.run("exec", &["--user", "nobody-at-all", "--", "true"]),
+        "has no user nobody-at-all",
+    );
 
     world.demo.0.write("bin/password", "");
     let refusal = "cannot become root on root@db1 (sudo: a password is required): let that login run `sudo sh` without";
-    assert_fails(&world.run("exec", &["--user", &user, "--", "touch", &world.path("ran")]), refusal);
+    assert_fails(
+        &world.run("exec", &["--user", &user, "--", "touch", &world.path("ran")]),
+        refusal,
+    );
     assert!(!world.demo.0.path("ran").exists());
     assert_fails(&world.run("put", &[&text, &world.path("no/folder")]), refusal);
-    assert_fails(&world.run("exec", &["--env-file", &world.path("no/secrets"), "--", "true"]), refusal);
+    assert_fails(
+        &world.run("exec", &["--env-file", &world.path("no/secrets"), "--", "true"]),
+        refusal,
+    );
 
     // Work that needs no root rights still succeeds while sudo refuses.
     assert!(!uses_sudo("put", &[&text, &world.path("owned"), "--dry-run"]));

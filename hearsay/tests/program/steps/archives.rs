@@ -18,7 +18,10 @@ const TRACE: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HE
 #[test]
 fn a_version_that_fails_its_check_is_undone_at_once() {
     let host = Host::up();
-    assert_eq!((&host.facts()["steps"], &host.facts()["components"]), (&json!(1), &json!([])));
+    assert_eq!(
+        (&host.facts()["steps"], &host.facts()["components"]),
+        (&json!(1), &json!([]))
+    );
 
     let first = host.update(1, [&format!("{TRACE}; echo loud"), "echo quiet", TRACE]);
     let log = host.install(&first);
@@ -28,7 +31,10 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
     let second = host.update(2, [TRACE, "echo first; echo no database >&2; exit 3", TRACE]);
     host.run(&second.prepare());
     let reason = host.fail(&second.install());
-    assert_eq!(reason, "health check failed: health_check.sh exited with code 3: no database");
+    assert_eq!(
+        reason,
+        "health check failed: health_check.sh exited with code 3: no database"
+    );
     assert_eq!(
         (host.state(), &host.facts()["previous"]),
         // The key is the ticket that identifies the second update, and the value is the version before it.
@@ -40,10 +46,16 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
     assert!(host.run(&first.restore()).contains("removed web"));
     let trace = "install_update.sh h1 1  at 1\ninstall_update.sh h1 2 1 1 at 2\nrollback.sh h1 2 1 1 at 1\n\
                  rollback.sh h1 1  at \n";
-    assert_eq!((host.read("root/trace"), host.state()), (trace.to_owned(), String::new()));
+    assert_eq!(
+        (host.read("root/trace"), host.state()),
+        (trace.to_owned(), String::new())
+    );
 
     let mode = |name| fs::metadata(host.path(name)).unwrap().permissions().mode() & 0o777;
-    assert_eq!(["", "root", "releases", "state"].map(mode), [0o755, 0o755, 0o755, 0o700]);
+    assert_eq!(
+        ["", "root", "releases", "state"].map(mode),
+        [0o755, 0o755, 0o755, 0o700]
+    );
 }
 
 #[test]
@@ -67,7 +79,10 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
     // A new ticket makes this a further update to the version that is already installed.
     updates[3].ticket = 5.into();
     let log = host.install(&updates[3]);
-    assert!(log.contains("stored already") && log.contains("installed already"), "{log}");
+    assert!(
+        log.contains("stored already") && log.contains("installed already"),
+        "{log}"
+    );
     assert_eq!(host.read("root/trace"), "1\n2\n3\n4\n");
 }
 
@@ -87,7 +102,10 @@ fn prepare_explains_hooks_that_could_not_run() {
         fs::write(&hook, text).unwrap();
         fs::set_permissions(&hook, Permissions::from_mode(mode)).unwrap();
         let reason = refusal(&["-C", "web-1", "."]);
-        assert!(reason.starts_with("rollback.sh ") && reason.contains(expected), "{reason}");
+        assert!(
+            reason.starts_with("rollback.sh ") && reason.contains(expected),
+            "{reason}"
+        );
     }
     assert_eq!(fs::read_dir(host.path("releases")).unwrap().count(), 0);
 
@@ -99,14 +117,24 @@ fn prepare_explains_hooks_that_could_not_run() {
     fs::write(hook.with_file_name("health_check.sh"), "#!/no/such/shell\n").unwrap();
     let update = host.pack(2, &["-C", "web-1", "."]);
     host.run(&update.prepare());
-    assert!(host.fail(&update.install()).contains("health_check.sh needs /no/such/shell"));
+    assert!(
+        host.fail(&update.install())
+            .contains("health_check.sh needs /no/such/shell")
+    );
 }
 
 #[test]
 fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
     let host = Host::up();
     let daemon = "until [ -e go ]; do sleep 0.1; done; set -e; head -c 9000000 /dev/zero; echo late >&2; echo >done";
-    host.install(&host.update(1, [&format!("({daemon}; exec sleep 600) & echo $! >pid"), "kill -0 $(cat pid)", ""]));
+    host.install(&host.update(
+        1,
+        [
+            &format!("({daemon}; exec sleep 600) & echo $! >pid"),
+            "kill -0 $(cat pid)",
+            "",
+        ],
+    ));
 
     fs::write(host.path("root/go"), "").unwrap();
     host.await_file("root/done");
@@ -123,11 +151,21 @@ fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
 #[test]
 fn time_limits_end_all_that_a_hook_started() {
     let host = Host::up();
-    let mut slow = host.update(1, ["(setsid env -i sleep 600 & echo $! >pid); echo waiting; sleep 600", "", ""]);
+    let mut slow = host.update(
+        1,
+        [
+            "(setsid env -i sleep 600 & echo $! >pid); echo waiting; sleep 600",
+            "",
+            "",
+        ],
+    );
     slow.release.timeout = Duration::from_secs(3);
 
     host.run(&slow.prepare());
-    assert_eq!(host.fail(&slow.install()), "installation failed: install_update.sh did not end within 3s: waiting");
+    assert_eq!(
+        host.fail(&slow.install()),
+        "installation failed: install_update.sh did not end within 3s: waiting"
+    );
     assert!(!is_alive(&host.await_file("root/pid")));
 
     let mut hanging = host.update(2, ["sleep 600 & echo $! >daemon", "", ""]);

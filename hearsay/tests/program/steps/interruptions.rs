@@ -46,7 +46,10 @@ fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
 fn the_agent_undoes_a_killed_step() {
     let host = Host::up();
     host.install(&host.update(1, [""; 3]));
-    let update = host.update(2, [GATE, "", "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done"]);
+    let update = host.update(
+        2,
+        [GATE, "", "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done"],
+    );
     host.run(&update.prepare());
 
     let install = host.start(&update.install());
@@ -106,5 +109,8 @@ fn a_restore_works_on_a_full_disk() {
 
     assert!(host.fail(&update.install()).contains("No space left"));
     assert_eq!([host.state(), host.read("root/current/version")], ["1 healthy", "1"]);
-    assert!(host.read("state/0000000000000002.json").contains(r#""phase":"restored""#));
+    assert!(
+        host.read("state/0000000000000002.json")
+            .contains(r#""phase":"restored""#)
+    );
 }

@@ -76,7 +76,10 @@ impl Host {
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("version"), version.to_string()).unwrap();
 
-        for (name, line) in ["install_update.sh", "health_check.sh", "rollback.sh"].into_iter().zip(hooks) {
+        for (name, line) in ["install_update.sh", "health_check.sh", "rollback.sh"]
+            .into_iter()
+            .zip(hooks)
+        {
             fs::write(folder.join(name), format!("#!/bin/sh\ncd \"$HEARSAY_ROOT\"\n{line}\n")).unwrap();
             fs::set_permissions(folder.join(name), Permissions::from_mode(0o755)).unwrap();
         }
@@ -87,10 +90,18 @@ impl Host {
     fn pack(&self, version: u64, arguments: &[&str]) -> Update {
         let mut tar = Command::new("tar");
         assert!(
-            tar.args(["-czf", "web.tgz"]).args(arguments).current_dir(self.0.0.path("")).status().unwrap().success()
+            tar.args(["-czf", "web.tgz"])
+                .args(arguments)
+                .current_dir(self.0.0.path(""))
+                .status()
+                .unwrap()
+                .success()
         );
 
-        let digest = self.0.run(&["artifact", "add", self.0.0.path("web.tgz").to_str().unwrap()]).out;
+        let digest = self
+            .0
+            .run(&["artifact", "add", self.0.0.path("web.tgz").to_str().unwrap()])
+            .out;
         let mut release = Release::new("web", &version.to_string(), Kind::Archive);
         release.artifact = Some(digest.trim().parse().unwrap());
         (release.ready, release.soak, release.every) = (Duration::ZERO, Duration::ZERO, Duration::from_secs(1));
@@ -104,9 +115,17 @@ impl Host {
 
     /// Starts a step on the host through `hearsay exec`, without waiting for it.
     fn start(&self, step: &Step) -> Child {
-        let Action::Exec(exec) = step.to_action() else { unreachable!() };
+        let Action::Exec(exec) = step.to_action() else {
+            unreachable!()
+        };
         let words = exec.command.iter().map(String::as_str);
-        start(&self.0, &["exec", "--on", "h1", "--"].into_iter().chain(words).collect::<Vec<_>>())
+        start(
+            &self.0,
+            &["exec", "--on", "h1", "--"]
+                .into_iter()
+                .chain(words)
+                .collect::<Vec<_>>(),
+        )
     }
 
     /// Runs a step that must succeed, and returns its log.

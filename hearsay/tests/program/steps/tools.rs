@@ -49,7 +49,9 @@ impl Host {
     /// Runs the step that prepares `release`, with the stand-ins first in `PATH`. `ticket` identifies the update.
     fn prepare_with_tools(&self, ticket: u64, release: &Release) -> Ended {
         let step = Step::Prepare(ticket.into(), Box::new(release.clone()));
-        let Action::Exec(exec) = step.to_action() else { unreachable!() };
+        let Action::Exec(exec) = step.to_action() else {
+            unreachable!()
+        };
 
         let path = format!("PATH={}:/usr/bin:/bin", self.0.0.path("tools").display());
         let mut arguments = vec!["exec", "--on", "h1", "--env", &path, "--"];
@@ -69,7 +71,8 @@ fn only_tools_get_the_agents_docker_engine_and_proxy() {
     let host = Host(Demo(Place::new(0)));
     let mut up = hearsay(&["demo", "up", "1"]);
     up.env("HEARSAY_LOGIN", host.0.0.path("login.toml"));
-    up.env("DOCKER_HOST", "unix:///agents-engine").env("http_proxy", "http://agents-proxy.invalid");
+    up.env("DOCKER_HOST", "unix:///agents-engine")
+        .env("http_proxy", "http://agents-proxy.invalid");
     assert!(up.output().unwrap().status.success());
 
     let report = "#!/bin/sh\necho \"got $(env | grep agents- | sort | xargs).\" >&2\nexit 1\n";
@@ -96,7 +99,10 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
 
     let expect_warning = |ticket, release: &Release| {
         let ended = host.prepare_with_tools(ticket, release);
-        assert!(ended.code == Some(0) && ended.out.contains(&format!("warning: {place}")), "{ended:?}");
+        assert!(
+            ended.code == Some(0) && ended.out.contains(&format!("warning: {place}")),
+            "{ended:?}"
+        );
     };
 
     release.force = true;

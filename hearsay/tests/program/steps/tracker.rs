@@ -37,7 +37,10 @@ fn a_failure_without_rollback_is_unhealthy_at_once() {
     update.release.no_rollback = true;
 
     host.run(&update.prepare());
-    assert_eq!(host.fail(&update.install()), "installation failed: install_update.sh exited with code 1");
+    assert_eq!(
+        host.fail(&update.install()),
+        "installation failed: install_update.sh exited with code 1"
+    );
     assert!(host.state().starts_with("1 unhealthy"));
 }
 
@@ -45,7 +48,10 @@ fn a_failure_without_rollback_is_unhealthy_at_once() {
 fn a_stored_record_of_a_patch_is_read_whole() {
     let stored = include_str!("../../samples/record-2.json");
     let record: Record = serde_json::from_str(stored).unwrap();
-    assert_eq!((record.format, record.phase, record.release.is_patch()), (2, Phase::Installed, true));
+    assert_eq!(
+        (record.format, record.phase, record.release.is_patch()),
+        (2, Phase::Installed, true)
+    );
     assert_eq!(serde_json::to_string(&record).unwrap(), stored.trim_end());
 }
 
@@ -64,7 +70,12 @@ fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
     assert_eq!(host.facts()["previous"]["0000000000000002"], "1");
 
     restart("{");
-    until("the damage", || host.state().starts_with("unknown inconsistent cannot read"));
-    assert!(host.fail(&host.update(3, [""; 3]).prepare()).ends_with("Repair it, or move it away"));
+    until("the damage", || {
+        host.state().starts_with("unknown inconsistent cannot read")
+    });
+    assert!(
+        host.fail(&host.update(3, [""; 3]).prepare())
+            .ends_with("Repair it, or move it away")
+    );
     assert_eq!(host.read("state/0000000000000002.json"), "{");
 }

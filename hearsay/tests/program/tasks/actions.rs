@@ -28,7 +28,9 @@ pub(super) fn run(session: &mut Session, number: u64, action: &Value) -> Report 
 
 /// Returns the sorted names of the entries in a folder.
 pub(super) fn names(folder: &Path) -> Vec<String> {
-    let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names = fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> = names.collect();
     names.sort();
     names
@@ -55,14 +57,26 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     let check = format!("grep good {}", file.display());
     let action = |content: &str| json!({ "file": { "to": link, "content": content, "check": check } });
     let report = run(&mut session, 1, &action("good\n"));
-    assert_eq!((report.result.outcome, report.text()), (Outcome::Successful, "good\nchanged (mode 640)\n"));
-    assert_eq!((fs::read_to_string(&file).unwrap().as_str(), rights(&file)), ("good\n", before));
+    assert_eq!(
+        (report.result.outcome, report.text()),
+        (Outcome::Successful, "good\nchanged (mode 640)\n")
+    );
+    assert_eq!(
+        (fs::read_to_string(&file).unwrap().as_str(), rights(&file)),
+        ("good\n", before)
+    );
     assert!(link.is_symlink());
 
     let report = run(&mut session, 2, &action("bad\n"));
     let expected = format!("the check ended with exit code 1: {} is as before", link.display());
-    assert_eq!((report.result.outcome, report.result.reason), (Outcome::Failed, expected));
-    assert_eq!((fs::read_to_string(&file).unwrap().as_str(), rights(&file)), ("good\n", before));
+    assert_eq!(
+        (report.result.outcome, report.result.reason),
+        (Outcome::Failed, expected)
+    );
+    assert_eq!(
+        (fs::read_to_string(&file).unwrap().as_str(), rights(&file)),
+        ("good\n", before)
+    );
 
     // If the file did not exist before, a failed check removes it again.
     let new = folder.join("new");
@@ -72,11 +86,17 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
 
     action["file"] = json!({ "to": new, "content": "x", "mode": "755" });
     assert_eq!(run(&mut session, 4, &action).result.outcome, Outcome::Successful);
-    assert_eq!((fs::read_to_string(&new).unwrap().as_str(), rights(&new).0 & 0o7777), ("x", 0o755));
+    assert_eq!(
+        (fs::read_to_string(&new).unwrap().as_str(), rights(&new).0 & 0o7777),
+        ("x", 0o755)
+    );
     assert_eq!(names(&folder), ["a.conf", "link", "new"]);
 
     action["file"]["to"] = json!(folder.join("none/x"));
-    let expected = format!("there is no folder {}: create it first, or add --parents", folder.join("none").display());
+    let expected = format!(
+        "there is no folder {}: create it first, or add --parents",
+        folder.join("none").display()
+    );
     assert_eq!(run(&mut session, 5, &action).result.reason, expected);
 
     action["file"]["to"] = json!(folder);
@@ -86,7 +106,10 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     let link = folder.join("lost");
     std::os::unix::fs::symlink("nothing", &link).unwrap();
     action["file"]["to"] = json!(link);
-    let expected = format!("{} is a symbolic link to nothing: remove it, or name another path", link.display());
+    let expected = format!(
+        "{} is a symbolic link to nothing: remove it, or name another path",
+        link.display()
+    );
     assert_eq!(run(&mut session, 7, &action).result.reason, expected);
 }
 
@@ -100,7 +123,10 @@ fn a_file_whose_runner_was_killed_is_as_before() {
     let new = pair.place.path("new");
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
-        session.send(ToHost::Order(Order { action: json!({ "file": file }).to_string(), ..order(number, "") }));
+        session.send(ToHost::Order(Order {
+            action: json!({ "file": file }).to_string(),
+            ..order(number, "")
+        }));
         session.wait_for(number, "ready");
         assert_eq!(fs::read_to_string(to).unwrap(), "new\n");
         let runner = format!("hearsay runner {}/orders/{number}", pair.data());
@@ -108,7 +134,10 @@ fn a_file_whose_runner_was_killed_is_as_before() {
         assert_eq!(session.report(number).result.reason, "interrupted");
     }
 
-    assert_eq!((fs::read_to_string(&old).unwrap().as_str(), new.exists()), ("old\n", false));
+    assert_eq!(
+        (fs::read_to_string(&old).unwrap().as_str(), new.exists()),
+        ("old\n", false)
+    );
     assert!(names(&pair.place.path("")).iter().all(|name| !name.starts_with('.')));
     assert_eq!(processes("sleep 67.67"), []);
 }
@@ -125,15 +154,25 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
 
     let report = run(&mut session, 1, &action("a\nB\nc\n", "644"));
     let expected = format!("--- {old}\n+++ {old}\n@@ -1,3 +1,3 @@\n a\n-b\n+B\n c\nmode 600 becomes 644\n");
-    assert_eq!((report.result.outcome, report.text()), (Outcome::Successful, expected.as_str()));
+    assert_eq!(
+        (report.result.outcome, report.text()),
+        (Outcome::Successful, expected.as_str())
+    );
     assert_eq!(run(&mut session, 2, &action("a\nb\nc\n", "600")).text(), "no change\n");
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\nc\n");
 
     let new = pair.place.path("new");
-    let report = run(&mut session, 3, &json!({ "file": { "to": new, "content": "x\n", "dry_run": true } }));
+    let report = run(
+        &mut session,
+        3,
+        &json!({ "file": { "to": new, "content": "x\n", "dry_run": true } }),
+    );
     assert_eq!(
         report.text(),
-        format!("--- /dev/null\n+++ {}\n@@ -0,0 +1 @@\n+x\nwould create (mode 644)\n", new.display())
+        format!(
+            "--- /dev/null\n+++ {}\n@@ -0,0 +1 @@\n+x\nwould create (mode 644)\n",
+            new.display()
+        )
     );
     assert!(!new.exists());
 }
@@ -149,7 +188,10 @@ fn a_command_gets_secrets_from_a_file_of_its_host() {
     assert_eq!(run(&mut session, 1, &action).text(), "a b\n");
 
     pair.place.write("secrets", "PASSWORD=x\nsecret\n");
-    assert_eq!(run(&mut session, 2, &action).result.reason, format!("{file}:2: this is no line NAME=value"));
+    assert_eq!(
+        run(&mut session, 2, &action).result.reason,
+        format!("{file}:2: this is no line NAME=value")
+    );
 
     let action = json!({ "exec": { "command": ["true"], "env_file": "/dev/zero" } });
     let expected = "/dev/zero is no regular file, or has more than 1048576 bytes: name another one";
@@ -170,12 +212,33 @@ fn machine(pair: &Pair) -> Process {
         "$2" agent --name n1 --bind "$3" --api "$1/n1.sock" --data "$1/data" --server "$4" &
         wait"#;
 
-    let log = fs::File::options().create(true).append(true).open(pair.place.path("log")).unwrap();
+    let log = fs::File::options()
+        .create(true)
+        .append(true)
+        .open(pair.place.path("log"))
+        .unwrap();
     let mut command = clean("unshare");
-    command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", script, "machine"]);
+    command.args([
+        "--mount",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+        "sh",
+        "-c",
+        script,
+        "machine",
+    ]);
     command.arg(pair.place.path("")).arg(env!("CARGO_BIN_EXE_hearsay"));
     command.args([&pair.place.address(1), &pair.server.token]);
-    Process(command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
+    Process(
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .unwrap(),
+    )
 }
 
 #[test]
@@ -193,7 +256,10 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     // The agent refuses because its machine id differs from `/etc/machine-id`. Without this rule, a host of the demo
     // could restart the machine of the person who tries it.
     let reason = run(&mut session, 1, &reboot).result.reason;
-    assert!(reason.starts_with("this agent shares its machine with others"), "{reason}");
+    assert!(
+        reason.starts_with("this agent shares its machine with others"),
+        "{reason}"
+    );
 
     pair.place.write("machine-id", "m1\n");
     session.send(ToHost::Order(Order { action: reboot.to_string(), ..order(2, "") }));
@@ -204,5 +270,7 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     let mut session = pair.server.session();
     assert_eq!(session.hello.open_orders, [2]);
     assert_eq!(session.report(2).result.outcome, Outcome::Successful);
-    until("the order to be forgotten", || !pair.place.path("data/orders/2/order").exists());
+    until("the order to be forgotten", || {
+        !pair.place.path("data/orders/2/order").exists()
+    });
 }

@@ -37,7 +37,13 @@ impl Host {
         let pair = Pair::new(network);
         let folder = pair.place.path("etc");
         fs::create_dir(&folder).unwrap();
-        Self { agent: pair.agent(), session: pair.server.session(), folder, last: 0, pair }
+        Self {
+            agent: pair.agent(),
+            session: pair.server.session(),
+            folder,
+            last: 0,
+            pair,
+        }
     }
 
     /// Sends an order with the action `file`, and returns its number without waiting for the result.
@@ -93,17 +99,28 @@ fn text(file: &Path) -> String {
 /// Returns the value of an extended attribute, or `None` if it cannot be read.
 fn attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0; 256];
-    getxattr(file, name, &mut value).ok().map(|length| value[..length].to_vec())
+    getxattr(file, name, &mut value)
+        .ok()
+        .map(|length| value[..length].to_vec())
 }
 
 /// Returns the ACL `user::rw-, user:33:rw-, group::---, mask::MASK, other::---` in the kernel's binary format. That
 /// format is the version number 2, followed by a tag, the rights and an id for each entry.
 fn acl(mask: u16) -> Vec<u8> {
-    let entries = [(1u16, 6, u32::MAX), (2, 6, 33), (4, 0, u32::MAX), (0x10, mask, u32::MAX), (0x20, 0, u32::MAX)];
+    let entries = [
+        (1u16, 6, u32::MAX),
+        (2, 6, 33),
+        (4, 0, u32::MAX),
+        (0x10, mask, u32::MAX),
+        (0x20, 0, u32::MAX),
+    ];
     let entry = |(tag, rights, id): (u16, u16, u32)| {
         [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
     };
-    2u32.to_le_bytes().into_iter().chain(entries.into_iter().flat_map(entry)).collect()
+    2u32.to_le_bytes()
+        .into_iter()
+        .chain(entries.into_iter().flat_map(entry))
+        .collect()
 }
 
 #[test]
@@ -111,27 +128,48 @@ fn an_equal_file_is_left_alone_and_still_checked() {
     let mut host = Host::new(200);
     // The name has the greatest length that Linux allows.
     let file = host.folder.join("n".repeat(255));
-    let identity = || fs::metadata(&file).map(|it| (it.ino(), it.modified().unwrap())).unwrap();
+    let identity = || {
+        fs::metadata(&file)
+            .map(|it| (it.ino(), it.modified().unwrap()))
+            .unwrap()
+    };
 
-    assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "changed (new file, mode 644)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "a" })).unwrap(),
+        "changed (new file, mode 644)\n"
+    );
     let first = identity();
 
-    assert_eq!(host.put(&json!({ "to": file, "content": "a" })).unwrap(), "unchanged (mode 644)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "a" })).unwrap(),
+        "unchanged (mode 644)\n"
+    );
     let checked = json!({ "to": file, "content": "a", "mode": "644", "check": "printf ok" });
     assert_eq!(host.put(&checked).unwrap(), "ok\nunchanged (mode 644)\n");
 
-    let reason = host.put(&json!({ "to": file, "content": "a", "check": "false" })).unwrap_err();
+    let reason = host
+        .put(&json!({ "to": file, "content": "a", "check": "false" }))
+        .unwrap_err();
     assert!(reason.starts_with("the check ended with exit code 1"), "{reason}");
     assert_eq!(identity(), first);
 
-    assert_eq!(host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(), "changed (mode 040)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(),
+        "changed (mode 040)\n"
+    );
     assert_eq!(names(&host.folder).len(), 1);
 
     let file = host.write("a", 0o600);
     let link = host.folder.join("b");
     fs::hard_link(&file, &link).unwrap();
-    let warning = format!("hearsay: warning: the other hard links of {} keep the old file", file.display());
-    assert_eq!(host.put(&json!({ "to": file, "content": "new" })).unwrap(), format!("{warning}\nchanged (mode 600)\n"));
+    let warning = format!(
+        "hearsay: warning: the other hard links of {} keep the old file",
+        file.display()
+    );
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "new" })).unwrap(),
+        format!("{warning}\nchanged (mode 600)\n")
+    );
     assert_eq!([text(&file), text(&link)], ["new", "old"]);
 }
 
@@ -141,34 +179,54 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
     let file = host.write("a", 0o600);
     let plain = host.write("plain", 0o640);
     let set = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
-    let has_attributes = set(&file, "user.origin", b"x\0y").and_then(|()| set(&file, ACL, &acl(6))).is_ok();
+    let has_attributes = set(&file, "user.origin", b"x\0y")
+        .and_then(|()| set(&file, ACL, &acl(6)))
+        .is_ok();
     if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
         return;
     }
 
     if require(&[need::ROOT]) {
         // These bytes encode the file capability `cap_net_bind_service=ep`.
-        set(&file, "security.capability", &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]).unwrap();
+        set(
+            &file,
+            "security.capability",
+            &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
+        )
+        .unwrap();
     }
     set(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
     let all = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
     let before = all();
 
-    assert_eq!(host.put(&json!({ "to": file, "content": "1" })).unwrap(), "changed (mode 660)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "1" })).unwrap(),
+        "changed (mode 660)\n"
+    );
     assert_eq!(all(), before);
 
-    host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" })).unwrap_err();
+    host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" }))
+        .unwrap_err();
     assert_eq!((all(), text(&file).as_str()), (before, "1"));
 
-    assert_eq!(host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(), "changed (mode 640)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(),
+        "changed (mode 640)\n"
+    );
     assert_eq!(attribute(&file, ACL), Some(acl(4)));
 
-    assert_eq!(host.put(&json!({ "to": plain, "content": "1" })).unwrap(), "changed (mode 640)\n");
+    assert_eq!(
+        host.put(&json!({ "to": plain, "content": "1" })).unwrap(),
+        "changed (mode 640)\n"
+    );
     assert_eq!(attribute(&plain, ACL), None);
 
     // A new file gets mode 640 rather than 644, because the folder's default ACL gives other users no rights.
     let new = host.folder.join("new");
-    assert_eq!(host.put(&json!({ "to": new, "content": "1" })).unwrap(), "changed (new file, mode 640)\n");
+    assert_eq!(
+        host.put(&json!({ "to": new, "content": "1" })).unwrap(),
+        "changed (new file, mode 640)\n"
+    );
     assert!(attribute(&new, ACL).is_some());
 }
 
@@ -176,8 +234,13 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
 fn a_file_gets_its_owner() {
     let mut host = Host::new(202);
     let file = host.write("a", 0o644);
-    let reason = host.put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" })).unwrap_err();
-    assert_eq!(reason, "this host has no group no-such-group: create it, or name another one");
+    let reason = host
+        .put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" }))
+        .unwrap_err();
+    assert_eq!(
+        reason,
+        "this host has no group no-such-group: create it, or name another one"
+    );
 
     if !require(&[need::ROOT]) {
         return;
@@ -187,21 +250,33 @@ fn a_file_gets_its_owner() {
     fs::set_permissions(&file, Permissions::from_mode(0o4755)).unwrap();
     let owner = |file: &Path| fs::metadata(file).map(|it| (it.uid(), it.gid())).unwrap();
 
-    let log = host.put(&json!({ "to": file, "content": "old", "owner": "root", "dry_run": true })).unwrap();
+    let log = host
+        .put(&json!({ "to": file, "content": "old", "owner": "root", "dry_run": true }))
+        .unwrap();
     assert_eq!(log, "mode 4755 becomes 755\nowner 54321:54322 becomes root:54322\n");
     for (given, log, expected) in [
         (":54323", "changed (mode 4755)\n", (54321, 54323)),
         ("root", "changed (mode 755)\n", (0, 54323)),
         ("0:54323", "unchanged (mode 755)\n", (0, 54323)),
     ] {
-        assert_eq!(host.put(&json!({ "to": file, "content": "old", "owner": given })).unwrap(), log);
+        assert_eq!(
+            host.put(&json!({ "to": file, "content": "old", "owner": given }))
+                .unwrap(),
+            log
+        );
         assert_eq!(owner(&file), expected);
     }
 
     let new = host.folder.join("new");
-    let log = host.put(&json!({ "to": new, "content": "", "owner": "54321:root", "dry_run": true })).unwrap();
-    assert_eq!(log, "a new file without content\nowner becomes 54321:root\nwould create (mode 644)\n");
-    host.put(&json!({ "to": new, "content": "", "owner": "54321:root" })).unwrap();
+    let log = host
+        .put(&json!({ "to": new, "content": "", "owner": "54321:root", "dry_run": true }))
+        .unwrap();
+    assert_eq!(
+        log,
+        "a new file without content\nowner becomes 54321:root\nwould create (mode 644)\n"
+    );
+    host.put(&json!({ "to": new, "content": "", "owner": "54321:root" }))
+        .unwrap();
     assert_eq!(owner(&new), (54321, 0));
 }
 
@@ -215,8 +290,13 @@ fn hosts_that_share_a_folder_take_turns() {
     // Sends the same action to all hosts at once. Returns each host's log followed by its reason, in sorted order.
     let mut on_all = |file: Value| {
         let numbers = hosts.each_mut().map(|host| host.start(&file));
-        let reports = hosts.iter_mut().zip(numbers).map(|(host, number)| host.session.report(number));
-        let mut ends: Vec<String> = reports.map(|report| report.text().to_owned() + &report.result.reason).collect();
+        let reports = hosts
+            .iter_mut()
+            .zip(numbers)
+            .map(|(host, number)| host.session.report(number));
+        let mut ends: Vec<String> = reports
+            .map(|report| report.text().to_owned() + &report.result.reason)
+            .collect();
         ends.sort();
         ends
     };
@@ -224,12 +304,19 @@ fn hosts_that_share_a_folder_take_turns() {
     for file in [&old, &new] {
         let check = format!("sleep 0.05; cat {}; false", file.display());
         let expected = format!("badthe check ended with exit code 1: {} is as before", file.display());
-        assert_eq!(on_all(json!({ "to": file, "content": "bad", "check": check })), [expected.as_str(); 3]);
+        assert_eq!(
+            on_all(json!({ "to": file, "content": "bad", "check": check })),
+            [expected.as_str(); 3]
+        );
     }
     assert_eq!((text(&old).as_str(), names(&folder)), ("old", vec!["old".to_owned()]));
 
     for round in 0..10 {
-        let changed = if round == 0 { "changed (new file, mode 644)\n" } else { "changed (mode 644)\n" };
+        let changed = if round == 0 {
+            "changed (new file, mode 644)\n"
+        } else {
+            "changed (mode 644)\n"
+        };
         let ends = on_all(json!({ "to": new, "content": round.to_string() }));
         assert_eq!(ends, [changed, "unchanged (mode 644)\n", "unchanged (mode 644)\n"]);
     }
@@ -245,9 +332,14 @@ fn waiting_for_the_lock_ends_with_a_timeout_or_a_cancellation() {
 
     // The file already has this content, but these orders must wait, because the first order's check may still fail.
     let action = json!({ "file": { "to": file, "content": "new" } }).to_string();
-    host.session.send(ToHost::Order(Order { action: action.clone(), ..order(2, "") }));
-    host.session.send(ToHost::Order(Order { action, timeout_seconds: 1, ..order(3, "") }));
-    let expected = format!("another task still holds {}/.a.hearsay-lock after 1 s", host.folder.display());
+    host.session
+        .send(ToHost::Order(Order { action: action.clone(), ..order(2, "") }));
+    host.session
+        .send(ToHost::Order(Order { action, timeout_seconds: 1, ..order(3, "") }));
+    let expected = format!(
+        "another task still holds {}/.a.hearsay-lock after 1 s",
+        host.folder.display()
+    );
     assert_eq!(host.session.report(3).result.reason, expected + ": try again later");
 
     for number in [2, holder] {
@@ -263,11 +355,16 @@ fn another_host_undoes_the_change_of_a_dead_one() {
     let file = dying.write("a", 0o644);
     dying.die_in_check(&file);
 
-    other.put(&json!({ "to": file, "content": "unchecked", "check": "false" })).unwrap_err();
+    other
+        .put(&json!({ "to": file, "content": "unchecked", "check": "false" }))
+        .unwrap_err();
     assert_eq!(text(&file), "old");
 
     other.put(&json!({ "to": file, "content": "good" })).unwrap();
-    assert_eq!((dying.recover().as_str(), text(&file).as_str()), ("interrupted", "good"));
+    assert_eq!(
+        (dying.recover().as_str(), text(&file).as_str()),
+        ("interrupted", "good")
+    );
     assert_eq!(names(&dying.folder), ["a"]);
 
     // If somebody edits the file before the agent recovers, the edit stays, and the old file is kept under another
@@ -289,15 +386,22 @@ fn a_change_that_5318529_left_half_done_is_undone() {
         let action = json!({ "file": { "to": pair.place.write(name, "new"), "content": "new", "check": "true" } });
         let order = Order { action: action.to_string(), ..order(number, "") };
         fs::create_dir_all(pair.place.path(&format!("data/orders/{number}"))).unwrap();
-        pair.place.write(&format!("data/orders/{number}/order"), &serde_json::to_string(&order).unwrap());
-        pair.place.write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
+        pair.place.write(
+            &format!("data/orders/{number}/order"),
+            &serde_json::to_string(&order).unwrap(),
+        );
+        pair.place
+            .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
     }
     pair.place.write(".a.1.old", "old");
     pair.place.write("data/orders/2/absent", "");
 
     let _agent = pair.agent();
     let mut session = pair.server.session();
-    assert_eq!([1, 2].map(|number| session.report(number).result.reason), ["interrupted"; 2]);
+    assert_eq!(
+        [1, 2].map(|number| session.report(number).result.reason),
+        ["interrupted"; 2]
+    );
     assert_eq!(text(&pair.place.path("a")), "old");
     assert!(!pair.place.path("b").exists() && !pair.place.path(".a.1.old").exists());
 }
@@ -314,14 +418,23 @@ fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
     let mounted = Mounted::new(&["--bind"], &source, &file);
 
     for check in [json!(null), json!("true")] {
-        let reason = host.put(&json!({ "to": file, "content": "new", "check": check })).unwrap_err();
-        assert!(reason.contains("it is a mount point") && reason.ends_with("is as before"), "{reason}");
+        let reason = host
+            .put(&json!({ "to": file, "content": "new", "check": check }))
+            .unwrap_err();
+        assert!(
+            reason.contains("it is a mount point") && reason.ends_with("is as before"),
+            "{reason}"
+        );
         assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 2));
     }
 
     drop(mounted);
     let _mounted = Mounted::new(&["--bind", "-r"], &host.folder, &host.folder);
-    assert_eq!(host.put(&json!({ "to": file, "content": "old", "check": "true" })).unwrap(), "unchanged (mode 644)\n");
+    assert_eq!(
+        host.put(&json!({ "to": file, "content": "old", "check": "true" }))
+            .unwrap(),
+        "unchanged (mode 644)\n"
+    );
     let reason = host.put(&json!({ "to": file, "content": "new" })).unwrap_err();
     assert!(reason.contains("Read-only file system"), "{reason}");
 }

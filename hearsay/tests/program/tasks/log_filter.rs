@@ -9,7 +9,10 @@ use super::Pair;
 fn a_filter_with_the_modules_of_a4a1164_selects_their_lines() {
     let pair = Pair::new(139);
     let filter = "off,hearsay::tasks=info,hearsay::tasks::identity=warn";
-    let agent = pair.place.start(1, &["--data", &pair.data(), "--server", &pair.server.token, "--log", filter]);
+    let agent = pair.place.start(
+        1,
+        &["--data", &pair.data(), "--server", &pair.server.token, "--log", filter],
+    );
     let _session = pair.server.session();
 
     agent.wait_for_log("connected");

@@ -52,13 +52,16 @@ impl Pair {
 
     /// Starts the host's agent with the server's join token.
     fn agent(&self) -> Agent {
-        self.place.start(1, &["--data", &self.data(), "--server", &self.server.token])
+        self.place
+            .start(1, &["--data", &self.data(), "--server", &self.server.token])
     }
 
     /// Returns the sorted names in the agent's folder `orders`, which has a subfolder for each order.
     fn orders(&self) -> Vec<String> {
         let names = fs::read_dir(self.place.path("data/orders")).unwrap();
-        let mut names: Vec<String> = names.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<String> = names
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         names
     }
@@ -66,7 +69,9 @@ impl Pair {
 
 /// Returns all processes of this machine whose arguments, joined with spaces, equal `line`.
 fn processes(line: &str) -> Vec<Pid> {
-    let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let pids = fs::read_dir("/proc")
+        .unwrap()
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     let has = |pid: &i32| {
         let found = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         String::from_utf8_lossy(&found).replace('\0', " ").trim_end() == line
@@ -97,14 +102,23 @@ fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
     );
     assert_eq!(without_home(report.text()), without_home(&expected));
     let log_bytes = report.log.bytes.len() as u64;
-    let result = TaskResult { order: 1, outcome: Outcome::Failed, exit_code: 7, reason: String::new(), log_bytes };
+    let result = TaskResult {
+        order: 1,
+        outcome: Outcome::Failed,
+        exit_code: 7,
+        reason: String::new(),
+        log_bytes,
+    };
     assert_eq!(report.result, result);
 
     let mut missing = order(2, "");
     missing.action = r#"{"exec":{"command":["/no/such/program"]}}"#.to_owned();
     session.send(ToHost::Order(missing));
     let reason = session.report(2).result.reason;
-    assert_eq!(reason, "cannot run `/no/such/program`: No such file or directory (os error 2)");
+    assert_eq!(
+        reason,
+        "cannot run `/no/such/program`: No such file or directory (os error 2)"
+    );
 
     session.order(3, "kill -9 $$");
     assert_eq!(session.report(3).result.reason, "the command was ended by signal 9");
@@ -167,7 +181,10 @@ fn a_time_limit_ends_even_processes_that_ignore_sigterm() {
     until("all processes", || processes("sleep 63.63").len() == 5);
 
     let TaskResult { outcome, reason, .. } = session.report(1).result;
-    assert_eq!((outcome, reason.as_str()), (Outcome::Failed, "the command took longer than 2 s"));
+    assert_eq!(
+        (outcome, reason.as_str()),
+        (Outcome::Failed, "the command took longer than 2 s")
+    );
     assert_eq!(processes("sleep 63.63"), []);
 }
 
@@ -186,10 +203,18 @@ fn a_killed_agent_finds_its_command_again() {
 
     let mut agent = pair.agent();
     let mut session = pair.server.session();
-    assert_eq!((session.hello.last_order, session.hello.open_orders.as_slice()), (1, &[1][..]));
+    assert_eq!(
+        (session.hello.last_order, session.hello.open_orders.as_slice()),
+        (1, &[1][..])
+    );
     let report = session.report(1);
-    assert_eq!((report.text(), report.result.outcome), ("begin\nend\n", Outcome::Successful));
-    until("the order to be forgotten", || !pair.place.path("data/orders/1/order").exists());
+    assert_eq!(
+        (report.text(), report.result.outcome),
+        ("begin\nend\n", Outcome::Successful)
+    );
+    until("the order to be forgotten", || {
+        !pair.place.path("data/orders/1/order").exists()
+    });
 
     // The agent remembers the number of its last order after it has deleted the order, and does not run that number
     // again.
@@ -202,7 +227,9 @@ fn a_killed_agent_finds_its_command_again() {
     session.order(1, "echo again");
     session.order(2, "echo new");
     // The agent confirms the arrival of an order with an empty part of its log.
-    let FromHost::Log(arrival) = session.next() else { panic!("order 2 did not arrive") };
+    let FromHost::Log(arrival) = session.next() else {
+        panic!("order 2 did not arrive")
+    };
     assert_eq!((arrival.order, arrival.data.len()), (2, 0));
     assert_eq!(session.report(2).text(), "new\n");
     until("only the newest folder to stay", || pair.orders() == ["2"]);
@@ -217,19 +244,28 @@ fn a_killed_runner_is_an_interrupted_order_without_processes() {
     session.order(1, "(setsid sleep 65.65 &) & sleep 0.3; echo ready; sleep 65.65");
     session.wait_for(1, "ready");
 
-    let runners = processes(&format!("hearsay runner {}", pair.place.path("data/orders/1").display()));
+    let runners = processes(&format!(
+        "hearsay runner {}",
+        pair.place.path("data/orders/1").display()
+    ));
     assert_eq!(runners.len(), 1);
     kill_process(runners[0], Signal::KILL).unwrap();
 
     let TaskResult { outcome, reason, log_bytes, .. } = session.report(1).result;
     // The log has the 6 bytes of "ready\n".
-    assert_eq!((outcome, reason.as_str(), log_bytes), (Outcome::Failed, "interrupted", 6));
+    assert_eq!(
+        (outcome, reason.as_str(), log_bytes),
+        (Outcome::Failed, "interrupted", 6)
+    );
     assert_eq!(processes("sleep 65.65"), []);
 
     // This command must be found and killed too, although its environment says nothing about its order.
     session.order(2, "exec env -i sleep 66.66");
     until("the command", || processes("sleep 66.66").len() == 1);
-    let runners = processes(&format!("hearsay runner {}", pair.place.path("data/orders/2").display()));
+    let runners = processes(&format!(
+        "hearsay runner {}",
+        pair.place.path("data/orders/2").display()
+    ));
     kill_process(runners[0], Signal::KILL).unwrap();
     assert_eq!(session.report(2).result.reason, "interrupted");
     assert_eq!(processes("sleep 66.66"), []);
@@ -243,7 +279,10 @@ fn exclusive_orders_wait_for_each_other() {
 
     let file = pair.place.path("trace");
     for number in 1..=4 {
-        let script = format!("echo +{number} >> {0}; sleep 0.5; echo -{number} >> {0}", file.display());
+        let script = format!(
+            "echo +{number} >> {0}; sleep 0.5; echo -{number} >> {0}",
+            file.display()
+        );
         let mut order = order(number, &script);
         order.exclusive = number < 4;
         session.send(ToHost::Order(order));
@@ -300,12 +339,16 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
     session.order(1, &format!("cat /dev/zero > {}; echo lost; exit 3", filler.display()));
     let report = session.report(1);
     assert_eq!((report.result.exit_code, report.log.lost), (3, report.result.log_bytes));
-    until("the order to be forgotten", || !pair.place.path("data/orders/1/order").exists());
+    until("the order to be forgotten", || {
+        !pair.place.path("data/orders/1/order").exists()
+    });
 
     let mut file = File::options().append(true).open(&filler).unwrap();
     while file.write_all(&[0; 512]).is_ok() {}
     session.order(2, "echo never");
-    let FromHost::Result(result) = session.next() else { panic!("order 2 was accepted") };
+    let FromHost::Result(result) = session.next() else {
+        panic!("order 2 was accepted")
+    };
     assert_eq!((result.order, result.outcome), (2, Outcome::Refused), "{result:?}");
     assert!(result.reason.contains("No space left"), "{}", result.reason);
 
@@ -346,7 +389,10 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     pair.server.session();
 
     let request = pair.server.enrolled.recv().unwrap();
-    assert_eq!((request.name.as_str(), request.machine.as_str(), request.last_order), ("n1", "m1", 0));
+    assert_eq!(
+        (request.name.as_str(), request.machine.as_str(), request.last_order),
+        ("n1", "m1", 0)
+    );
     assert!(request.key.len() == 64 && request.secret.len() == 22, "{request:?}");
 
     // The agent has stored the gossip key from the server's reply, which consists of 0x0f bytes.
@@ -355,7 +401,15 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
 
     let data = pair.data();
     let bind = pair.place.address(2);
-    let flags = ["agent", "--bind", &bind, "--data", &data, "--server", &pair.server.token];
+    let flags = [
+        "agent",
+        "--bind",
+        &bind,
+        "--data",
+        &data,
+        "--server",
+        &pair.server.token,
+    ];
     let second = run(&[&flags[..], &["--api", pair.place.path("2.sock").to_str().unwrap()]].concat());
     let pid = agent.process.0.id();
     let expected = format!(
@@ -366,7 +420,10 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     agent.process.terminate();
     let _agent = pair.agent();
     pair.server.session();
-    assert!(pair.server.enrolled.try_recv().is_err(), "it enrolled again with the same token");
+    assert!(
+        pair.server.enrolled.try_recv().is_err(),
+        "it enrolled again with the same token"
+    );
 }
 
 #[test]
@@ -376,12 +433,32 @@ fn wrong_tokens_and_refusals_are_explained() {
     let bind = pair.place.address(1);
     let api = pair.place.path("n1.sock");
     // The stand-in server refuses to enrol a host with the name `stranger`.
-    let common = ["agent", "--api", api.to_str().unwrap(), "--bind", &bind, "--name", "stranger"];
+    let common = [
+        "agent",
+        "--api",
+        api.to_str().unwrap(),
+        "--bind",
+        &bind,
+        "--name",
+        "stranger",
+    ];
 
     for (flags, code, expected) in [
-        (&["--server", "x", "--data", &data][..], 2, "hearsay: server: the join token is incomplete or wrong: "),
-        (&["--server", &pair.server.token], 2, "hearsay: server: the orders need a folder: name one with --data\n"),
-        (&["--server", &pair.server.token, "--data", &data], 1, "hearsay: 127.0.100.250:7400 refuses this host: "),
+        (
+            &["--server", "x", "--data", &data][..],
+            2,
+            "hearsay: server: the join token is incomplete or wrong: ",
+        ),
+        (
+            &["--server", &pair.server.token],
+            2,
+            "hearsay: server: the orders need a folder: name one with --data\n",
+        ),
+        (
+            &["--server", &pair.server.token, "--data", &data],
+            1,
+            "hearsay: 127.0.100.250:7400 refuses this host: ",
+        ),
     ] {
         let ended = run(&[&common[..], flags].concat());
         let error = ended.error.lines().last().unwrap_or_default().to_owned() + "\n";
@@ -390,9 +467,14 @@ fn wrong_tokens_and_refusals_are_explained() {
 
     // The token can be passed on standard input, which keeps it out of the process list.
     let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
-    command.args(&common[..5]).args(["--name", "n1", "--data", &data, "--server", "-"]);
-    let mut agent =
-        command.stdin(Stdio::piped()).stderr(File::create(pair.place.path("log")).unwrap()).spawn().unwrap();
+    command
+        .args(&common[..5])
+        .args(["--name", "n1", "--data", &data, "--server", "-"]);
+    let mut agent = command
+        .stdin(Stdio::piped())
+        .stderr(File::create(pair.place.path("log")).unwrap())
+        .spawn()
+        .unwrap();
     writeln!(agent.stdin.take().unwrap(), "{}", pair.server.token).unwrap();
     let _agent = crate::support::Process(agent);
     pair.server.session();

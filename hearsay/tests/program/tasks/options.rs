@@ -29,23 +29,36 @@ fn a_command_gets_its_directory_environment_and_input() {
     let _agent = pair.agent();
     let mut session = pair.server.session();
 
-    let file =
-        pair.place.write("env", "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n");
+    let file = pair.place.write(
+        "env",
+        "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n",
+    );
     let options = json!({ "env_file": file, "env": { "B": "option" }, "cwd": "/usr" });
     let report = run(&mut session, 1, &sh("echo \"$A,$B,$C,$HEARSAY_INDEX,$PWD\"", options));
     let warning = "` #` and what follows are part of this value: if that is a comment, put the value in quotes";
-    assert_eq!(report.text(), format!("hearsay: warning: {file}:3: {warning}\na$b,option,x #y,0,/usr\n"));
+    assert_eq!(
+        report.text(),
+        format!("hearsay: warning: {file}:3: {warning}\na$b,option,x #y,0,/usr\n")
+    );
 
     for (number, cwd, cause) in [(2, "/no/such", "No such file"), (3, file.as_str(), "Not a directory")] {
-        let reason = run(&mut session, number, &sh("true", json!({ "cwd": cwd }))).result.reason;
-        assert!(reason.starts_with(&format!("cannot enter the working directory {cwd}: {cause}")), "{reason}");
+        let reason = run(&mut session, number, &sh("true", json!({ "cwd": cwd })))
+            .result
+            .reason;
+        assert!(
+            reason.starts_with(&format!("cannot enter the working directory {cwd}: {cause}")),
+            "{reason}"
+        );
     }
 
     // The input of 128 KiB is more than the pipes for input and output hold.
     let input: Vec<u8> = (0..128 << 10).map(|index: u32| index as u8).collect();
     let options = json!({ "stdin_base64": STANDARD.encode(&input) });
     assert!(run(&mut session, 4, &sh("cat", options.clone())).log.bytes == input);
-    assert_eq!(run(&mut session, 5, &sh("true", options)).result.outcome, Outcome::Successful);
+    assert_eq!(
+        run(&mut session, 5, &sh("true", options)).result.outcome,
+        Outcome::Successful
+    );
 }
 
 #[test]
@@ -60,20 +73,36 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let report = run(&mut session, 1, &script("echo \"$0\"; echo \"$1,$2\"; cat; exit 3"));
     let (path, rest) = report.text().split_once('\n').unwrap();
     assert_eq!((rest, report.result.exit_code), ("1 2,3\nin\n", 3));
-    assert!(path.ends_with("/a b.sh") && !Path::new(path).parent().unwrap().exists(), "{path}");
+    assert!(
+        path.ends_with("/a b.sh") && !Path::new(path).parent().unwrap().exists(),
+        "{path}"
+    );
 
-    assert_eq!(run(&mut session, 2, &script("#!/bin/sh -e\nfalse\necho no")).result.exit_code, 1);
+    assert_eq!(
+        run(&mut session, 2, &script("#!/bin/sh -e\nfalse\necho no"))
+            .result
+            .exit_code,
+        1
+    );
     let reason = run(&mut session, 3, &script("#!/no/perl\n")).result.reason;
     assert!(reason.starts_with("cannot run `/no/perl`: No such file"), "{reason}");
 
     // The script's file must be private, and must be removed even if the runner (the process for the order) is killed.
     let noted = pair.place.path("path");
-    send(&session, 4, &script(&format!("printf %s \"$0\" >{}; echo ready; sleep 60", noted.display())));
+    send(
+        &session,
+        4,
+        &script(&format!("printf %s \"$0\" >{}; echo ready; sleep 60", noted.display())),
+    );
     session.wait_for(4, "ready");
     let path = fs::read_to_string(noted).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
 
-    kill_process(processes(&format!("hearsay runner {}/orders/4", pair.data()))[0], Signal::KILL).unwrap();
+    kill_process(
+        processes(&format!("hearsay runner {}/orders/4", pair.data()))[0],
+        Signal::KILL,
+    )
+    .unwrap();
     assert_eq!(session.report(4).result.reason, "interrupted");
     assert!(!Path::new(&path).parent().unwrap().exists(), "{path}");
 }
@@ -84,10 +113,17 @@ fn a_command_runs_as_another_user() {
     let _agent = pair.agent();
     let mut session = pair.server.session();
 
-    let reason = run(&mut session, 1, &sh("true", json!({ "user": "no-such-user" }))).result.reason;
-    assert_eq!(reason, "this host has no user no-such-user: create it, or name another one");
+    let reason = run(&mut session, 1, &sh("true", json!({ "user": "no-such-user" })))
+        .result
+        .reason;
+    assert_eq!(
+        reason,
+        "this host has no user no-such-user: create it, or name another one"
+    );
     if !geteuid().is_root() {
-        let reason = run(&mut session, 2, &sh("true", json!({ "user": "root" }))).result.reason;
+        let reason = run(&mut session, 2, &sh("true", json!({ "user": "root" })))
+            .result
+            .reason;
         assert!(reason.starts_with("cannot run as root: the agent runs as "), "{reason}");
     }
 
@@ -104,6 +140,8 @@ fn a_command_runs_as_another_user() {
     }
 
     let cwd = pair.place.path("data/orders/4");
-    let reason = run(&mut session, 4, &sh("true", json!({ "user": "nobody", "cwd": cwd }))).result.reason;
+    let reason = run(&mut session, 4, &sh("true", json!({ "user": "nobody", "cwd": cwd })))
+        .result
+        .reason;
     assert!(reason.contains("as nobody: Permission denied"), "{reason}");
 }

@@ -13,15 +13,32 @@ use crate::support::RELEASED_HOST;
 fn restore(pair: &Pair) {
     let sample = format!("{RELEASED_HOST}/data");
     let data = pair.data();
-    assert!(Command::new("cp").args(["-RT", &sample, &data]).status().unwrap().success());
-    assert!(Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .args(["-RT", &sample, &data])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert!(
+        Command::new("chmod")
+            .args(["-R", "u+w,go=", &data])
+            .status()
+            .unwrap()
+            .success()
+    );
     let text = fs::read_to_string(pair.place.path("data/server")).unwrap();
     let saved: serde_json::Value = serde_json::from_str(&text).unwrap();
     let stored = saved["token"].as_str().unwrap();
     let token: JoinToken = stored.parse().unwrap();
     assert_eq!(token.server, pair.place.address(250));
-    assert_eq!(token.to_string(), stored, "a host enrols again if the text of its token changes");
-    pair.place.write("data/server", &text.replace(stored, &pair.server.token));
+    assert_eq!(
+        token.to_string(),
+        stored,
+        "a host enrols again if the text of its token changes"
+    );
+    pair.place
+        .write("data/server", &text.replace(stored, &pair.server.token));
 }
 
 #[test]
@@ -31,7 +48,10 @@ fn the_data_folder_of_5318529_opens_whole() {
     let agent = pair.agent();
     let mut session = pair.server.session();
     assert!(pair.server.enrolled.try_recv().is_err(), "the host enrolled again");
-    assert_eq!((session.hello.last_order, session.hello.open_orders.as_slice()), (4, &[1, 2, 3, 4][..]));
+    assert_eq!(
+        (session.hello.last_order, session.hello.open_orders.as_slice()),
+        (4, &[1, 2, 3, 4][..])
+    );
     for (order, expected) in (1..).zip([
         (Outcome::Successful, 0, "", "größe\n"),
         (Outcome::Failed, 7, "", "no\n"),
@@ -40,7 +60,10 @@ fn the_data_folder_of_5318529_opens_whole() {
     ]) {
         let report = session.report(order);
         let result = &report.result;
-        assert_eq!((result.outcome, result.exit_code, result.reason.as_str(), report.text()), expected);
+        assert_eq!(
+            (result.outcome, result.exit_code, result.reason.as_str(), report.text()),
+            expected
+        );
     }
     session.order(5, "echo new");
     assert_eq!(session.report(5).text(), "new\n");

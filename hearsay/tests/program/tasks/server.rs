@@ -85,10 +85,21 @@ impl Server {
         let (open, sessions) = channel();
         let service = ControlServer::new(Service { enrolled: enrol, sessions: open });
 
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let mut server = Transport::builder().tls_config(ServerTlsConfig::new().identity(identity)).unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
+        let mut server = Transport::builder()
+            .tls_config(ServerTlsConfig::new().identity(identity))
+            .unwrap();
         runtime.spawn(server.add_service(service).serve(address.parse().unwrap()));
-        Self { token: token.to_string(), enrolled, sessions, _runtime: runtime }
+        Self {
+            token: token.to_string(),
+            enrolled,
+            sessions,
+            _runtime: runtime,
+        }
     }
 
     /// Waits for the next session, and welcomes its agent.
@@ -122,7 +133,11 @@ impl Session {
 
     /// Waits until the log of an order contains `text`.
     pub(crate) fn wait_for(&mut self, order: u64, text: &str) {
-        while !self.logs.get(&order).is_some_and(|log| String::from_utf8_lossy(&log.bytes).contains(text)) {
+        while !self
+            .logs
+            .get(&order)
+            .is_some_and(|log| String::from_utf8_lossy(&log.bytes).contains(text))
+        {
             self.read();
         }
     }
@@ -134,7 +149,10 @@ impl Session {
             if let Some(result) = self.results.remove(&order) {
                 if result.log_bytes <= saved {
                     self.send(ToHost::Forget(order));
-                    return Report { result, log: self.logs.remove(&order).unwrap_or_default() };
+                    return Report {
+                        result,
+                        log: self.logs.remove(&order).unwrap_or_default(),
+                    };
                 }
                 self.results.insert(order, result);
             }
@@ -171,7 +189,13 @@ impl Report {
 pub(crate) fn order(number: u64, script: &str) -> Order {
     let action = serde_json::json!({ "exec": { "command": ["sh", "-c", script] } }).to_string();
     let variables = [("HEARSAY_INDEX".to_owned(), "0".to_owned())].into();
-    Order { number, action, variables, timeout_seconds: 60, exclusive: false }
+    Order {
+        number,
+        action,
+        variables,
+        timeout_seconds: 60,
+        exclusive: false,
+    }
 }
 
 #[tonic::async_trait]
@@ -185,9 +209,13 @@ impl Control for Service {
         self.enrolled.send(request).unwrap();
 
         if is_refused {
-            return Err(Status::already_exists("this machine is the host n1: renew its /etc/machine-id"));
+            return Err(Status::already_exists(
+                "this machine is the host n1: renew its /etc/machine-id",
+            ));
         }
-        Ok(Response::new(proto::EnrolReply { gossip_key: format!("1 {}", "0f".repeat(32)) }))
+        Ok(Response::new(proto::EnrolReply {
+            gossip_key: format!("1 {}", "0f".repeat(32)),
+        }))
     }
 
     async fn session(
@@ -196,12 +224,20 @@ impl Control for Service {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let mut messages = request.into_inner();
         let first = messages.message().await?.map(FromHost::try_from);
-        let Some(Ok(FromHost::Hello(hello))) = first else { return Err(Status::invalid_argument("no Hello")) };
+        let Some(Ok(FromHost::Hello(hello))) = first else {
+            return Err(Status::invalid_argument("no Hello"));
+        };
 
         let (sender, receiver) = channel();
         let (replies, answers) = unbounded_channel();
         self.sessions
-            .send(Session { hello, messages: receiver, replies, results: BTreeMap::new(), logs: BTreeMap::new() })
+            .send(Session {
+                hello,
+                messages: receiver,
+                replies,
+                results: BTreeMap::new(),
+                logs: BTreeMap::new(),
+            })
             .unwrap();
 
         tokio::spawn(async move {
@@ -210,7 +246,9 @@ impl Control for Service {
             }
         });
 
-        let answers = stream::unfold(answers, |mut answers| async { answers.recv().await.map(|next| (next, answers)) });
+        let answers = stream::unfold(answers, |mut answers| async {
+            answers.recv().await.map(|next| (next, answers))
+        });
         Ok(Response::new(Box::pin(answers)))
     }
 }

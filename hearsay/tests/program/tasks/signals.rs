@@ -27,12 +27,21 @@ const PIDFD_OPEN: i64 = 434;
 fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
     let refuse = SeccompAction::Errno(error.raw_os_error().cast_unsigned());
     let machine = std::env::consts::ARCH;
-    let filter = SeccompFilter::new([(call, vec![])].into(), SeccompAction::Allow, refuse, machine.try_into().unwrap());
+    let filter = SeccompFilter::new(
+        [(call, vec![])].into(),
+        SeccompAction::Allow,
+        refuse,
+        machine.try_into().unwrap(),
+    );
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
 
     let place = &pair.place;
     let flags = ["--data", &pair.data(), "--server", &pair.server.token];
-    let start = || seccompiler::apply_filter(&filter).map(|()| place.start(1, &flags)).unwrap();
+    let start = || {
+        seccompiler::apply_filter(&filter)
+            .map(|()| place.start(1, &flags))
+            .unwrap()
+    };
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
 }
 
@@ -73,19 +82,48 @@ fn kill_ends_exactly_the_processes_with_a_name() {
     };
 
     // The names include the test's process id, so no other process on this machine has them.
-    let names = ["", " [a]*", "-with-a-long-name", "-with-a-long-name-2", "-with-a-long-script", "-by-number"];
+    let names = [
+        "",
+        " [a]*",
+        "-with-a-long-name",
+        "-with-a-long-name-2",
+        "-with-a-long-script",
+        "-by-number",
+    ];
     let names = names.map(|end| format!("hs{}{end}", std::process::id()));
     for name in &names {
         // The kernel names a script's process after its file, and passes that path to the interpreter.
-        symlink(if name.ends_with("script") { "script" } else { "/bin/sh" }, pair.place.path(name)).unwrap();
+        symlink(
+            if name.ends_with("script") { "script" } else { "/bin/sh" },
+            pair.place.path(name),
+        )
+        .unwrap();
     }
 
     let create = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
-    assert!(Command::new("sh").args(["-c", create]).arg(pair.place.path("script")).status().unwrap().success());
+    assert!(
+        Command::new("sh")
+            .args(["-c", create])
+            .arg(pair.place.path("script"))
+            .status()
+            .unwrap()
+            .success()
+    );
 
-    let start = |name: &String| Process(Command::new(pair.place.path(name)).stdin(Stdio::piped()).spawn().unwrap());
+    let start = |name: &String| {
+        Process(
+            Command::new(pair.place.path(name))
+                .stdin(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        )
+    };
     let mut running = names.each_ref().map(start);
-    let is_started = |process: &Process| fs::read(format!("/proc/{}/comm", process.0.id())).unwrap().starts_with(b"hs");
+    let is_started = |process: &Process| {
+        fs::read(format!("/proc/{}/comm", process.0.id()))
+            .unwrap()
+            .starts_with(b"hs")
+    };
     until("all processes", || running.iter().all(is_started));
 
     // This is only a prefix of several names, so it must match none of them.
@@ -93,8 +131,17 @@ fn kill_ends_exactly_the_processes_with_a_name() {
     assert_eq!(kill(&missing), (1, format!("no process is named {missing}\n")));
 
     for (index, name) in names.iter().enumerate() {
-        assert!(running[index..].iter_mut().all(|process| process.0.try_wait().unwrap().is_none()), "before {name}");
-        let process = if name.ends_with("number") { running[index].0.id().to_string() } else { name.clone() };
+        assert!(
+            running[index..]
+                .iter_mut()
+                .all(|process| process.0.try_wait().unwrap().is_none()),
+            "before {name}"
+        );
+        let process = if name.ends_with("number") {
+            running[index].0.id().to_string()
+        } else {
+            name.clone()
+        };
         assert_eq!(kill(&process), (0, String::new()), "{name}");
         // Signal 15 is SIGTERM.
         assert_eq!(running[index].0.wait().unwrap().signal(), Some(15));

@@ -33,7 +33,10 @@ fn assert_refused(pair: &Pair, name: &str) {
     let before = state();
 
     let ended = run(&arguments(pair).each_ref().map(String::as_str));
-    assert!(matches!(ended.code, Some(1 | 2)) && ended.error.contains(&format!("{name}:")), "{name}: {ended:?}");
+    assert!(
+        matches!(ended.code, Some(1 | 2)) && ended.error.contains(&format!("{name}:")),
+        "{name}: {ended:?}"
+    );
     assert_eq!(state(), before, "{name}");
 }
 
@@ -89,7 +92,10 @@ fn interrupted_writes_do_not_stop_the_agent() {
 fn a_damaged_journal_stays() {
     let pair = Pair::new(123);
     fs::create_dir_all(pair.place.path("data/orders/7")).unwrap();
-    pair.place.write("data/orders/7/order", &serde_json::to_string(&order(7, "true")).unwrap());
+    pair.place.write(
+        "data/orders/7/order",
+        &serde_json::to_string(&order(7, "true")).unwrap(),
+    );
     let log = pair.place.write("data/orders/7/log.0", "output");
 
     for name in ["data/orders/7/result", "data/orders/7/order"] {
@@ -129,16 +135,26 @@ fn put_does_not_replace_an_unreadable_file() {
     let mut command = clean("env");
     if rustix::process::geteuid().is_root() {
         // The agent must lose these capabilities, because they let root read every file.
-        command.args(["setpriv", "--inh-caps=-all", "--bounding-set=-dac_override,-dac_read_search"]);
+        command.args([
+            "setpriv",
+            "--inh-caps=-all",
+            "--bounding-set=-dac_override,-dac_read_search",
+        ]);
     }
-    command.arg(env!("CARGO_BIN_EXE_hearsay")).args(arguments(&pair)).stderr(Stdio::null());
+    command
+        .arg(env!("CARGO_BIN_EXE_hearsay"))
+        .args(arguments(&pair))
+        .stderr(Stdio::null());
     let _agent = Process(command.spawn().unwrap());
     let mut session = pair.server.session();
 
     let action = serde_json::json!({ "file": { "to": target, "content": "new" } }).to_string();
     session.send(ToHost::Order(Order { action, ..order(1, "") }));
     let result = session.report(1).result;
-    assert!(result.outcome == Outcome::Failed && result.reason.starts_with("cannot read "), "{result:?}");
+    assert!(
+        result.outcome == Outcome::Failed && result.reason.starts_with("cannot read "),
+        "{result:?}"
+    );
 
     fs::set_permissions(&target, Permissions::from_mode(0o600)).unwrap();
     assert_eq!(fs::read_to_string(target).unwrap(), "old");

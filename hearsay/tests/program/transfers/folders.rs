@@ -30,28 +30,69 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
     let put = |to: &str, more: &[&str]| demo.run(&[&["put", &local, to, "--on", "h1"], more].concat());
 
     let dry = put(&remote, &["--dry-run"]).out;
-    assert!(dry.contains("replace app.conf\nh1  create  bin/\n") && dry.contains("(4 new, 2 replaced)"), "{dry}");
-    let failed = put(&remote, &["--check", &format!("grep -q 2 {conf} && test -x {remote}/start && exit 4")]);
-    assert!(failed.out.contains(&format!("exit code 4: {remote} is as before")), "{failed:?}");
+    assert!(
+        dry.contains("replace app.conf\nh1  create  bin/\n") && dry.contains("(4 new, 2 replaced)"),
+        "{dry}"
+    );
+    let failed = put(
+        &remote,
+        &[
+            "--check",
+            &format!("grep -q 2 {conf} && test -x {remote}/start && exit 4"),
+        ],
+    );
+    assert!(
+        failed.out.contains(&format!("exit code 4: {remote} is as before")),
+        "{failed:?}"
+    );
     assert_eq!(names(&remote), ["app.conf", "data", "secret"]);
-    assert_eq!((fs::read(&conf).unwrap(), fs::read(format!("{remote}/secret")).unwrap()), (b"1".into(), b"o".into()));
+    assert_eq!(
+        (fs::read(&conf).unwrap(), fs::read(format!("{remote}/secret")).unwrap()),
+        (b"1".into(), b"o".into())
+    );
 
     let failed = put(&remote, &["--check", &format!("touch {remote}/bin/mine; exit 4")]);
-    assert!(failed.out.contains(&format!("{remote}/bin has other files now, and stays")), "{failed:?}");
+    assert!(
+        failed
+            .out
+            .contains(&format!("{remote}/bin has other files now, and stays")),
+        "{failed:?}"
+    );
     fs::remove_dir_all(format!("{remote}/bin")).unwrap();
 
-    assert!(put(&format!("{remote}/"), &[]).out.starts_with("h1  changed (4 new, 2 replaced)\n"));
+    assert!(
+        put(&format!("{remote}/"), &[])
+            .out
+            .starts_with("h1  changed (4 new, 2 replaced)\n")
+    );
     assert_eq!(names(&remote), ["app.conf", "bin", "data", "empty", "secret", "start"]);
-    assert_eq!(["app.conf", "start", "secret"].map(|name| mode(format!("{remote}/{name}"))), [0o640, 0o755, 0o600]);
-    assert_eq!((fs::read(&conf).unwrap(), fs::read(&outside).unwrap()), (b"2".into(), b"o".into()));
+    assert_eq!(
+        ["app.conf", "start", "secret"].map(|name| mode(format!("{remote}/{name}"))),
+        [0o640, 0o755, 0o600]
+    );
+    assert_eq!(
+        (fs::read(&conf).unwrap(), fs::read(&outside).unwrap()),
+        (b"2".into(), b"o".into())
+    );
 
     assert!(put(&remote, &[]).out.starts_with("h1  unchanged\n"));
     assert_eq!((put(&remote, &["--preserve"]).code, mode(&conf)), (Some(0), 0o644));
-    assert_eq!(demo.print(&["--json", "artifact", "ls"]).lines().count(), 1, "equal folders are one artifact");
+    assert_eq!(
+        demo.print(&["--json", "artifact", "ls"]).lines().count(),
+        1,
+        "equal folders are one artifact"
+    );
 
     let fresh = path(&demo, "fresh");
-    assert_eq!((put(&fresh, &["--check", "false"]).code, fs::exists(&fresh).unwrap()), (Some(1), false));
-    assert!(put(&fresh, &[]).out.starts_with("h1  changed (new folder, 6 new, 0 replaced)\n"));
+    assert_eq!(
+        (put(&fresh, &["--check", "false"]).code, fs::exists(&fresh).unwrap()),
+        (Some(1), false)
+    );
+    assert!(
+        put(&fresh, &[])
+            .out
+            .starts_with("h1  changed (new folder, 6 new, 0 replaced)\n")
+    );
 
     fs::remove_dir_all(format!("{fresh}/bin")).unwrap();
     symlink(format!("{remote}/empty"), format!("{fresh}/bin")).unwrap();
@@ -72,7 +113,11 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
     let new = path(&demo, "new");
     let app = path(&demo, "app");
 
-    for (flags, job) in [(&[&*new, &app][..], "1"), (&[&file, &old], "2"), (&[&new, &app, "--delete"], "3")] {
+    for (flags, job) in [
+        (&[&*new, &app][..], "1"),
+        (&[&file, &old], "2"),
+        (&[&new, &app, "--delete"], "3"),
+    ] {
         let mark = demo.0.path(&format!("runner-{job}"));
         // The parent of the check is the runner, the process that carries out the task on the host.
         let check = format!("echo $PPID > {}; sleep 60", mark.display());
@@ -83,8 +128,13 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
 
         let runner = fs::read_to_string(mark).unwrap().trim().parse().unwrap();
         kill_process(Pid::from_raw(runner).unwrap(), Signal::KILL).unwrap();
-        until("the end of the job", || demo.run(&["job", "show", job]).out.contains("FAILED by admin"));
-        assert_eq!((names(path(&demo, "app")), fs::read(&old).unwrap()), (vec!["a".into(), "d".into()], b"old".into()));
+        until("the end of the job", || {
+            demo.run(&["job", "show", job]).out.contains("FAILED by admin")
+        });
+        assert_eq!(
+            (names(path(&demo, "app")), fs::read(&old).unwrap()),
+            (vec!["a".into(), "d".into()], b"old".into())
+        );
         assert_eq!(fs::read(&surplus).unwrap(), b"e");
     }
 }

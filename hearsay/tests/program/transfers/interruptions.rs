@@ -23,13 +23,21 @@ fn large_len() -> usize {
 
 /// Returns the process id of the demo's server (`server`) or of a host's agent, from its lock file.
 fn pid(demo: &Demo, name: &str) -> Pid {
-    Pid::from_raw(fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap().trim().parse().unwrap())
-        .unwrap()
+    Pid::from_raw(
+        fs::read_to_string(path(demo, &format!("demo/{name}/lock")))
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap(),
+    )
+    .unwrap()
 }
 
 /// Returns the size of the largest file in a folder, or 0 if there is none.
 fn largest_file(folder: &str) -> u64 {
-    let sizes = names(folder).into_iter().filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
+    let sizes = names(folder)
+        .into_iter()
+        .filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
     sizes.map(|file| file.len()).max().unwrap_or(0)
 }
 
@@ -85,8 +93,13 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     restart_server(&demo);
 
     let (out, error) = succeed(put);
-    assert!(error.contains("the upload of") && error.contains("is interrupted"), "{error}");
-    let offset = out.split_once("resuming at byte ").and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
+    assert!(
+        error.contains("the upload of") && error.contains("is interrupted"),
+        "{error}"
+    );
+    let offset = out
+        .split_once("resuming at byte ")
+        .and_then(|(_, rest)| rest.split(' ').next()?.parse::<u64>().ok());
     assert!(offset >= Some(fetched), "{out}");
     assert!(fs::read(&remote).unwrap() == content);
 
@@ -109,11 +122,19 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
 
     let add = start(&demo, &["artifact", "add", &local]);
     freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
-    fs::File::options().append(true).open(&local).unwrap().write_all(b"more").unwrap();
+    fs::File::options()
+        .append(true)
+        .open(&local)
+        .unwrap()
+        .write_all(b"more")
+        .unwrap();
     kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
 
     let ended = finish(add);
-    assert!(ended.code == Some(1) && ended.error.contains("changed while it was read"), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.error.contains("changed while it was read"),
+        "{ended:?}"
+    );
 
     let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
     freeze_server(&demo, &path(&demo, "there"));
@@ -135,9 +156,19 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
         freeze_server(&demo, &path(&demo, &format!("demo/server/fetched/{job}/1-h1")));
 
         if is_rewritten {
-            fs::File::options().write(true).open(&remote).unwrap().write_all(b"another start").unwrap();
+            fs::File::options()
+                .write(true)
+                .open(&remote)
+                .unwrap()
+                .write_all(b"another start")
+                .unwrap();
         }
-        fs::File::options().append(true).open(&remote).unwrap().write_all(b"more").unwrap();
+        fs::File::options()
+            .append(true)
+            .open(&remote)
+            .unwrap()
+            .write_all(b"more")
+            .unwrap();
 
         kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
         let ended = finish(get);
@@ -164,7 +195,10 @@ fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
             }
         }
 
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+        let length = head
+            .lines()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
+            .unwrap_or(0);
         if length > max {
             io::copy(&mut requests.by_ref().take(length), &mut io::sink())?;
             client.write_all(b"HTTP/1.1 413 Too Large\r\ncontent-type: text/html\r\ncontent-length: 0\r\n\r\n")?;
@@ -186,7 +220,10 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
     for (max, code) in [(1000, 1), (1_000_000, 0)] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let target = server.clone();
-        let login = demo.0.write("proxy.toml", &login.replace(&server, &listener.local_addr().unwrap().to_string()));
+        let login = demo.0.write(
+            "proxy.toml",
+            &login.replace(&server, &listener.local_addr().unwrap().to_string()),
+        );
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let target = target.clone();
@@ -194,7 +231,10 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
             }
         });
 
-        let ended = hearsay(&["artifact", "add", &local]).env("HEARSAY_LOGIN", login).output().unwrap();
+        let ended = hearsay(&["artifact", "add", &local])
+            .env("HEARSAY_LOGIN", login)
+            .output()
+            .unwrap();
         let error = String::from_utf8_lossy(&ended.stderr);
         assert_eq!(
             (ended.status.code(), error.contains("raise the proxy's limit")),
@@ -214,17 +254,47 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     let mut saved: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let present = saved["token"].as_str().unwrap().to_owned();
     let mut former: control::session::token::JoinToken = present.parse().unwrap();
-    former.server = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    former.server = TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .to_string();
     saved["token"] = former.to_string().into();
     fs::write(&file, saved.to_string()).unwrap();
 
     let data = path(&demo, "demo/h1");
     let api = path(&demo, "h1.sock");
-    let mut agent = hearsay(&["agent", "--data", &data, "--name", "h1", "--bind", "127.0.0.1:0", "--api", &api]);
-    let _agent = Process(agent.env("HEARSAY_SERVER", present).stderr(std::process::Stdio::null()).spawn().unwrap());
+    let mut agent = hearsay(&[
+        "agent",
+        "--data",
+        &data,
+        "--name",
+        "h1",
+        "--bind",
+        "127.0.0.1:0",
+        "--api",
+        &api,
+    ]);
+    let _agent = Process(
+        agent
+            .env("HEARSAY_SERVER", present)
+            .stderr(std::process::Stdio::null())
+            .spawn()
+            .unwrap(),
+    );
 
     let local = write(&demo, "new", &binary(10), 0o644);
     let remote = path(&demo, "there");
-    let ended = demo.run(&["put", &local, &remote, "--on", "h1", "--wait", "30s", "--timeout", "20s"]);
+    let ended = demo.run(&[
+        "put",
+        &local,
+        &remote,
+        "--on",
+        "h1",
+        "--wait",
+        "30s",
+        "--timeout",
+        "20s",
+    ]);
     assert_eq!(ended.code, Some(0), "{ended:?}");
 }

@@ -44,7 +44,9 @@ fn mode(path: impl AsRef<Path>) -> u32 {
 /// Returns the sorted names of the entries in a folder. The list is empty if the folder cannot be read.
 fn names(folder: impl AsRef<Path>) -> Vec<String> {
     let names = fs::read_dir(folder).into_iter().flatten().flatten();
-    let mut names: Vec<String> = names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
+    let mut names: Vec<String> = names
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
     names.sort();
     names
 }
@@ -58,14 +60,25 @@ fn artifacts_are_added_listed_and_removed() {
     let mut add = start(&demo, &["artifact", "add", "-"]);
     add.stdin.take().unwrap().write_all(b"abc").unwrap();
     assert_eq!(finish(add).out, format!("{ABC}\n"));
-    assert_eq!(demo.print(&["artifact", "add", &demo.0.write("abc", "abc")]), format!("{ABC}\n"));
+    assert_eq!(
+        demo.print(&["artifact", "add", &demo.0.write("abc", "abc")]),
+        format!("{ABC}\n")
+    );
     assert!(demo.print(&["artifact", "ls"]).contains(&format!("\n{ABC}  3 B")));
 
     demo.print(&["artifact", "rm", &ABC.to_uppercase()]);
     assert_eq!(demo.print(&["--json", "artifact", "ls"]), "");
-    assert!(demo.run(&["artifact", "rm", ABC]).error.contains("admin has no artifact"));
+    assert!(
+        demo.run(&["artifact", "rm", ABC])
+            .error
+            .contains("admin has no artifact")
+    );
 
-    for (file, expected) in [("/dev/zero", "is a device"), ("/", "is a folder"), ("/none", "cannot read /none")] {
+    for (file, expected) in [
+        ("/dev/zero", "is a device"),
+        ("/", "is a folder"),
+        ("/none", "cannot read /none"),
+    ] {
         let ended = demo.run(&["artifact", "add", file]);
         assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
     }
@@ -80,16 +93,29 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let put = |more: &[&str]| demo.run(&[&["put", &local, &remote], more].concat());
 
     assert_eq!(put(&["--on", "h9"]).code, Some(1));
-    assert_eq!(demo.print(&["--json", "artifact", "ls"]), "", "a wrong job costs no upload");
+    assert_eq!(
+        demo.print(&["--json", "artifact", "ls"]),
+        "",
+        "a wrong job costs no upload"
+    );
 
     let dry = put(&["--on", "h1", "--dry-run"]);
-    assert!(dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"), "{dry:?}");
+    assert!(
+        dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"),
+        "{dry:?}"
+    );
 
     let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);
-    assert!(failed.out.contains(&format!("exit code 4: {remote} is as before")), "{failed:?}");
+    assert!(
+        failed.out.contains(&format!("exit code 4: {remote} is as before")),
+        "{failed:?}"
+    );
 
     let empty = demo.run(&["put", "-", &remote, "--on", "h1"]);
-    assert!(empty.code == Some(1) && empty.error.contains("standard input gave no content"), "{empty:?}");
+    assert!(
+        empty.code == Some(1) && empty.error.contains("standard input gave no content"),
+        "{empty:?}"
+    );
     assert_eq!(fs::read(&remote).unwrap(), b"old");
 
     // Both hosts write to the same path, so the second one finds the file already in place.
@@ -100,7 +126,10 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     );
     assert!(fs::read(&remote).unwrap() == content);
 
-    assert_eq!((put(&["--on", "h1", "--preserve"]).code, mode(&remote)), (Some(0), 0o755));
+    assert_eq!(
+        (put(&["--on", "h1", "--preserve"]).code, mode(&remote)),
+        (Some(0), 0o755)
+    );
     assert_eq!(names(path(&demo, "there")), ["app"]);
 
     let shown = demo.print(&["job", "show", "4"]);
@@ -110,7 +139,10 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     );
 
     // This overwrites the server's copy of the file with zeros.
-    let artifact = demo.0.path("demo/server/artifacts").join(demo.print(&["artifact", "add", &local]).trim());
+    let artifact = demo
+        .0
+        .path("demo/server/artifacts")
+        .join(demo.print(&["artifact", "add", &local]).trim());
     fs::write(artifact, vec![0; content.len()]).unwrap();
     fs::write(&remote, "old").unwrap();
     assert!(put(&["--on", "h1"]).out.contains("the server's copy is damaged"));
@@ -126,12 +158,18 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
     let local = write(&demo, "new", text.as_bytes(), 0o644);
 
     let change = demo.print(&["put", &local, &remote, "--on", host, "--dry-run"]);
-    assert!(change.contains(&format!("\n{host}  -seven\n{host}  +777\n")), "{change}");
+    assert!(
+        change.contains(&format!("\n{host}  -seven\n{host}  +777\n")),
+        "{change}"
+    );
 
     let owner = fs::metadata(&remote).unwrap().uid();
     let stage = format!("[[stage]]\non = '{host}'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
     let out = demo.print(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
-    assert!(out.contains(&format!("stage 2 of 2: put {remote}\n{host}  unchanged")), "{out}");
+    assert!(
+        out.contains(&format!("stage 2 of 2: put {remote}\n{host}  unchanged")),
+        "{out}"
+    );
     assert_eq!(fs::read_to_string(remote).unwrap(), text);
 }
 
@@ -148,25 +186,55 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
     symlink(path(&demo, "outside"), format!("{folder}/h3")).unwrap();
 
     let ended = demo.run(&["get", &remote, &folder, "--on", "all"]);
-    assert_eq!((ended.code, &*ended.error), (Some(1), "hearsay: job 1: saved the file of 2 of 3 hosts\n"), "{ended:?}");
-    assert!(ended.out.contains("h3  FAILED  cannot write") && ended.out.contains("h3 is a link"), "{ended:?}");
+    assert_eq!(
+        (ended.code, &*ended.error),
+        (Some(1), "hearsay: job 1: saved the file of 2 of 3 hosts\n"),
+        "{ended:?}"
+    );
+    assert!(
+        ended.out.contains("h3  FAILED  cannot write") && ended.out.contains("h3 is a link"),
+        "{ended:?}"
+    );
 
     for host in ["h1", "h2"] {
         assert!(fs::read(format!("{folder}/{host}/key")).unwrap() == content);
-        assert_eq!((mode(format!("{folder}/{host}/key")), names(format!("{folder}/{host}")).len()), (0o600, 1));
+        assert_eq!(
+            (
+                mode(format!("{folder}/{host}/key")),
+                names(format!("{folder}/{host}")).len()
+            ),
+            (0o600, 1)
+        );
     }
-    assert_eq!((fs::read(&outside).unwrap(), names(path(&demo, "outside")).len()), (b"mine".to_vec(), 1));
+    assert_eq!(
+        (fs::read(&outside).unwrap(), names(path(&demo, "outside")).len()),
+        (b"mine".to_vec(), 1)
+    );
     assert_eq!(names(path(&demo, "demo/server/fetched/1")), ["1-h3"]);
 
     demo.print(&["get", "/proc/version", &folder, "--on", "h1"]);
-    assert_eq!(fs::read(format!("{folder}/h1/version")).unwrap(), fs::read("/proc/version").unwrap());
+    assert_eq!(
+        fs::read(format!("{folder}/h1/version")).unwrap(),
+        fs::read("/proc/version").unwrap()
+    );
 
-    for (remote, expected) in [("/none", "cannot read /none"), ("/etc", "is a folder"), ("/dev/zero", "no regular")] {
+    for (remote, expected) in [
+        ("/none", "cannot read /none"),
+        ("/etc", "is a folder"),
+        ("/dev/zero", "no regular"),
+    ] {
         let ended = demo.run(&["get", remote, &folder, "--on", "h1,h2", "--parallel", "1"]);
-        assert_eq!((ended.code, ended.out.matches(expected).count()), (Some(1), 2), "{ended:?}");
+        assert_eq!(
+            (ended.code, ended.out.matches(expected).count()),
+            (Some(1), 2),
+            "{ended:?}"
+        );
     }
 
     let tolerated = demo.run(&["get", "/none", &folder, "--on", "h1", "--tolerate", "1"]);
-    assert!(tolerated.code == Some(0) && tolerated.error.contains("no file was saved for 1 of 1"), "{tolerated:?}");
+    assert!(
+        tolerated.code == Some(0) && tolerated.error.contains("no file was saved for 1 of 1"),
+        "{tolerated:?}"
+    );
     assert_eq!(demo.run(&["get", "/etc/..", &folder, "--on", "h1"]).code, Some(2));
 }

@@ -27,15 +27,25 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
     assert!(put(&[]).error.contains("allow that with --outside-links"));
     assert!(put(&["--outside-links"]).out.contains("or add --parents"));
-    assert!(put(&["--outside-links", "--parents", "--dry-run"]).out.contains("would change (new folder, 3 new"));
+    assert!(
+        put(&["--outside-links", "--parents", "--dry-run"])
+            .out
+            .contains("would change (new folder, 3 new")
+    );
     assert_eq!(put(&["--outside-links", "--parents", "--check", "false"]).code, Some(1));
     assert!(!fs::exists(path(&demo, "etc")).unwrap());
-    assert_eq!((put(&["--outside-links", "--parents"]).code, mode(path(&demo, "etc"))), (Some(0), 0o755));
+    assert_eq!(
+        (put(&["--outside-links", "--parents"]).code, mode(path(&demo, "etc"))),
+        (Some(0), 0o755)
+    );
 
     let _socket = UnixListener::bind(format!("{remote}/socket")).unwrap();
     let get = |more: &[&str]| demo.run(&[&["get", "-r", &format!("{remote}/"), &got, "--on", host], more].concat());
     let refused = get(&[]);
-    assert!(refused.code == Some(1) && refused.out.contains("nginx/default: it is a link to"), "{refused:?}");
+    assert!(
+        refused.code == Some(1) && refused.out.contains("nginx/default: it is a link to"),
+        "{refused:?}"
+    );
     assert_eq!(names(format!("{got}/{host}")), [""; 0]);
 
     let ended = get(&["--outside-links"]);
@@ -43,7 +53,10 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
         ended.out.contains(&format!("/{host}/nginx  2 files, ")) && ended.error.contains("socket: it is a socket"),
         "{ended:?}"
     );
-    assert_eq!(fs::read_link(format!("{got}/{host}/nginx/default")).unwrap(), Path::new(&outside));
+    assert_eq!(
+        fs::read_link(format!("{got}/{host}/nginx/default")).unwrap(),
+        Path::new(&outside)
+    );
     assert!(fs::read(format!("{got}/{host}/{long}")).unwrap() == binary(2_000_000));
     assert_eq!(mode(format!("{got}/{host}/{long}")), 0o600);
 
@@ -64,21 +77,39 @@ fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
         let local = write(&demo, name, &content, 0o644);
         let remote = path(&demo, &format!("new-{name}/a/"));
         let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
-        assert!(put(&["--parents", "--dry-run"]).out.contains(&format!("create  {remote}\n")));
+        assert!(
+            put(&["--parents", "--dry-run"])
+                .out
+                .contains(&format!("create  {remote}\n"))
+        );
         assert!(put(&[]).out.contains("there is no folder"));
         assert_eq!(put(&["--parents", "--delete"]).code, Some(2));
-        assert_eq!((put(&["--parents"]).code, fs::read(format!("{remote}{name}")).unwrap()), (Some(0), content));
+        assert_eq!(
+            (put(&["--parents"]).code, fs::read(format!("{remote}{name}")).unwrap()),
+            (Some(0), content)
+        );
     }
 
-    assert!(demo.run(&["put", "-", &path(&demo, "new-text/"), "--on", host]).error.contains("has no name"));
+    assert!(
+        demo.run(&["put", "-", &path(&demo, "new-text/"), "--on", host])
+            .error
+            .contains("has no name")
+    );
 }
 
 #[test]
 fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     let demo = Demo::up("1");
-    for name in
-        ["new/a", "new/b/c", "new/.git/HEAD", "app/a", "app/b/old", "app/gone/x/y", "app/logs/1.log", "app/logs/z"]
-    {
+    for name in [
+        "new/a",
+        "new/b/c",
+        "new/.git/HEAD",
+        "app/a",
+        "app/b/old",
+        "app/gone/x/y",
+        "app/logs/1.log",
+        "app/logs/z",
+    ] {
         write(&demo, name, name.as_bytes(), 0o644);
     }
     let outside = write(&demo, "outside/file", b"mine", 0o644);
@@ -86,7 +117,18 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
 
     let local = path(&demo, "new");
     let remote = path(&demo, "app");
-    let flags = ["put", &local, &remote, "--on", "h1", "--delete", "--exclude", ".git", "--exclude", "*.log"];
+    let flags = [
+        "put",
+        &local,
+        &remote,
+        "--on",
+        "h1",
+        "--delete",
+        "--exclude",
+        ".git",
+        "--exclude",
+        "*.log",
+    ];
     let put = |more: &[&str]| demo.run(&[&flags, more].concat()).out;
 
     let dry = put(&["--dry-run"]);
@@ -103,15 +145,29 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     );
 
     assert!(put(&[]).contains("changed (1 new, 1 replaced, 4 deleted)"));
-    assert_eq!(["", "b", "logs"].map(|name| names(format!("{remote}/{name}")).join(" ")), ["a b logs", "c", "1.log"]);
+    assert_eq!(
+        ["", "b", "logs"].map(|name| names(format!("{remote}/{name}")).join(" ")),
+        ["a b logs", "c", "1.log"]
+    );
     assert!(put(&[]).starts_with("h1  unchanged") && fs::exists(outside).unwrap());
 
     let stage =
         format!("[[stage]]\non = 'h1'\nfile = {{ from = 'new', to = '{remote}', delete = true, exclude = ['.git'] }}");
-    assert!(demo.print(&["job", "submit", &demo.0.write("job.toml", &stage)]).contains("deleted logs/"));
+    assert!(
+        demo.print(&["job", "submit", &demo.0.write("job.toml", &stage)])
+            .contains("deleted logs/")
+    );
     assert_eq!(names(&remote), ["a", "b"]);
 
-    let own = demo.run(&["put", &local, &path(&demo, "demo"), "--on", "h1", "--delete", "--dry-run"]);
+    let own = demo.run(&[
+        "put",
+        &local,
+        &path(&demo, "demo"),
+        "--on",
+        "h1",
+        "--delete",
+        "--dry-run",
+    ]);
     assert!(own.out.contains("has the agent's own data"), "{own:?}");
 }
 
@@ -126,14 +182,23 @@ fn a_pattern_selects_files_on_each_host() {
     // Returns the names that were saved for the host, and all that the command has printed.
     let get = |pattern: &str, to: &str, more: &[&str]| {
         let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", host], more].concat());
-        (names(path(&demo, &format!("{to}/{host}"))).join(" "), ended.out + &ended.error)
+        (
+            names(path(&demo, &format!("{to}/{host}"))).join(" "),
+            ended.out + &ended.error,
+        )
     };
 
     assert!(get("log/*.log", "0", &[]).1.contains("add --glob"));
     let (saved, printed) = get("log/*.log", "1", &["--glob"]);
-    assert!(saved == "a.log" && printed.contains("d.log: a folder needs --recursive"), "{printed}");
+    assert!(
+        saved == "a.log" && printed.contains("d.log: a folder needs --recursive"),
+        "{printed}"
+    );
     assert_eq!(get("log/*.log", "2", &["--glob", "-r"]).0, "a.log d.log");
     assert_eq!(get("log/*/error.log", "3", &["--glob", "--exclude", "db"]).0, "web");
-    assert_eq!(fs::read(path(&demo, &format!("3/{host}/web/error.log"))).unwrap(), b"web/error.log");
+    assert_eq!(
+        fs::read(path(&demo, &format!("3/{host}/web/error.log"))).unwrap(),
+        b"web/error.log"
+    );
     assert!(get("log/*.none", "4", &["--glob"]).1.contains("no file matches"));
 }

@@ -45,7 +45,11 @@ impl SharedDemo {
         let place = Place::new(0);
         fs::copy(demo.0.path("login.toml"), place.path("login.toml")).unwrap();
 
-        Self { host: format!("h{}", running.host_count), own_folder: Demo(place), _running: demo }
+        Self {
+            host: format!("h{}", running.host_count),
+            own_folder: Demo(place),
+            _running: demo,
+        }
     }
 }
 

@@ -13,7 +13,10 @@ use crate::following::stop;
 impl Fleet {
     /// Returns a field of the admin's login file, such as `server` or `token`.
     fn login(&self, key: &str) -> String {
-        let login: toml::Table = std::fs::read_to_string(self.demo.0.path("login.toml")).unwrap().parse().unwrap();
+        let login: toml::Table = std::fs::read_to_string(self.demo.0.path("login.toml"))
+            .unwrap()
+            .parse()
+            .unwrap();
         login[key].as_str().unwrap().to_owned()
     }
 
@@ -29,8 +32,15 @@ impl Fleet {
     fn account(&self, name: &str, roles: &Value) -> String {
         let account = json!({"name": name, "password": "a long password", "roles": roles});
         assert_eq!(self.send(&self.login("token"), "POST /api/accounts", &account).0, 201);
-        let (_, login) = self.send("", "POST /api/login", &json!({"name": name, "password": "a long password"}));
-        serde_json::from_str::<Value>(&login).unwrap()["token"].as_str().unwrap().to_owned()
+        let (_, login) = self.send(
+            "",
+            "POST /api/login",
+            &json!({"name": name, "password": "a long password"}),
+        );
+        serde_json::from_str::<Value>(&login).unwrap()["token"]
+            .as_str()
+            .unwrap()
+            .to_owned()
     }
 
     /// Returns the body of a request for an update to version 2, with the fields in `more` added or replaced.
@@ -48,12 +58,22 @@ fn bad_requests_and_other_accounts_start_nothing() {
     let admin = fleet.login("token");
     let all = json!({"on": "all"});
 
-    for (field, value) in
-        [("colour", "red"), ("kind", "snap"), ("name", "a/b"), ("artifact", "9f"), ("artifact", &"9f".repeat(32))]
-    {
-        let (status, problem) =
-            fleet.send(&admin, "POST /api/updates", &fleet.body(&json!({"on": "all", field: value})));
-        assert!(status == 400 && problem.contains(&format!(r#""field":"{field}""#)), "{field}: {status} {problem}");
+    for (field, value) in [
+        ("colour", "red"),
+        ("kind", "snap"),
+        ("name", "a/b"),
+        ("artifact", "9f"),
+        ("artifact", &"9f".repeat(32)),
+    ] {
+        let (status, problem) = fleet.send(
+            &admin,
+            "POST /api/updates",
+            &fleet.body(&json!({"on": "all", field: value})),
+        );
+        assert!(
+            status == 400 && problem.contains(&format!(r#""field":"{field}""#)),
+            "{field}: {status} {problem}"
+        );
     }
 
     let viewer = fleet.account("vera", &json!({"demo": "viewer"}));
@@ -83,7 +103,11 @@ fn bad_requests_and_other_accounts_start_nothing() {
 #[test]
 fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     let fleet = Fleet::up(1);
-    let get = |path: &str| fleet.send(&fleet.login("token"), &format!("GET {path}"), &Value::Null).1;
+    let get = |path: &str| {
+        fleet
+            .send(&fleet.login("token"), &format!("GET {path}"), &Value::Null)
+            .1
+    };
     let metric = r#"hearsay_component_healthy{host="h1",component="web"}"#;
     assert!(get("/metrics").contains(&format!("{metric} 1\n")));
 
@@ -106,7 +130,10 @@ fn an_agent_relays_an_update_of_its_own_host() {
     let fleet = Fleet::up(2);
     let relay = |headers: &[&str], body: &Value| {
         let socket = UnixStream::connect(fleet.demo.0.path("demo/h2/agent.sock")).unwrap();
-        Request::new("POST", "/agent/update").headers(headers).body(body.to_string()).send(socket)
+        Request::new("POST", "/agent/update")
+            .headers(headers)
+            .body(body.to_string())
+            .send(socket)
     };
     let body = fleet.body(&json!({}));
     let token = format!("Hearsay-Token: {}", fleet.login("token"));
@@ -119,7 +146,10 @@ fn an_agent_relays_an_update_of_its_own_host() {
 
     for _ in 0..2 {
         let update = relay(&[&token, "Idempotency-Key: once"], &body);
-        assert!(update.status == 202 && update.body.starts_with(r#"{"id":2,"#), "{update:?}");
+        assert!(
+            update.status == 202 && update.body.starts_with(r#"{"id":2,"#),
+            "{update:?}"
+        );
     }
     assert_eq!(fleet.demo.run(&["update", "show", "2", "--follow"]).code, Some(0));
     assert_eq!(fleet.versions(), "1 2");

@@ -8,7 +8,11 @@ fn an_update_is_rolled_back_after_a_restore() {
     let fleet = Fleet::up(2);
     let demo = &fleet.demo;
     assert_eq!(demo.run(&fleet.update("web=2", &[])).code, Some(0));
-    assert!(demo.run(&["job", "rm", "2"]).error.contains("update 2, which can still be rolled back"));
+    assert!(
+        demo.run(&["job", "rm", "2"])
+            .error
+            .contains("update 2, which can still be rolled back")
+    );
     assert_eq!(demo.run(&["job", "rm", "1"]).code, Some(0));
 
     let data = demo.0.path("demo/server");
@@ -20,7 +24,10 @@ fn an_update_is_rolled_back_after_a_restore() {
     assert!(restored.starts_with("restored the state of "), "{restored}");
     assert_eq!(demo.run(&["demo", "up", "2"]).code, Some(0));
     let undone = demo.run(&["update", "rollback", "2"]);
-    assert_eq!(last_line(&undone), (Some(0), "update 2 ROLLED_BACK: 2 restored; requested by admin"));
+    assert_eq!(
+        last_line(&undone),
+        (Some(0), "update 2 ROLLED_BACK: 2 restored; requested by admin")
+    );
     assert_eq!(fleet.versions(), "1 1");
     assert_eq!(demo.run(&["job", "rm", "2", "3"]).code, Some(0));
 }
@@ -41,12 +48,20 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
 
     let restored = restore(&demo, &file);
     assert!(restored.error.contains("the backup has open jobs: 1."), "{restored:?}");
-    assert!(restored.out.contains("cancels all running commands of jobs after number 1"), "{restored:?}");
+    assert!(
+        restored
+            .out
+            .contains("cancels all running commands of jobs after number 1"),
+        "{restored:?}"
+    );
 
     assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
     demo.0.write("go-on", "");
     let followed = demo.run(&["job", "follow", "1"]);
-    assert!(followed.code == Some(0) && followed.out.contains("one") && followed.out.contains("two"), "{followed:?}");
+    assert!(
+        followed.code == Some(0) && followed.out.contains("one") && followed.out.contains("two"),
+        "{followed:?}"
+    );
 }
 
 #[test]
@@ -57,18 +72,27 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
 
     let began = demo.0.path("began");
-    let waiting = start(&demo, &["exec", "--on", "h1", "--shell", &format!("touch {began:?}; sleep 60")]);
+    let waiting = start(
+        &demo,
+        &["exec", "--on", "h1", "--shell", &format!("touch {began:?}; sleep 60")],
+    );
     until("the command's start", || began.exists());
     // The client is paused, so that it notices nothing until another job has taken its job's number.
     kill_process(Pid::from_child(&waiting), Signal::STOP).unwrap();
 
     restore(&demo, &file);
     assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
-    assert!(demo.print(&["exec", "--on", "h1", "--", "true"]).contains("job 1 SUCCESSFUL"));
+    assert!(
+        demo.print(&["exec", "--on", "h1", "--", "true"])
+            .contains("job 1 SUCCESSFUL")
+    );
 
     kill_process(Pid::from_child(&waiting), Signal::CONT).unwrap();
     let ended = finish(waiting);
-    assert!(ended.code == Some(1) && ended.error.contains("job 1 is another one now"), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.error.contains("job 1 is another one now"),
+        "{ended:?}"
+    );
 }
 
 /// Kills the demo's server, and replaces its data folder with the backup in `file`. Returns the output of the restore.
@@ -76,7 +100,9 @@ fn restore(demo: &Demo, file: &str) -> Ended {
     let data = demo.0.path("demo/server");
     let server = fs::read_to_string(data.join("lock")).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(server).unwrap(), Signal::KILL).unwrap();
-    until("the end of the server", || fs::File::open(data.join("lock")).unwrap().try_lock().is_ok());
+    until("the end of the server", || {
+        fs::File::open(data.join("lock")).unwrap().try_lock().is_ok()
+    });
 
     fs::remove_dir_all(&data).unwrap();
     demo.run(&["server", "--data", data.to_str().unwrap(), "restore", file])

@@ -34,8 +34,14 @@ const HOOKS: [(&str, &str); 3] = [
         r#"echo "$HEARSAY_VERSION" >"$at.version"; while [ -e "$at.waits-$HEARSAY_VERSION" ]; do sleep 0.05; done
            [ ! -e "$at.talks" ] || (until [ -e "$at.checked" ]; do sleep 0.05; done; echo last words) &"#,
     ),
-    ("health_check.sh", r#"[ ! -e "$at.fails-$HEARSAY_VERSION" ] || { touch "$at.checked"; echo sick; exit 1; }"#),
-    ("rollback.sh", r#"[ ! -e "$at.stuck" ] && echo "$HEARSAY_PREVIOUS_VERSION" >"$at.version""#),
+    (
+        "health_check.sh",
+        r#"[ ! -e "$at.fails-$HEARSAY_VERSION" ] || { touch "$at.checked"; echo sick; exit 1; }"#,
+    ),
+    (
+        "rollback.sh",
+        r#"[ ! -e "$at.stuck" ] && echo "$HEARSAY_PREVIOUS_VERSION" >"$at.version""#,
+    ),
 ];
 
 /// A demo whose hosts start with version 1 of `web`, which update 1 has installed.
@@ -55,8 +61,10 @@ impl Fleet {
         let mut tar = Command::new("tar");
         tar.args(["-cf", &archive]).current_dir(demo.0.path(""));
         for (name, line) in HOOKS {
-            let hook =
-                demo.0.write(name, &format!("#!/bin/sh\nat='{}'$HEARSAY_HOST\n{line}\n", demo.0.path("").display()));
+            let hook = demo.0.write(
+                name,
+                &format!("#!/bin/sh\nat='{}'$HEARSAY_HOST\n{line}\n", demo.0.path("").display()),
+            );
             fs::set_permissions(hook, fs::Permissions::from_mode(0o755)).unwrap();
             tar.arg(name);
         }
@@ -64,20 +72,40 @@ impl Fleet {
 
         let fleet = Self { demo, hosts, archive };
         let first = fleet.demo.run(&fleet.update("web=1", &["--every", "1s"]));
-        assert_eq!(last_line(&first), (Some(0), format!("update 1 SUCCESSFUL: {hosts} updated").as_str()), "{first:?}");
+        assert_eq!(
+            last_line(&first),
+            (Some(0), format!("update 1 SUCCESSFUL: {hosts} updated").as_str()),
+            "{first:?}"
+        );
         fleet
     }
 
     /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
     /// `more`.
     fn update<'a>(&'a self, component: &'a str, more: &[&'a str]) -> Vec<&'a str> {
-        let usual = ["update", component, "--archive", &self.archive, "--on", "all", "--ready", "0s", "--soak", "0s"];
+        let usual = [
+            "update",
+            component,
+            "--archive",
+            &self.archive,
+            "--on",
+            "all",
+            "--ready",
+            "0s",
+            "--soak",
+            "0s",
+        ];
         [&usual, more].concat()
     }
 
     /// Returns the version of each host, separated by spaces. A host without the component contributes an empty string.
     fn versions(&self) -> String {
-        let version = |i| fs::read_to_string(self.demo.0.path(&format!("h{i}.version"))).unwrap().trim().to_owned();
+        let version = |i| {
+            fs::read_to_string(self.demo.0.path(&format!("h{i}.version")))
+                .unwrap()
+                .trim()
+                .to_owned()
+        };
         (1..=self.hosts).map(version).collect::<Vec<_>>().join(" ")
     }
 
@@ -99,23 +127,39 @@ fn last_line(ended: &Ended) -> (Option<i32>, &str) {
 
 #[test]
 fn the_example_shows_a_rollback() {
-    let folder = std::path::Path::new(env!("CARGO_BIN_EXE_hearsay")).parent().unwrap().display();
+    let folder = std::path::Path::new(env!("CARGO_BIN_EXE_hearsay"))
+        .parent()
+        .unwrap()
+        .display();
     let mut example = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/control/example/run.sh"));
-    let ended: Ended = example.env("PATH", format!("{folder}:/usr/bin:/bin")).output().unwrap().into();
-    assert!(ended.code == Some(0) && ended.out.contains("All 6 hosts run 1.0 again"), "{ended:?}");
+    let ended: Ended = example
+        .env("PATH", format!("{folder}:/usr/bin:/bin"))
+        .output()
+        .unwrap()
+        .into();
+    assert!(
+        ended.code == Some(0) && ended.out.contains("All 6 hosts run 1.0 again"),
+        "{ended:?}"
+    );
 }
 
 #[test]
 fn one_failure_brings_back_the_old_version_everywhere() {
     let fleet = Fleet::up(3);
     let plan = fleet.demo.print(&fleet.update("web=2", &["--dry-run"]));
-    assert!(plan.contains("h1    1        canary\n") && plan.ends_with("on 3 hosts, 1 at a time\n"), "{plan}");
+    assert!(
+        plan.contains("h1    1        canary\n") && plan.ends_with("on 3 hosts, 1 at a time\n"),
+        "{plan}"
+    );
 
     fleet.demo.0.write("h2.fails-2", "");
     let failed = fleet.demo.run(&fleet.update("web=2", &[]));
     let (code, line) = last_line(&failed);
     assert!(code == Some(1) && failed.error.is_empty(), "{failed:?}");
-    assert!(line.starts_with("update 2 ROLLED_BACK: 1 untouched, 2 restored; h2: health check failed"), "{failed:?}");
+    assert!(
+        line.starts_with("update 2 ROLLED_BACK: 1 untouched, 2 restored; h2: health check failed"),
+        "{failed:?}"
+    );
 
     assert_eq!(fleet.versions(), "1 1 1");
     assert_eq!(fleet.show("2")["hosts"][0]["previous"], "1");
@@ -123,17 +167,44 @@ fn one_failure_brings_back_the_old_version_everywhere() {
 
     let job = fleet.demo.print(&["job", "show", "2"]);
     assert!(job.contains("install web 2") && !job.contains("/proc/self"), "{job}");
-    assert!(fleet.demo.run(&["job", "retry", "2"]).error.contains("belongs to an update"));
-    assert!(fleet.demo.print(&["history", "--job", "2"]).contains("update.rolling_back"));
+    assert!(
+        fleet
+            .demo
+            .run(&["job", "retry", "2"])
+            .error
+            .contains("belongs to an update")
+    );
+    assert!(
+        fleet
+            .demo
+            .print(&["history", "--job", "2"])
+            .contains("update.rolling_back")
+    );
     let listed = fleet.demo.print(&["update", "ls"]);
-    assert!(listed.lines().nth(1).unwrap().starts_with("2       ROLLED_BACK  web   2"), "{listed}");
+    assert!(
+        listed
+            .lines()
+            .nth(1)
+            .unwrap()
+            .starts_with("2       ROLLED_BACK  web   2"),
+        "{listed}"
+    );
 
     // The failed update 2 does not stand in the way of rolling back update 1.
     let undone = fleet.demo.run(&["update", "rollback", "1"]);
-    assert_eq!(last_line(&undone), (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin"));
+    assert_eq!(
+        last_line(&undone),
+        (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin")
+    );
     // None of the three hosts has a version any more.
     assert_eq!(fleet.versions(), "  ");
-    assert!(fleet.demo.run(&["health", "web"]).error.contains("no host has the component"));
+    assert!(
+        fleet
+            .demo
+            .run(&["health", "web"])
+            .error
+            .contains("no host has the component")
+    );
 }
 
 #[test]
@@ -142,8 +213,20 @@ fn a_failure_shows_the_last_output_of_a_daemon() {
     fleet.demo.0.write("h1.talks", "");
     fleet.demo.0.write("h1.fails-2", "");
 
-    let failed = fleet.demo.run(&["update", "web=2", "--archive", &fleet.archive, "--on", "all", "--ready", "3s"]);
-    assert!(failed.code == Some(1) && failed.out.contains("output.log:\n  last words\n"), "{failed:?}");
+    let failed = fleet.demo.run(&[
+        "update",
+        "web=2",
+        "--archive",
+        &fleet.archive,
+        "--on",
+        "all",
+        "--ready",
+        "3s",
+    ]);
+    assert!(
+        failed.code == Some(1) && failed.out.contains("output.log:\n  last words\n"),
+        "{failed:?}"
+    );
 }
 
 #[test]
@@ -157,10 +240,21 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
     let update = ["update", "web=2", "--archive", &other, "--on", "all", "--soak", "0s"];
     assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
     for id in 3..9 {
-        assert!(fleet.demo.print(&update).ends_with(&format!("update {id} SUCCESSFUL: 1 unchanged\n")));
+        assert!(
+            fleet
+                .demo
+                .print(&update)
+                .ends_with(&format!("update {id} SUCCESSFUL: 1 unchanged\n"))
+        );
     }
 
-    assert!(fleet.demo.run(&["update", "rollback", "8"]).error.contains("roll back the update that installed it"));
+    assert!(
+        fleet
+            .demo
+            .run(&["update", "rollback", "8"])
+            .error
+            .contains("roll back the update that installed it")
+    );
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
     assert!(fleet.versions() == "1" && fleet.demo.print(&["health"]).contains("h1    web   1  "));
 }
@@ -172,14 +266,26 @@ fn ctrl_c_lets_the_installation_end_and_rolls_back() {
     let update = start(&fleet.demo, &fleet.update("web=2", &[]));
     until("the second installation", || fleet.versions() == "2 2 1");
 
-    assert!(fleet.demo.run(&fleet.update("db=1", &[])).error.contains("update 2 is running on h1, h2, h3"));
+    assert!(
+        fleet
+            .demo
+            .run(&fleet.update("db=1", &[]))
+            .error
+            .contains("update 2 is running on h1, h2, h3")
+    );
     kill_process(Pid::from_child(&update), Signal::INT).unwrap();
     until("the cancellation", || fleet.show("2")["state"] == "ROLLING_BACK");
     assert_eq!(fleet.versions(), "2 2 1", "h2 is the one host that may change");
 
     fleet.remove("h2.waits-2");
     let ended = finish(update);
-    assert_eq!(last_line(&ended), (Some(1), "update 2 ROLLED_BACK: 1 untouched, 2 restored; cancelled by admin"));
+    assert_eq!(
+        last_line(&ended),
+        (
+            Some(1),
+            "update 2 ROLLED_BACK: 1 untouched, 2 restored; cancelled by admin"
+        )
+    );
     assert_eq!(fleet.versions(), "1 1 1");
 }
 
@@ -193,14 +299,22 @@ fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
 
     stop(&fleet.demo, "h1");
     fleet.remove("h2.waits-2");
-    until("the restore of h2", || fleet.show("2")["hosts"][1]["state"] == "restored");
-    assert_eq!((fleet.versions().as_str(), &fleet.show("2")["hosts"][0]["state"]), ("2 1", &"owed".into()));
+    until("the restore of h2", || {
+        fleet.show("2")["hosts"][1]["state"] == "restored"
+    });
+    assert_eq!(
+        (fleet.versions().as_str(), &fleet.show("2")["hosts"][0]["state"]),
+        ("2 1", &"owed".into())
+    );
     assert!(fleet.demo.run(&["health"]).out.contains("unknown"));
 
     stop(&fleet.demo, "server");
     assert_eq!(fleet.demo.run(&["demo", "up", "2"]).code, Some(0));
     let ended = fleet.demo.run(&["update", "show", "2", "--follow"]);
-    assert!(last_line(&ended).1.starts_with("update 2 ROLLED_BACK: 2 restored"), "{ended:?}");
+    assert!(
+        last_line(&ended).1.starts_with("update 2 ROLLED_BACK: 2 restored"),
+        "{ended:?}"
+    );
     assert_eq!(fleet.versions(), "1 1");
 }
 
@@ -211,13 +325,30 @@ fn a_host_that_cannot_restore_is_reported_and_blocks_the_next_update() {
     fleet.demo.0.write("h1.stuck", "");
 
     let failed = fleet.demo.run(&fleet.update("web=2", &[]));
-    assert!(last_line(&failed).1.starts_with("update 2 INCONSISTENT: 1 inconsistent (h1)"), "{failed:?}");
+    assert!(
+        last_line(&failed)
+            .1
+            .starts_with("update 2 INCONSISTENT: 1 inconsistent (h1)"),
+        "{failed:?}"
+    );
 
     let health = fleet.demo.run(&["health"]);
-    assert!(health.code == Some(1) && health.out.contains("inconsistent"), "{health:?}");
-    assert!(fleet.demo.run(&fleet.update("web=3", &[])).error.contains("web is inconsistent on h1"));
+    assert!(
+        health.code == Some(1) && health.out.contains("inconsistent"),
+        "{health:?}"
+    );
+    assert!(
+        fleet
+            .demo
+            .run(&fleet.update("web=3", &[]))
+            .error
+            .contains("web is inconsistent on h1")
+    );
 
     fleet.remove("h1.stuck");
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
-    assert_eq!((fleet.versions().as_str(), fleet.demo.run(&["health"]).code), ("1", Some(0)));
+    assert_eq!(
+        (fleet.versions().as_str(), fleet.demo.run(&["health"]).code),
+        ("1", Some(0))
+    );
 }

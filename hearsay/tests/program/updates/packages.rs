@@ -48,7 +48,12 @@ impl Host {
 
     /// Runs the script `apt-root` on the test's folder, and returns its output.
     fn root(&self, arguments: &[&str]) -> String {
-        let ended: Ended = Command::new(APT_ROOT).arg(self.0.0.path("root")).args(arguments).output().unwrap().into();
+        let ended: Ended = Command::new(APT_ROOT)
+            .arg(self.0.0.path("root"))
+            .args(arguments)
+            .output()
+            .unwrap()
+            .into();
         assert_eq!(ended.code, Some(0), "{arguments:?}: {ended:?}");
         ended.out
     }
@@ -62,14 +67,19 @@ impl Host {
     /// Runs a line of shell in which apt and dpkg use the test's folder. Returns the words of its output, joined with
     /// spaces.
     fn shell(&self, line: &str) -> String {
-        self.root(&["run", "sh", "-c", line]).split_whitespace().collect::<Vec<_>>().join(" ")
+        self.root(&["run", "sh", "-c", line])
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// Returns the installed packages with their versions, a semicolon, and the names of those that are marked as
     /// automatic.
     fn state(&self) -> String {
         let listed = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
-        self.shell(&format!("{listed} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"))
+        self.shell(&format!(
+            "{listed} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"
+        ))
     }
 
     /// Runs `hearsay` with the space-separated arguments in `line`.
@@ -81,7 +91,10 @@ impl Host {
     /// contains `last`.
     fn ends(&self, line: &str, code: i32, last: &str) -> String {
         let ended = self.run(line);
-        assert!(last_line(&ended).0 == Some(code) && last_line(&ended).1.contains(last), "{line}: {ended:?}");
+        assert!(
+            last_line(&ended).0 == Some(code) && last_line(&ended).1.contains(last),
+            "{line}: {ended:?}"
+        );
         ended.out
     }
 }
@@ -95,10 +108,17 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     let host = Host::up();
     for version in ["1", "2"] {
         host.publish("stable", &format!("web-common={version}"), &["Source: web"]);
-        host.publish("stable", &format!("web={version}"), &[&format!("Pre-Depends: web-common (= {version})")]);
+        host.publish(
+            "stable",
+            &format!("web={version}"),
+            &[&format!("Pre-Depends: web-common (= {version})")],
+        );
     }
 
-    let hook = format!("DPkg::Post-Invoke {{ \"echo ran >>{}\"; }};\n", host.0.0.path("hook").display());
+    let hook = format!(
+        "DPkg::Post-Invoke {{ \"echo ran >>{}\"; }};\n",
+        host.0.0.path("hook").display()
+    );
     host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
     host.ends("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
@@ -107,7 +127,11 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     assert_eq!(host.state(), "web=1 web-common=1 ; web-common");
 
     host.ends("update rollback 3", 0, "1 restored");
-    host.ends("update web-common=2 --apt --on h1 --soak 0s --force", 0, "update 5 SUCCESSFUL");
+    host.ends(
+        "update web-common=2 --apt --on h1 --soak 0s --force",
+        0,
+        "update 5 SUCCESSFUL",
+    );
     assert_eq!(host.state(), "web=2 web-common=2 ;");
     host.ends("update rollback 5", 0, "1 restored");
     assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
@@ -118,7 +142,11 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     host.publish("stable", "web=3", &[]);
     host.shell("apt-get install --yes web=3");
     host.ends("update sync web --on h1", 0, "no host is lagging");
-    host.ends("update web=2 --apt --on h1 --soak 0s --check false --ready 0s", 1, "ROLLED_BACK");
+    host.ends(
+        "update web=2 --apt --on h1 --soak 0s --check false --ready 0s",
+        1,
+        "ROLLED_BACK",
+    );
     assert_eq!(host.state(), "web=3 web-common=2 ; web-common");
 }
 
@@ -129,7 +157,9 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     }
 
     let host = Host::up();
-    ["web=1", "tool=1", "held=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["web=1", "tool=1", "held=1", "extra=1"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
     host.ends("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
 
@@ -138,35 +168,67 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     host.publish("stable", "tool=2", &[]);
 
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
-    let listed = host.ends("patch ls --on all", 0, "pending packages: 3, for security: 2, on 1 of 1 hosts");
-    let rows = ["held     1     2   security, kept back  h1", "web      1     2   security             h1"];
+    let listed = host.ends(
+        "patch ls --on all",
+        0,
+        "pending packages: 3, for security: 2, on 1 of 1 hosts",
+    );
+    let rows = [
+        "held     1     2   security, kept back  h1",
+        "web      1     2   security             h1",
+    ];
     assert!(listed.contains(&rows.join("\n")), "{listed}");
 
     let before = host.state();
     host.ends("patch apply --on h1 --ready 0s --check false", 1, "patch 4 ROLLED_BACK");
     assert_eq!(host.state(), before);
-    let patched = host.ends("patch apply --security --on h1 --soak 1s", 0, "patch 6 SUCCESSFUL: 1 updated");
+    let patched = host.ends(
+        "patch apply --security --on h1 --soak 1s",
+        0,
+        "patch 6 SUCCESSFUL: 1 updated",
+    );
     assert!(patched.contains("held does not get the security update 2"), "{patched}");
     assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
-    until("the patched version", || host.run("health").out.contains("h1    web   2        healthy"));
+    until("the patched version", || {
+        host.run("health").out.contains("h1    web   2        healthy")
+    });
 
     let synced = host.ends("update sync web --on h1", 0, "no host is lagging");
-    assert!(synced.starts_with("the latest release is web 2, from update 2 and a patch"), "{synced}");
+    assert!(
+        synced.starts_with("the latest release is web 2, from update 2 and a patch"),
+        "{synced}"
+    );
 
-    let mistyped = host.ends("patch apply web nothing --exclude too --on h1 --soak 0s", 0, "1 unchanged");
-    assert!(mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"), "{mistyped}");
+    let mistyped = host.ends(
+        "patch apply web nothing --exclude too --on h1 --soak 0s",
+        0,
+        "1 unchanged",
+    );
+    assert!(
+        mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"),
+        "{mistyped}"
+    );
     assert!(host.run("patch ls --cached").out.contains("packages have changed"));
-    assert!(host.run("update rollback 2").error.contains("was followed by patch 6 on h1"));
+    assert!(
+        host.run("update rollback 2")
+            .error
+            .contains("was followed by patch 6 on h1")
+    );
 
     // Patches are not listed among the updates, because released clients do not know that kind.
     assert_eq!(host.run("update ls --json").out.lines().count(), 1);
     assert!(host.run("update show 6").error.contains("hearsay patch show 6"));
     let shown: Value = serde_json::from_str(&host.run("patch show 6 --json").out).unwrap();
-    assert_eq!((&shown["packages"][1]["name"], &shown["packages"][1]["hosts"][0]), (&"web".into(), &"h1".into()));
+    assert_eq!(
+        (&shown["packages"][1]["name"], &shown["packages"][1]["hosts"][0]),
+        (&"web".into(), &"h1".into())
+    );
 
     host.ends("patch rollback 6", 0, "patch 6 ROLLED_BACK: 1 restored");
     assert_eq!(host.state(), before);
-    until("the old version", || host.run("health").out.contains("h1    web   1        healthy"));
+    until("the old version", || {
+        host.run("health").out.contains("h1    web   1        healthy")
+    });
     host.ends("update rollback 2", 0, "ROLLED_BACK");
 }
 
@@ -177,28 +239,49 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     }
 
     let host = Host::up();
-    ["a=1", "b=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["a=1", "b=1"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes a b && apt-get clean");
     // With empty indexes and a clean cache, apt can no longer provide the installed versions for a rollback.
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
-    ["a=2", "b=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["a=2", "b=2"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
 
     let apply = "patch apply --on h1 --soak 0s";
     let [a, b] = ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb")));
-    host.ends(apply, 1, "a rollback would lack the installed a 1, b 1: give each file with --previous FILE");
-    host.ends(&format!("{apply} --exclude b --previous {}", a.display()), 0, "SUCCESSFUL");
+    host.ends(
+        apply,
+        1,
+        "a rollback would lack the installed a 1, b 1: give each file with --previous FILE",
+    );
+    host.ends(
+        &format!("{apply} --exclude b --previous {}", a.display()),
+        0,
+        "SUCCESSFUL",
+    );
     assert_eq!(host.state(), "a=2 b=1 ;");
-    host.ends(&format!("{apply} --previous {} --previous {}", a.display(), b.display()), 0, "SUCCESSFUL");
+    host.ends(
+        &format!("{apply} --previous {} --previous {}", a.display(), b.display()),
+        0,
+        "SUCCESSFUL",
+    );
 
     // The agent keeps the package files that it has installed even after later patches, so `--previous` is not needed
     // again.
     host.ends(apply, 0, "1 unchanged");
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
-    ["a=3", "a=4"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["a=3", "a=4"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
     host.ends(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
     assert_eq!(host.state(), "a=3 b=2 ;");
 
-    host.0.0.write("root/etc/apt/sources.list.d/gone.list", "deb [trusted=yes] copy:/nonexistent ./\n");
+    host.0.0.write(
+        "root/etc/apt/sources.list.d/gone.list",
+        "deb [trusted=yes] copy:/nonexistent ./\n",
+    );
     host.ends(apply, 1, "cannot refresh the package lists");
     let listed = host.run("patch ls");
     assert!(
@@ -215,7 +298,9 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
     }
 
     let host = Host::up();
-    ["held=1", "tool=1", "extra=1"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["held=1", "tool=1", "extra=1"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes held tool");
     host.publish("stable", "held=2", &[]);
     host.publish("stable", "tool=2", &["Depends: extra"]);
@@ -230,7 +315,10 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
 
     // Somebody installs one of the upgrades again by hand. Repeating the rollback must not undo that.
     host.shell("apt-get install --yes tool=2 && apt-mark unhold held");
-    assert!(host.ends("patch rollback 2", 0, "1 not fully restored").contains("not restored: extra. "));
+    assert!(
+        host.ends("patch rollback 2", 0, "1 not fully restored")
+            .contains("not restored: extra. ")
+    );
     assert_eq!(host.state(), "extra=1 held=1 tool=2 ;");
 
     host.shell("apt-get install --yes --allow-downgrades tool=1 && apt-mark auto extra");
@@ -246,7 +334,9 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
     }
 
     let host = Host::up();
-    ["web=1", "web=2"].into_iter().for_each(|package| host.publish("stable", package, &[]));
+    ["web=1", "web=2"]
+        .into_iter()
+        .for_each(|package| host.publish("stable", package, &[]));
     host.shell("apt-get install --yes web=1");
     host.ends("update web=2 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
     host.publish("stable", "web=3", &[]);
@@ -259,7 +349,10 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
     );
 
     let patched = host.ends("patch apply web=0.5 --on h1 --soak 0s", 0, "1 unchanged");
-    assert!(patched.contains("web keeps 1, since a patch never downgrades"), "{patched}");
+    assert!(
+        patched.contains("web keeps 1, since a patch never downgrades"),
+        "{patched}"
+    );
 }
 
 #[test]
@@ -269,14 +362,22 @@ fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
     }
 
     let host = Host::up();
-    host.0.0.write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
+    host.0
+        .0
+        .write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
     host.publish("stable", "tool=1", &[]);
     host.shell("apt-get install --yes tool");
     host.publish("stable", "tool=2", &["Phased-Update-Percentage: 0"]);
 
-    assert!(host.ends("patch ls --on h1", 0, "pending packages: 1,").contains("tool     1     2   phased  h1"));
+    assert!(
+        host.ends("patch ls --on h1", 0, "pending packages: 1,")
+            .contains("tool     1     2   phased  h1")
+    );
     let skipped = host.ends("patch apply --on h1 --soak 0s", 0, "1 unchanged");
-    assert!(skipped.contains("tool does not get the update 2, since that is still being phased in"), "{skipped}");
+    assert!(
+        skipped.contains("tool does not get the update 2, since that is still being phased in"),
+        "{skipped}"
+    );
 
     host.ends("patch apply tool --on h1 --soak 0s", 0, "1 updated");
     assert_eq!(host.state(), "tool=2 ;");

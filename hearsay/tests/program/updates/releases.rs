@@ -34,7 +34,14 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 
         let component = format!("app={version}");
         let archive = demo.0.path("app.tgz");
-        let usual = ["update", &component, "--archive", archive.to_str().unwrap(), "--into", folder.to_str().unwrap()];
+        let usual = [
+            "update",
+            &component,
+            "--archive",
+            archive.to_str().unwrap(),
+            "--into",
+            folder.to_str().unwrap(),
+        ];
         let ended = demo.run(&[&usual[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], more].concat());
         last_line(&ended).1.to_owned()
     };
@@ -45,7 +52,10 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     assert!(update("1", "first", &[]).contains("allow that with --outside-links"));
     assert!(update("1", "first", &links).ends_with("1 updated"));
     assert!(update("1", "first", &links).ends_with("1 unchanged"));
-    assert_eq!((current().as_str(), fs::read_link(folder.join("current")).unwrap()), ("first", "releases/1".into()));
+    assert_eq!(
+        (current().as_str(), fs::read_link(folder.join("current")).unwrap()),
+        ("first", "releases/1".into())
+    );
 
     // Another build of the same version replaces that version's folder, and a rollback brings the old folder back.
     assert!(update("1", "rebuilt", &["--outside-links", "--check", "false"]).contains("ROLLED_BACK"));
@@ -58,8 +68,14 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     fs::create_dir(folder.join("releases/mine")).unwrap();
     assert!(update("mine", "", &links).contains("is not from an update"));
 
-    ["2", "3", "4", "5"].into_iter().for_each(|version| drop(update(version, version, &links)));
-    let mut names = Vec::from_iter(fs::read_dir(folder.join("releases")).unwrap().map(|it| it.unwrap().file_name()));
+    ["2", "3", "4", "5"]
+        .into_iter()
+        .for_each(|version| drop(update(version, version, &links)));
+    let mut names = Vec::from_iter(
+        fs::read_dir(folder.join("releases"))
+            .unwrap()
+            .map(|it| it.unwrap().file_name()),
+    );
     names.sort();
     assert_eq!(names, ["3", "4", "5", "mine"]);
 
@@ -82,18 +98,38 @@ impl Fleet {
 fn a_widened_rollout_is_rolled_back_per_host() {
     let fleet = Fleet::up(3);
     fleet.update_on("h1", "web=2", &[]);
-    assert!(fleet.update_on("all", "web=2", &[]).ends_with("update 3 SUCCESSFUL: 2 updated, 1 unchanged\n"));
+    assert!(
+        fleet
+            .update_on("all", "web=2", &[])
+            .ends_with("update 3 SUCCESSFUL: 2 updated, 1 unchanged\n")
+    );
     fleet.update_on("all", "web=2", &[]);
 
-    assert!(fleet.demo.run(&["update", "rollback", "1"]).error.contains("was followed by update 3 on h2, h3"));
-    assert!(fleet.demo.print(&["update", "rollback", "3"]).contains("ROLLED_BACK: 2 restored, 1 unchanged"));
+    assert!(
+        fleet
+            .demo
+            .run(&["update", "rollback", "1"])
+            .error
+            .contains("was followed by update 3 on h2, h3")
+    );
+    assert!(
+        fleet
+            .demo
+            .print(&["update", "rollback", "3"])
+            .contains("ROLLED_BACK: 2 restored, 1 unchanged")
+    );
     assert_eq!(fleet.versions(), "2 1 1");
 
     fleet.demo.print(&["update", "rollback", "2"]);
     assert_eq!(fleet.versions(), "1 1 1");
 
     // Update 4, which repeated version 2, still counts as successful. A sync must not bring that version back.
-    assert!(fleet.demo.print(&["update", "sync", "web", "--on", "all"]).ends_with("no host is lagging\n"));
+    assert!(
+        fleet
+            .demo
+            .print(&["update", "sync", "web", "--on", "all"])
+            .ends_with("no host is lagging\n")
+    );
 }
 
 #[test]
@@ -102,25 +138,47 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     let check = format!("test ! -e {}$HEARSAY_HOST.sick", fleet.demo.0.path("").display());
     fleet.update_on("h3", "web=10", &[]);
     fleet.update_on("h1", "web=2", &["--check", &check]);
-    assert!(!fleet.update_on("h1", "web=3", &["--inherit", "--every", "1s"]).contains("warning"));
+    assert!(
+        !fleet
+            .update_on("h1", "web=3", &["--inherit", "--every", "1s"])
+            .contains("warning")
+    );
 
     assert_eq!(fleet.demo.run(&["demo", "up", "4"]).code, Some(0));
     let strict = fleet.demo.run(&["health", "web", "--strict"]);
-    assert!(strict.error.contains("web is missing on h4, and 1 on h2, and 10 on h3, and 3 on h1"), "{strict:?}");
-    assert_eq!((strict.code, fleet.demo.run(&["health", "web"]).code), (Some(1), Some(0)));
+    assert!(
+        strict
+            .error
+            .contains("web is missing on h4, and 1 on h2, and 10 on h3, and 3 on h1"),
+        "{strict:?}"
+    );
+    assert_eq!(
+        (strict.code, fleet.demo.run(&["health", "web"]).code),
+        (Some(1), Some(0))
+    );
 
     let sync = ["update", "sync", "web", "--on", "all"];
     fleet.demo.0.write("h4.sick", "");
-    assert!(last_line(&fleet.demo.run(&sync)).1.contains("h4: health check failed: the check"));
+    assert!(
+        last_line(&fleet.demo.run(&sync))
+            .1
+            .contains("h4: health check failed: the check")
+    );
     fleet.remove("h4.sick");
 
     let synced = fleet.demo.print(&sync);
-    assert!(synced.contains("h3  keeps the newer 10\n") && synced.ends_with("SUCCESSFUL: 2 updated\n"), "{synced}");
+    assert!(
+        synced.contains("h3  keeps the newer 10\n") && synced.ends_with("SUCCESSFUL: 2 updated\n"),
+        "{synced}"
+    );
     assert_eq!(fleet.versions(), "3 3 10");
     fleet.demo.print(&["health", "--strict", "--on", "!h3"]);
     assert!(fleet.demo.print(&sync).ends_with("no host is lagging\n"));
     assert!(fleet.demo.print(&["artifact", "ls"]).contains("web 3"));
 
     let dropped = fleet.update_on("h1,h4", "web=3", &[]);
-    assert!(dropped.contains("h1, h4  warning: this update drops --check"), "{dropped}");
+    assert!(
+        dropped.contains("h1, h4  warning: this update drops --check"),
+        "{dropped}"
+    );
 }

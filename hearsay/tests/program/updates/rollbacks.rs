@@ -6,7 +6,16 @@ use super::*;
 impl Fleet {
     /// Installs `component` (`NAME=VERSION`) on `hosts`, and asserts that the update succeeds.
     fn install_on(&self, component: &str, hosts: &str) {
-        self.demo.print(&["update", component, "--archive", &self.archive, "--on", hosts, "--soak", "0s"]);
+        self.demo.print(&[
+            "update",
+            component,
+            "--archive",
+            &self.archive,
+            "--on",
+            hosts,
+            "--soak",
+            "0s",
+        ]);
     }
 
     fn sync(&self, hosts: &str) -> Ended {
@@ -18,15 +27,26 @@ impl Fleet {
 fn sync_does_not_spread_what_was_rolled_back_until_somebody_asks_for_it() {
     let fleet = Fleet::up(3);
     fleet.install_on("web=2", "h1");
-    assert_eq!(last_line(&fleet.sync("h1,h2")), (Some(0), "update 3 SUCCESSFUL: 1 updated"));
+    assert_eq!(
+        last_line(&fleet.sync("h1,h2")),
+        (Some(0), "update 3 SUCCESSFUL: 1 updated")
+    );
 
     let undone = fleet.demo.print(&["update", "rollback", "2"]);
-    assert!(undone.contains("h2  warning: still has web 2 from a sync: `hearsay update rollback 3`"), "{undone}");
+    assert!(
+        undone.contains("h2  warning: still has web 2 from a sync: `hearsay update rollback 3`"),
+        "{undone}"
+    );
 
     for hosts in ["all", "h2,h3"] {
         let synced = fleet.sync(hosts);
         assert_eq!(last_line(&synced), (Some(0), "no host is lagging"), "{synced:?}");
-        assert!(synced.out.contains("h2  keeps 2, which is not spread since number 2 was rolled back"), "{synced:?}");
+        assert!(
+            synced
+                .out
+                .contains("h2  keeps 2, which is not spread since number 2 was rolled back"),
+            "{synced:?}"
+        );
     }
     assert!(fleet.sync("h2").error.contains("web 2 was rolled back with number 2"));
     assert_eq!(fleet.versions(), "1 2 1");
@@ -42,7 +62,10 @@ fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing()
     fleet.install_on("web=2", "h1");
     fleet.install_on("web=2", "h3");
     fleet.demo.print(&["update", "rollback", "3"]);
-    assert_eq!(last_line(&fleet.sync("h1,h2")), (Some(0), "update 5 SUCCESSFUL: 1 updated"));
+    assert_eq!(
+        last_line(&fleet.sync("h1,h2")),
+        (Some(0), "update 5 SUCCESSFUL: 1 updated")
+    );
 
     fleet.demo.print(&["update", "rollback", "5"]);
     assert_eq!(last_line(&fleet.sync("h1,h2")), (Some(0), "no host is lagging"));
@@ -53,10 +76,15 @@ fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing()
 fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
     let fleet = Fleet::up(1);
     fleet.demo.0.write("h1.fails-1", "");
-    until("the failed checks", || fleet.demo.run(&["health"]).out.contains("unhealthy"));
+    until("the failed checks", || {
+        fleet.demo.run(&["health"]).out.contains("unhealthy")
+    });
 
     let synced = fleet.sync("all");
-    assert!(synced.out.contains("h1  warning: has 1 already, but is unhealthy: "), "{synced:?}");
+    assert!(
+        synced.out.contains("h1  warning: has 1 already, but is unhealthy: "),
+        "{synced:?}"
+    );
 }
 
 #[test]
@@ -80,7 +108,10 @@ fn a_rollback_says_that_a_removed_host_keeps_the_release() {
 
     for command in ["rollback", "show"] {
         let printed = fleet.demo.print(&["update", command, "2"]);
-        assert!(printed.contains("h2  warning: the host was removed, so no rollback reaches it"), "{printed}");
+        assert!(
+            printed.contains("h2  warning: the host was removed, so no rollback reaches it"),
+            "{printed}"
+        );
     }
     assert_eq!(fleet.versions(), "1 2");
 }

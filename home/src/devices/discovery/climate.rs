@@ -30,7 +30,11 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     }
 
     let fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
-    let (unit, min, max) = if fahrenheit { ("°F", 44.6, 95.0) } else { ("°C", 7.0, 35.0) };
+    let (unit, min, max) = if fahrenheit {
+        ("°F", 44.6, 95.0)
+    } else {
+        ("°C", 7.0, 35.0)
+    };
     for (key, suffix, name) in TARGETS {
         let input = state(entity, key)?;
         let command = entity.command_for(key, Encode::Number(Scale::Same))?;
@@ -38,13 +42,20 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
             let (min, max, step) = range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
             let point = entity.part(suffix, name, Kind::Number).with_class("target_temperature");
             let point = point.with_unit(Some(unit)).with_range(min, max, step);
-            points.push(point.with_inputs(input, Decode::Number(Scale::Same)).with_command(command));
+            points.push(
+                point
+                    .with_inputs(input, Decode::Number(Scale::Same))
+                    .with_command(command),
+            );
         }
     }
 
     let templates = ["current_temperature_template", "value_template"];
     if let Some(input) = entity.input("current_temperature_topic", &templates)? {
-        let point = entity.part("current", "Temperature", Kind::Number).with_class("temperature").with_unit(Some(unit));
+        let point = entity
+            .part("current", "Temperature", Kind::Number)
+            .with_class("temperature")
+            .with_unit(Some(unit));
         points.push(point.with_inputs([input], Decode::Number(Scale::Same)));
     }
 
@@ -66,7 +77,10 @@ fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
         presets.push("none".to_owned());
     }
 
-    let input = entity.input("preset_mode_state_topic", &["preset_mode_value_template", "value_template"])?;
+    let input = entity.input(
+        "preset_mode_state_topic",
+        &["preset_mode_value_template", "value_template"],
+    )?;
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let point = entity.part("preset", "Preset", Kind::Text);
     Ok(command.map(|command| choice(point, &presets, input, Some(command))))
@@ -74,7 +88,10 @@ fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
 
 /// Returns the input of `KEY_state_topic`, through `KEY_state_template` or else `value_template`.
 fn state(entity: &mut Entity<'_>, key: &str) -> Result<Option<Input>, String> {
-    entity.input(&format!("{key}_state_topic"), &[&format!("{key}_state_template"), "value_template"])
+    entity.input(
+        &format!("{key}_state_topic"),
+        &[&format!("{key}_state_template"), "value_template"],
+    )
 }
 
 /// Turns `point` into a choice among the modes that the option `KEYs` lists, or else the `default` modes. If there are
@@ -86,31 +103,49 @@ fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Re
     };
     let input = state(entity, key)?;
     let command = entity.command_for(key, encode_options(&modes))?;
-    Ok(if modes.is_empty() { point } else { choice(point, &modes, input, command) })
+    Ok(if modes.is_empty() {
+        point
+    } else {
+        choice(point, &modes, input, command)
+    })
 }
 
 /// Adds the optional points: fan mode, swing mode, activity and humidity.
 fn add_extras(entity: &mut Entity<'_>) {
     let fan = ["auto", "low", "medium", "high"];
-    for (key, name, default) in [("fan_mode", "Fan mode", &fan[..]), ("swing_mode", "Swing mode", &["on", "off"])] {
+    for (key, name, default) in [
+        ("fan_mode", "Fan mode", &fan[..]),
+        ("swing_mode", "Swing mode", &["on", "off"]),
+    ] {
         entity.extra(|entity| mode(entity, entity.part(key, name, Kind::Text), key, default));
     }
 
     entity.extra(|entity| {
         let input = entity.input("action_topic", &["action_template", "value_template"])?;
-        Ok(entity.part("action", "Activity", Kind::Text).with_inputs(input, Decode::Text))
+        Ok(entity
+            .part("action", "Activity", Kind::Text)
+            .with_inputs(input, Decode::Text))
     });
 
     entity.extra(|entity| {
-        let input = entity.input("current_humidity_topic", &["current_humidity_template", "value_template"])?;
+        let input = entity.input(
+            "current_humidity_topic",
+            &["current_humidity_template", "value_template"],
+        )?;
         let point = entity.part("humidity", "Humidity", Kind::Number).with_unit(Some("%"));
         Ok(point.with_inputs(input, Decode::Number(Scale::Same)))
     });
 
     entity.extra(|entity| {
-        let (min, max, step) = range(entity, [("min_humidity", 30.0), ("max_humidity", 99.0), ("humidity_step", 1.0)])?;
+        let (min, max, step) = range(
+            entity,
+            [("min_humidity", 30.0), ("max_humidity", 99.0), ("humidity_step", 1.0)],
+        )?;
         let key = "target_humidity";
-        let point = entity.part(key, "Target humidity", Kind::Number).with_unit(Some("%")).with_range(min, max, step);
+        let point = entity
+            .part(key, "Target humidity", Kind::Number)
+            .with_unit(Some("%"))
+            .with_range(min, max, step);
         let point = point.with_inputs(state(entity, key)?, Decode::Number(Scale::Same));
         Ok(point.with_command(entity.command_for(key, Encode::Number(Scale::Same))?))
     });

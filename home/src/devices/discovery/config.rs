@@ -207,7 +207,9 @@ const SHORT: &[(&str, &str)] = &[
 /// Returns the value of a full key. The abbreviated form wins if both are present.
 fn lookup<'a>(object: &'a Object, key: &str) -> Option<&'a Json> {
     let short = SHORT.binary_search_by_key(&key, |&(full, _)| full).ok();
-    short.and_then(|index| object.get(SHORT[index].1)).or_else(|| object.get(key))
+    short
+        .and_then(|index| object.get(SHORT[index].1))
+        .or_else(|| object.get(key))
 }
 
 /// The options of a component, a device or an entry of `availability`.
@@ -257,17 +259,26 @@ impl<'a> Config<'a> {
 
     /// Returns whether an option is present and has one of the spellings of true.
     pub(super) fn flag(self, key: &str) -> bool {
-        let yes =
-            |text: Cow<'_, str>| ["true", "1", "yes", "on", "enable"].iter().any(|y| text.eq_ignore_ascii_case(y));
+        let yes = |text: Cow<'_, str>| {
+            ["true", "1", "yes", "on", "enable"]
+                .iter()
+                .any(|y| text.eq_ignore_ascii_case(y))
+        };
         self.text(key).is_some_and(yes)
     }
 
     /// Returns an option as a finite number, which may be given as a text. Returns `None` if the option is absent or
     /// null, and fails if it has any other value that is not a finite number.
     pub(super) fn number(self, key: &str) -> Result<Option<f64>, String> {
-        let Some(json) = self.get(key).filter(|json| !json.is_null()) else { return Ok(None) };
-        let number = scalar(json).and_then(|text| reading::setting(&text)).filter(|number| number.is_finite());
-        number.map(Some).ok_or_else(|| format!("The option {key} is not a number."))
+        let Some(json) = self.get(key).filter(|json| !json.is_null()) else {
+            return Ok(None);
+        };
+        let number = scalar(json)
+            .and_then(|text| reading::setting(&text))
+            .filter(|number| number.is_finite());
+        number
+            .map(Some)
+            .ok_or_else(|| format!("The option {key} is not a number."))
     }
 
     /// Returns an option as a topic, with `~` expanded. An empty topic counts as absent.

@@ -14,9 +14,15 @@ use crate::model::point::{Kind, Value};
 
 pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
-    let actions = [("open", "payload_open"), ("close", "payload_close"), ("stop", "payload_stop")];
+    let actions = [
+        ("open", "payload_open"),
+        ("close", "payload_close"),
+        ("stop", "payload_stop"),
+    ];
     // A payload of null says that the cover lacks the action.
-    let actions = actions.into_iter().filter(|(_, key)| !config.get(key).is_some_and(Json::is_null));
+    let actions = actions
+        .into_iter()
+        .filter(|(_, key)| !config.get(key).is_some_and(Json::is_null));
     let (options, words): (Vec<_>, Vec<_>) = actions
         .map(|(action, key)| {
             let payload = config.text(key).map_or_else(|| action.to_uppercase(), Into::into);
@@ -25,7 +31,9 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
         .unzip();
 
     let mut points = Vec::new();
-    if let Some(command) = entity.command("command_topic", None, Encode::Words(words))?.filter(|_| !options.is_empty())
+    if let Some(command) = entity
+        .command("command_topic", None, Encode::Words(words))?
+        .filter(|_| !options.is_empty())
     {
         let mut point = entity.point(Kind::Action).with_command(Some(command));
         point.description.options = options;
@@ -40,9 +48,15 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
         let (closed, open) = travel(entity, "position_closed", "position_open")?;
         let scale = Scale::Position { closed, open };
         let input = input.map(|it| with_travel(it, closed, open));
-        let command = entity.command("set_position_topic", Some("set_position_template"), Encode::Number(scale))?;
+        let command = entity.command(
+            "set_position_topic",
+            Some("set_position_template"),
+            Encode::Number(scale),
+        )?;
         points.push(
-            percent(entity, "position", "Position").with_inputs(input, Decode::Number(scale)).with_command(command),
+            percent(entity, "position", "Position")
+                .with_inputs(input, Decode::Number(scale))
+                .with_command(command),
         );
     }
 
@@ -54,9 +68,16 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
 fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
     let Some(input) = state(entity)? else { return Ok(None) };
     let words = ["open", "closed", "opening", "closing", "stopped"].map(|state| {
-        (entity.config.word(&format!("state_{state}"), state).into_owned(), Some(Value::Text(state.to_owned())))
+        (
+            entity.config.word(&format!("state_{state}"), state).into_owned(),
+            Some(Value::Text(state.to_owned())),
+        )
     });
-    Ok(Some(entity.part("state", "State", Kind::Text).with_inputs([input], Decode::Words(words.into()))))
+    Ok(Some(
+        entity
+            .part("state", "State", Kind::Text)
+            .with_inputs([input], Decode::Words(words.into())),
+    ))
 }
 
 /// Passes the device's numbers for closed and open to an input's template, as additional variables.
@@ -69,21 +90,35 @@ fn with_travel(mut input: Input, closed: f64, open: f64) -> Input {
 
 /// Reads the device's numbers for closed and open from the options with these keys. They default to 0 and 100.
 fn travel(entity: &Entity<'_>, closed: &str, open: &str) -> Result<(f64, f64), String> {
-    let ends = (entity.config.number(closed)?.unwrap_or(0.0), entity.config.number(open)?.unwrap_or(100.0));
-    if ends.0 == ends.1 { Err(format!("The options {open} and {closed} are equal.")) } else { Ok(ends) }
+    let ends = (
+        entity.config.number(closed)?.unwrap_or(0.0),
+        entity.config.number(open)?.unwrap_or(100.0),
+    );
+    if ends.0 == ends.1 {
+        Err(format!("The options {open} and {closed} are equal."))
+    } else {
+        Ok(ends)
+    }
 }
 
 /// Returns a secondary point with whole percent from 0 to 100.
 fn percent(entity: &Entity<'_>, suffix: &str, name: &str) -> Spec {
-    entity.part(suffix, name, Kind::Number).with_unit(Some("%")).with_range(0.0, 100.0, 1.0)
+    entity
+        .part(suffix, name, Kind::Number)
+        .with_unit(Some("%"))
+        .with_range(0.0, 100.0, 1.0)
 }
 
 fn tilt(entity: &mut Entity<'_>) -> Result<Spec, String> {
     let (closed, open) = travel(entity, "tilt_min", "tilt_max")?;
     let scale = Scale::Position { closed, open };
-    let input = entity.input("tilt_status_topic", &["tilt_status_template"])?.map(|it| with_travel(it, closed, open));
+    let input = entity
+        .input("tilt_status_topic", &["tilt_status_template"])?
+        .map(|it| with_travel(it, closed, open));
     let command = entity.command_for("tilt", Encode::Number(scale))?;
-    Ok(percent(entity, "tilt", "Tilt").with_inputs(input, Decode::Number(scale)).with_command(command))
+    Ok(percent(entity, "tilt", "Tilt")
+        .with_inputs(input, Decode::Number(scale))
+        .with_command(command))
 }
 
 pub(super) fn valve(entity: &mut Entity<'_>) -> Points {
@@ -91,22 +126,42 @@ pub(super) fn valve(entity: &mut Entity<'_>) -> Points {
     let (point, key, decode, encode) = if config.flag("reports_position") {
         let (closed, open) = travel(entity, "position_closed", "position_open")?;
         let scale = Scale::Position { closed, open };
-        (percent(entity, "position", "Position"), "position", Decode::Number(scale), Encode::Number(scale))
+        (
+            percent(entity, "position", "Position"),
+            "position",
+            Decode::Number(scale),
+            Encode::Number(scale),
+        )
     } else {
-        let decode = Decode::on_off(&config.word("state_open", "open"), &config.word("state_closed", "closed"));
+        let decode = Decode::on_off(
+            &config.word("state_open", "open"),
+            &config.word("state_closed", "closed"),
+        );
         let payloads = [(true, "payload_open", "OPEN"), (false, "payload_close", "CLOSE")].into_iter();
         let offered = payloads.filter(|(_, key, _)| !config.get(key).is_some_and(Json::is_null));
         let words = offered.map(|(open, key, default)| (Value::Bool(open), config.word(key, default).into_owned()));
-        (entity.point(Kind::Bool), "state", decode, Encode::Words(words.collect()))
+        (
+            entity.point(Kind::Bool),
+            "state",
+            decode,
+            Encode::Words(words.collect()),
+        )
     };
 
     let point = point.with_inputs(state(entity)?.map(|input| input.field(key, Bare::Value)), decode);
-    let point = point.with_passing([config.word("state_opening", "opening"), config.word("state_closing", "closing")]);
+    let point = point.with_passing([
+        config.word("state_opening", "opening"),
+        config.word("state_closing", "closing"),
+    ]);
     let point = point.with_command(entity.command("command_topic", Some("command_template"), encode)?);
 
     if let Some(payload) = config.text("payload_stop") {
         entity.extra(|entity| action(entity, entity.part("stop", "Stop", Kind::Action), "stop", &payload));
     }
 
-    Ok(if point.inputs.is_empty() && point.command.is_none() { Vec::new() } else { vec![point] })
+    Ok(if point.inputs.is_empty() && point.command.is_none() {
+        Vec::new()
+    } else {
+        vec![point]
+    })
 }

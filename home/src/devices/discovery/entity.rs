@@ -52,11 +52,17 @@ impl<'a> Entity<'a> {
         }
 
         let device_name = device.and_then(|device| device.filled("name")).map(|name| text(&name));
-        let own_name = config.filled("name").map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
+        let own_name = config
+            .filled("name")
+            .map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
         let own_name = own_name.filter(|name| !name.is_empty());
         let named = own_name.is_some();
         // If the topic's object only repeats the device's id, the class or the kind makes a better name.
-        let object = if address.object == id { address.kind } else { address.object };
+        let object = if address.object == id {
+            address.kind
+        } else {
+            address.object
+        };
         let name = own_name.unwrap_or_else(|| match config.filled("device_class") {
             Some(class) if !object.contains(cut(&class, TEXT_MAX)) => readable(&class),
             _ => readable(object),
@@ -72,7 +78,18 @@ impl<'a> Entity<'a> {
 
         let id = format!("{}.{}", address.kind, address.object);
         let (is_recent, extras, notes) = Default::default();
-        let mut entity = Self { config, device, id, name, named, is_recent, extras, notes, templates, meter };
+        let mut entity = Self {
+            config,
+            device,
+            id,
+            name,
+            named,
+            is_recent,
+            extras,
+            notes,
+            templates,
+            meter,
+        };
         if address.kind != "device_automation" {
             entity.device.availability = Arc::new(entity.availability()?);
         }
@@ -81,13 +98,21 @@ impl<'a> Entity<'a> {
 
     /// Returns the main point, as yet without inputs or a command.
     pub(super) fn point(&self, kind: Kind) -> Spec {
-        self.device.point(self.id.clone(), &self.name, kind).with_class(&self.config.word("device_class", ""))
+        self.device
+            .point(self.id.clone(), &self.name, kind)
+            .with_class(&self.config.word("device_class", ""))
     }
 
     /// Returns a secondary point. The suffix extends the main point's id, and is also the point's class.
     pub(super) fn part(&self, suffix: &str, name: &str, kind: Kind) -> Spec {
-        let name = if self.named { format!("{} {}", self.name, name.to_lowercase()) } else { name.to_owned() };
-        self.device.point(format!("{}.{suffix}", self.id), &name, kind).with_class(suffix)
+        let name = if self.named {
+            format!("{} {}", self.name, name.to_lowercase())
+        } else {
+            name.to_owned()
+        };
+        self.device
+            .point(format!("{}.{suffix}", self.id), &name, kind)
+            .with_class(suffix)
     }
 
     /// Builds an optional point, and adds it if it has a topic. An error in its options is only noted, so that the
@@ -106,8 +131,14 @@ impl<'a> Entity<'a> {
     /// Returns the data by which this entity is told apart from others that want the same point ids.
     pub(super) fn origin(&self, place: &str) -> Origin {
         let option = |key| self.config.filled(key).map(|it| text(&it));
-        let trigger = option("type").zip(option("subtype")).map(|(kind, subtype)| format!("{kind}/{subtype}"));
-        Origin { identity: trigger.or(option("unique_id")), node: text(place), stem: self.id.len() }
+        let trigger = option("type")
+            .zip(option("subtype"))
+            .map(|(kind, subtype)| format!("{kind}/{subtype}"));
+        Origin {
+            identity: trigger.or(option("unique_id")),
+            node: text(place),
+            stem: self.id.len(),
+        }
     }
 
     /// Returns the input of `KEY_state_topic`, through `KEY_value_template`.
@@ -117,7 +148,11 @@ impl<'a> Entity<'a> {
 
     /// Returns the command of `KEY_command_topic`, through `KEY_command_template`.
     pub(super) fn command_for(&mut self, key: &str, encode: Encode) -> Result<Option<Command>, String> {
-        self.command(&format!("{key}_command_topic"), Some(&format!("{key}_command_template")), encode)
+        self.command(
+            &format!("{key}_command_topic"),
+            Some(&format!("{key}_command_template")),
+            encode,
+        )
     }
 
     /// Returns the category of all the entity's points. An entity that is disabled by default gets a category even if
@@ -127,24 +162,37 @@ impl<'a> Entity<'a> {
         match self.config.text("entity_category").as_deref() {
             Some("config") => Some(Category::Config),
             Some("diagnostic") => Some(Category::Diagnostic),
-            _ => is_disabled.then_some(if is_writable { Category::Config } else { Category::Diagnostic }),
+            _ => is_disabled.then_some(if is_writable {
+                Category::Config
+            } else {
+                Category::Diagnostic
+            }),
         }
     }
 
     /// Compiles the template in the option `key`, if it is given.
     pub(super) fn template(&mut self, config: Config<'_>, key: &str) -> Result<Option<Arc<Template>>, String> {
-        let compiled = config.filled(key).map(|source| self.templates.compile(&source, self.meter));
+        let compiled = config
+            .filled(key)
+            .map(|source| self.templates.compile(&source, self.meter));
         self.is_recent |= matches!(&compiled, Some(Ok(template)) if template.is_recent());
-        compiled.transpose().map_err(|reason| format!("The option {key} cannot be used: {reason}."))
+        compiled
+            .transpose()
+            .map_err(|reason| format!("The option {key} cannot be used: {reason}."))
     }
 
     /// Returns the input for the topic in the option `topic`, or `None` if that is absent. It uses the first of the
     /// options `templates` that is given.
     pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<Input>, String> {
-        let Some(topic) = self.config.topic(topic)? else { return Ok(None) };
+        let Some(topic) = self.config.topic(topic)? else {
+            return Ok(None);
+        };
         let key = templates.iter().find(|key| self.config.filled(key).is_some());
         let template = key.map(|key| self.template(self.config, key)).transpose()?.flatten();
-        Ok(Some(Input { topic, extract: template.map_or(Extract::Whole, Extract::Template) }))
+        Ok(Some(Input {
+            topic,
+            extract: template.map_or(Extract::Whole, Extract::Template),
+        }))
     }
 
     /// Returns the command for the topic in the option `topic`, or `None` if that is absent. `template` is the key of
@@ -155,8 +203,13 @@ impl<'a> Entity<'a> {
         template: Option<&str>,
         encode: Encode,
     ) -> Result<Option<Command>, String> {
-        let Some(topic) = self.config.topic(topic)? else { return Ok(None) };
-        let template = template.map(|key| self.template(self.config, key)).transpose()?.flatten();
+        let Some(topic) = self.config.topic(topic)? else {
+            return Ok(None);
+        };
+        let template = template
+            .map(|key| self.template(self.config, key))
+            .transpose()?
+            .flatten();
         Ok(Some(Command { template, ..Command::new(topic, encode) }))
     }
 
@@ -171,7 +224,10 @@ impl<'a> Entity<'a> {
 
         let mut signals = Vec::with_capacity(entries.len().max(1));
         for entry in entries {
-            let entry = Config::new(entry.as_object().ok_or("An entry of availability is not an object.")?, None);
+            let entry = Config::new(
+                entry.as_object().ok_or("An entry of availability is not an object.")?,
+                None,
+            );
             let topic = config.expand(&entry.filled("topic").ok_or("An entry of availability has no topic.")?)?;
             signals.push(self.signal(topic, entry, "value_template")?);
         }
@@ -191,7 +247,9 @@ impl<'a> Entity<'a> {
     /// Builds one availability signal. Its words for online and offline come from `config`, or else from the entity's
     /// options.
     fn signal(&mut self, topic: String, config: Config<'_>, template: &str) -> Result<Signal, String> {
-        let extract = self.template(config, template)?.map_or(Extract::Whole, Extract::Template);
+        let extract = self
+            .template(config, template)?
+            .map_or(Extract::Whole, Extract::Template);
         let word = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
         let online = word("payload_available", "online");
         let offline = word("payload_not_available", "offline");
@@ -201,8 +259,14 @@ impl<'a> Entity<'a> {
 
 /// Returns the MAC address of a device, or else its first connection.
 fn connection(device: Config<'_>) -> Option<String> {
-    let pairs = device.list("connections").iter().take(16).filter_map(|pair| pair[0].as_str().zip(pair[1].as_str()));
-    let (kind, address) = pairs.filter(|(_, address)| !address.is_empty()).min_by_key(|&(kind, _)| kind != "mac")?;
+    let pairs = device
+        .list("connections")
+        .iter()
+        .take(16)
+        .filter_map(|pair| pair[0].as_str().zip(pair[1].as_str()));
+    let (kind, address) = pairs
+        .filter(|(_, address)| !address.is_empty())
+        .min_by_key(|&(kind, _)| kind != "mac")?;
     Some(spec::connection(kind, address))
 }
 

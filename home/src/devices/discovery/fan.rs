@@ -18,7 +18,12 @@ pub(super) fn fan(entity: &mut Entity<'_>) -> Points {
     for extra in [speed, preset, oscillation, direction] {
         entity.extra(extra);
     }
-    Ok(vec![entity.point(Kind::Bool).with_inputs(input, Decode::on_off(&on, &off)).with_command(Some(command))])
+    Ok(vec![
+        entity
+            .point(Kind::Bool)
+            .with_inputs(input, Decode::on_off(&on, &off))
+            .with_command(Some(command)),
+    ])
 }
 
 fn speed(entity: &mut Entity<'_>) -> Result<Spec, String> {
@@ -31,7 +36,10 @@ fn speed(entity: &mut Entity<'_>) -> Result<Spec, String> {
 
     let scale = Scale::Speed { off, steps };
     let decode = Decode::Setting(scale, config.word("payload_reset_percentage", "None").into_owned());
-    let point = entity.part("percentage", "Speed", Kind::Number).with_unit(Some("%")).with_range(0.0, 100.0, 1.0);
+    let point = entity
+        .part("percentage", "Speed", Kind::Number)
+        .with_unit(Some("%"))
+        .with_range(0.0, 100.0, 1.0);
     let point = point.with_inputs(entity.input_for("percentage")?, decode);
     Ok(point.with_command(entity.command_for("percentage", Encode::Number(scale))?))
 }
@@ -46,7 +54,10 @@ fn preset(entity: &mut Entity<'_>) -> Result<Spec, String> {
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let mut point = choice(point, &presets, entity.input_for("preset_mode")?, command);
     if let Decode::Words(words) = &mut point.decode {
-        words.push((entity.config.word("payload_reset_preset_mode", "None").into_owned(), None));
+        words.push((
+            entity.config.word("payload_reset_preset_mode", "None").into_owned(),
+            None,
+        ));
     }
     Ok(point)
 }
@@ -63,5 +74,10 @@ fn direction(entity: &mut Entity<'_>) -> Result<Spec, String> {
     let options = ["forward", "reverse"].map(str::to_owned);
     let input = entity.input_for("direction")?;
     let command = entity.command_for("direction", encode_options(&options))?;
-    Ok(choice(entity.part("direction", "Direction", Kind::Text), &options, input, command))
+    Ok(choice(
+        entity.part("direction", "Direction", Kind::Text),
+        &options,
+        input,
+        command,
+    ))
 }

@@ -31,7 +31,11 @@ pub(super) fn state(entity: &mut Entity<'_>) -> Result<Option<Input>, String> {
 
 /// Returns the command of `command_topic`, which is required. The `Option` is always `Some`, to suit `with_command`.
 fn command(entity: &mut Entity<'_>, encode: Encode) -> Result<Option<Command>, String> {
-    required(entity.command("command_topic", Some("command_template"), encode)?, "command_topic").map(Some)
+    required(
+        entity.command("command_topic", Some("command_template"), encode)?,
+        "command_topic",
+    )
+    .map(Some)
 }
 
 fn milliseconds(seconds: f64) -> i64 {
@@ -52,8 +56,14 @@ pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
     let unit = config.filled("unit_of_measurement");
     let numeric = unit.is_some()
         || config.filled("state_class").is_some()
-        || config.filled("device_class").is_some_and(|class| !TEXT_CLASSES.contains(&&*class));
-    let (kind, decode) = if numeric { (Kind::Number, Decode::Number(Scale::Same)) } else { (Kind::Text, Decode::Text) };
+        || config
+            .filled("device_class")
+            .is_some_and(|class| !TEXT_CLASSES.contains(&&*class));
+    let (kind, decode) = if numeric {
+        (Kind::Number, Decode::Number(Scale::Same))
+    } else {
+        (Kind::Text, Decode::Text)
+    };
     let mut point = entity.point(kind).with_unit(unit.as_deref()).with_inputs(input, decode);
 
     point.description.traits.counter = match config.text("state_class").as_deref() {
@@ -66,10 +76,16 @@ pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
 
 pub(super) fn binary_sensor(entity: &mut Entity<'_>) -> Points {
     let input = sensor_state(entity)?;
-    let decode = Decode::on_off(&entity.config.word("payload_on", "ON"), &entity.config.word("payload_off", "OFF"));
+    let decode = Decode::on_off(
+        &entity.config.word("payload_on", "ON"),
+        &entity.config.word("payload_off", "OFF"),
+    );
     let mut point = entity.point(Kind::Bool).with_inputs(input, decode);
-    point.description.off_delay =
-        entity.config.number("off_delay")?.filter(|&seconds| seconds >= 0.0).map(milliseconds);
+    point.description.off_delay = entity
+        .config
+        .number("off_delay")?
+        .filter(|&seconds| seconds >= 0.0)
+        .map(milliseconds);
     Ok(vec![point])
 }
 
@@ -78,13 +94,24 @@ pub(super) fn switch(entity: &mut Entity<'_>) -> Points {
     let on = config.word("payload_on", "ON");
     let off = config.word("payload_off", "OFF");
     let command = command(entity, Encode::on_off(&on, &off))?;
-    let decode = Decode::on_off(&config.filled("state_on").unwrap_or(on), &config.filled("state_off").unwrap_or(off));
-    Ok(vec![entity.point(Kind::Bool).with_inputs(state(entity)?, decode).with_command(command)])
+    let decode = Decode::on_off(
+        &config.filled("state_on").unwrap_or(on),
+        &config.filled("state_off").unwrap_or(off),
+    );
+    Ok(vec![
+        entity
+            .point(Kind::Bool)
+            .with_inputs(state(entity)?, decode)
+            .with_command(command),
+    ])
 }
 
 pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
-    let encode = Encode::on_off(&config.word("payload_lock", "LOCK"), &config.word("payload_unlock", "UNLOCK"));
+    let encode = Encode::on_off(
+        &config.word("payload_lock", "LOCK"),
+        &config.word("payload_unlock", "UNLOCK"),
+    );
 
     // The states of a moving lock give no value, because they must not confirm a command.
     let states = [
@@ -95,31 +122,51 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
         ("payload_reset", "None", None),
     ];
     let words = states.map(|(key, default, locked)| (config.word(key, default).into_owned(), locked.map(Value::Bool)));
-    let moving = [("state_locking", "LOCKING"), ("state_unlocking", "UNLOCKING"), ("state_opening", "OPENING")];
+    let moving = [
+        ("state_locking", "LOCKING"),
+        ("state_unlocking", "UNLOCKING"),
+        ("state_opening", "OPENING"),
+    ];
     let moving = moving.map(|(key, default)| config.word(key, default));
 
     // The values of the point `jammed`, in the order of `states`.
     let jammed = [Some(false), Some(false), Some(false), Some(true), None];
-    let jammed = words.iter().zip(jammed).map(|((word, _), jammed)| (word.clone(), jammed.map(Value::Bool)));
+    let jammed = words
+        .iter()
+        .zip(jammed)
+        .map(|((word, _), jammed)| (word.clone(), jammed.map(Value::Bool)));
     let input = state(entity)?;
-    let alarm = entity.part("jammed", "Jammed", Kind::Bool).with_inputs(input.clone(), Decode::Words(jammed.collect()));
+    let alarm = entity
+        .part("jammed", "Jammed", Kind::Bool)
+        .with_inputs(input.clone(), Decode::Words(jammed.collect()));
     entity.extra(|_| Ok(alarm.with_passing(&moving)));
 
-    let point = entity.point(Kind::Bool).with_inputs(input, Decode::Words(words.into())).with_passing(moving);
+    let point = entity
+        .point(Kind::Bool)
+        .with_inputs(input, Decode::Words(words.into()))
+        .with_passing(moving);
     Ok(vec![point.with_command(command(entity, encode)?)])
 }
 
 pub(super) fn number(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let (min, max, step) = range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
-    let decode = Decode::Setting(Scale::Within(min, max), config.word("payload_reset", "None").into_owned());
-    let point = entity.point(Kind::Number).with_unit(config.text("unit_of_measurement").as_deref());
+    let decode = Decode::Setting(
+        Scale::Within(min, max),
+        config.word("payload_reset", "None").into_owned(),
+    );
+    let point = entity
+        .point(Kind::Number)
+        .with_unit(config.text("unit_of_measurement").as_deref());
     let point = point.with_range(min, max, step).with_inputs(state(entity)?, decode);
     Ok(vec![point.with_command(command(entity, Encode::Number(Scale::Same))?)])
 }
 
 pub(super) fn select(entity: &mut Entity<'_>) -> Points {
-    let options = required(Some(options(entity.config.list("options"))?).filter(|all| !all.is_empty()), "options")?;
+    let options = required(
+        Some(options(entity.config.list("options"))?).filter(|all| !all.is_empty()),
+        "options",
+    )?;
     let input = state(entity)?;
     let command = command(entity, encode_options(&options))?;
     Ok(vec![choice(entity.point(Kind::Text), &options, input, command)])
@@ -138,7 +185,10 @@ pub(super) fn scene(entity: &mut Entity<'_>) -> Points {
 /// Makes `point` an action with the single option `name`, which sends `payload`.
 pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, payload: &str) -> Result<Spec, String> {
     point.description.options = vec![name.to_owned()];
-    Ok(point.with_command(command(entity, Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]))?))
+    Ok(point.with_command(command(
+        entity,
+        Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]),
+    )?))
 }
 
 pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
@@ -149,25 +199,51 @@ pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
     // Without a command template, the payload is wrapped in a JSON object.
     let is_shaped = config.filled("command_template").is_some();
     let off_template = entity.template(config, "command_off_template")?;
-    let payload =
-        |word: &str, is_shaped| if is_shaped { word.to_owned() } else { json!({ "state": word }).to_string() };
-    let encode = Encode::on_off(&payload(&on, is_shaped), &payload(&off, is_shaped || off_template.is_some()));
+    let payload = |word: &str, is_shaped| {
+        if is_shaped {
+            word.to_owned()
+        } else {
+            json!({ "state": word }).to_string()
+        }
+    };
+    let encode = Encode::on_off(
+        &payload(&on, is_shaped),
+        &payload(&off, is_shaped || off_template.is_some()),
+    );
     let command = command(entity, encode)?.map(|command| Command { off_template, ..command });
 
-    let input = entity.input("state_topic", &["state_value_template"])?.map(|input| input.field("state", Bare::Value));
-    let decode = Decode::on_off(&config.filled("state_on").unwrap_or(on), &config.filled("state_off").unwrap_or(off));
-    Ok(vec![entity.point(Kind::Bool).with_inputs(input, decode).with_command(command)])
+    let input = entity
+        .input("state_topic", &["state_value_template"])?
+        .map(|input| input.field("state", Bare::Value));
+    let decode = Decode::on_off(
+        &config.filled("state_on").unwrap_or(on),
+        &config.filled("state_off").unwrap_or(off),
+    );
+    Ok(vec![
+        entity
+            .point(Kind::Bool)
+            .with_inputs(input, decode)
+            .with_command(command),
+    ])
 }
 
 /// Builds the point of a `text` entity.
 pub(super) fn free_text(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let (min, max, _) = range(entity, [("min", 0.0), ("max", 255.0), ("step", 1.0)])?;
-    let encode =
-        Encode::Text { min: min as usize, max: max as usize, pattern: config.filled("pattern").map(Into::into) };
+    let encode = Encode::Text {
+        min: min as usize,
+        max: max as usize,
+        pattern: config.filled("pattern").map(Into::into),
+    };
     // The state of a password is never read, because it must not reach the history.
     let input = state(entity)?.filter(|_| config.word("mode", "text") != "password");
-    Ok(vec![entity.point(Kind::Text).with_inputs(input, Decode::Text).with_command(command(entity, encode)?)])
+    Ok(vec![
+        entity
+            .point(Kind::Text)
+            .with_inputs(input, Decode::Text)
+            .with_command(command(entity, encode)?),
+    ])
 }
 
 /// Builds the points of an `update` entity: whether a newer version exists, and both versions.
@@ -180,24 +256,38 @@ pub(super) fn update(entity: &mut Entity<'_>) -> Points {
 
     let mut points = vec![
         entity.point(Kind::Bool).with_inputs(both, Decode::Versions),
-        entity.part("installed_version", "Installed version", Kind::Text).with_inputs([installed], Decode::Text),
-        entity.part("latest_version", "Latest version", Kind::Text).with_inputs(latest, Decode::Text),
+        entity
+            .part("installed_version", "Installed version", Kind::Text)
+            .with_inputs([installed], Decode::Text),
+        entity
+            .part("latest_version", "Latest version", Kind::Text)
+            .with_inputs(latest, Decode::Text),
     ];
-    points.iter_mut().for_each(|point| point.description.traits.category = Some(Category::Diagnostic));
+    points
+        .iter_mut()
+        .for_each(|point| point.description.traits.category = Some(Category::Diagnostic));
     Ok(points)
 }
 
 /// Builds one event point for each event type of the entity.
 pub(super) fn event(entity: &mut Entity<'_>) -> Points {
     let input = required(state(entity)?, "state_topic")?.field("event_type", Bare::Fault);
-    let types =
-        required(Some(options(entity.config.list("event_types"))?).filter(|all| !all.is_empty()), "event_types")?;
+    let types = required(
+        Some(options(entity.config.list("event_types"))?).filter(|all| !all.is_empty()),
+        "event_types",
+    )?;
 
     let points = types.iter().enumerate().map(|(index, kind)| {
-        let point = entity.part(kind, &readable(kind), Kind::Event).with_class(&entity.config.word("device_class", ""));
+        let point = entity
+            .part(kind, &readable(kind), Kind::Event)
+            .with_class(&entity.config.word("device_class", ""));
         let point = point.with_inputs([input.clone()], Decode::Trigger(Some(kind.clone())));
         // Only the first point is told all event types, so that it alone reports an unknown type.
-        if index == 0 { point.with_passing(types.iter().map(String::as_str).chain(["None"])) } else { point }
+        if index == 0 {
+            point.with_passing(types.iter().map(String::as_str).chain(["None"]))
+        } else {
+            point
+        }
     });
     Ok(points.collect())
 }
@@ -216,7 +306,10 @@ pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
         });
     }
 
-    Ok(vec![entity.point(Kind::Event).with_inputs([input], Decode::Trigger(config.filled("payload").map(Into::into)))])
+    Ok(vec![entity.point(Kind::Event).with_inputs(
+        [input],
+        Decode::Trigger(config.filled("payload").map(Into::into)),
+    )])
 }
 
 /// Reads a minimum, maximum and step. `keys` has the option's key and the default for each. A step that is not positive
@@ -238,18 +331,30 @@ pub(super) fn options(items: &[Json]) -> Result<Vec<String>, String> {
         return Err("There are more than 1,000 options.".to_owned());
     }
     let mut seen = std::collections::BTreeSet::new();
-    Ok(items.iter().filter_map(scalar).filter(|option| seen.insert(text(option))).map(Into::into).collect())
+    Ok(items
+        .iter()
+        .filter_map(scalar)
+        .filter(|option| seen.insert(text(option)))
+        .map(Into::into)
+        .collect())
 }
 
 /// Returns an encoding that sends each option exactly as the description spells it.
 pub(super) fn encode_options(options: &[String]) -> Encode {
-    Encode::Words(options.iter().map(|option| (Value::Text(text(option)), option.clone())).collect())
+    Encode::Words(
+        options
+            .iter()
+            .map(|option| (Value::Text(text(option)), option.clone()))
+            .collect(),
+    )
 }
 
 /// Turns a text point into a choice among `options`. The report `none` makes its value unknown, unless that is one of
 /// the options.
 pub(super) fn choice(point: Spec, options: &[String], input: Option<Input>, command: Option<Command>) -> Spec {
-    let known = options.iter().map(|option| (option.clone(), Some(Value::Text(text(option)))));
+    let known = options
+        .iter()
+        .map(|option| (option.clone(), Some(Value::Text(text(option)))));
     let decode = Decode::Words(known.chain([("none".to_owned(), None)]).collect());
     let mut point = point.with_inputs(input, decode).with_command(command);
     point.description.options = options.iter().map(|option| text(option)).collect();

@@ -47,10 +47,14 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
     let command = |encode| Command::new(topic.to_owned(), encode);
     let level = |key, extract, (point, scale): (Spec, Scale)| {
         let encode = Encode::Between(format!(r#"{{"state":"ON","{key}":"#), scale, "}");
-        point.with_inputs(input(extract), Decode::Number(scale)).with_command(Some(lighting(entity, command(encode))))
+        point
+            .with_inputs(input(extract), Decode::Number(scale))
+            .with_command(Some(lighting(entity, command(encode))))
     };
 
-    let power = entity.point(Kind::Bool).with_inputs(input(field("state")), Decode::on_off("ON", "OFF"));
+    let power = entity
+        .point(Kind::Bool)
+        .with_inputs(input(field("state")), Decode::on_off("ON", "OFF"));
     let mut points = vec![power.with_command(Some(command(Encode::on_off(r#"{"state":"ON"}"#, r#"{"state":"OFF"}"#))))];
 
     let modes = config.list("supported_color_modes");
@@ -62,22 +66,38 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
     if supports("color_temp") {
         // A lamp that shows a colour goes on reporting a temperature, which must not confirm a command.
         let extract = Extract::Unless([field("color_mode"), field("color_temp")].into(), &MODES);
-        let extract = if MODES.into_iter().any(supports) { extract } else { field("color_temp") };
+        let extract = if MODES.into_iter().any(supports) {
+            extract
+        } else {
+            field("color_temp")
+        };
         points.push(level("color_temp", extract, color_temp(entity)?));
     }
 
     if let Some((_, space)) = MODES.into_iter().zip(SPACES).find(|(mode, _)| supports(mode)) {
         let starts = [r#"{"state":"ON","color":{"#].into_iter().chain(std::iter::repeat(","));
-        let texts = starts.zip(space.names()).map(|(start, (key, _))| format!(r#"{start}"{key}":"#));
-        let command = lighting(entity, command(Encode::Color(space, texts.chain(["}}".to_owned()]).collect())));
+        let texts = starts
+            .zip(space.names())
+            .map(|(start, (key, _))| format!(r#"{start}"{key}":"#));
+        let command = lighting(
+            entity,
+            command(Encode::Color(space, texts.chain(["}}".to_owned()]).collect())),
+        );
         entity.extra(|entity| Ok(color(entity, space, input(Extract::Color), Some(command))));
     }
 
     if config.flag("effect") {
         add_effect(entity, |entity, effects| {
-            let words =
-                effects.iter().map(|it| (Value::Text(text(it)), json!({ "state": "ON", "effect": it }).to_string()));
-            Ok((input(field("effect")), Some(lighting(entity, command(Encode::Words(words.collect()))))))
+            let words = effects.iter().map(|it| {
+                (
+                    Value::Text(text(it)),
+                    json!({ "state": "ON", "effect": it }).to_string(),
+                )
+            });
+            Ok((
+                input(field("effect")),
+                Some(lighting(entity, command(Encode::Words(words.collect())))),
+            ))
         });
     }
 
@@ -109,10 +129,17 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
     power.on_through =
         (order == "brightness" && has("brightness", "command")).then(|| format!("{}.brightness", entity.id));
     let input = entity.input("state_topic", &["state_value_template", "value_template"])?;
-    let mut points =
-        vec![entity.point(Kind::Bool).with_inputs(input, Decode::on_off(&on, &off)).with_command(Some(power))];
+    let mut points = vec![
+        entity
+            .point(Kind::Bool)
+            .with_inputs(input, Decode::on_off(&on, &off))
+            .with_command(Some(power)),
+    ];
 
-    for (key, describe) in LEVELS.into_iter().filter(|(key, _)| has(key, "state") || has(key, "command")) {
+    for (key, describe) in LEVELS
+        .into_iter()
+        .filter(|(key, _)| has(key, "state") || has(key, "command"))
+    {
         let (point, scale) = describe(entity)?;
         let (input, command) = wire(entity, key, Encode::Number(scale))?;
         points.push(point.with_inputs(input, Decode::Number(scale)).with_command(command));
@@ -125,7 +152,9 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
         });
     }
 
-    add_effect(entity, |entity, effects| wire(entity, "effect", encode_options(effects)));
+    add_effect(entity, |entity, effects| {
+        wire(entity, "effect", encode_options(effects))
+    });
     Ok(points)
 }
 
@@ -139,18 +168,29 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     let on = on?;
     let off = off?;
 
-    let command = |encode| Command { template: Some(on.clone()), ..Command::new(topic.to_owned(), encode) };
+    let command = |encode| Command {
+        template: Some(on.clone()),
+        ..Command::new(topic.to_owned(), encode)
+    };
     let has = |key: &str| config.filled(&format!("{key}_template")).is_some();
     let input = |entity: &mut Entity<'_>, key: &str| entity.input("state_topic", &[&format!("{key}_template")]);
 
-    let power = entity.point(Kind::Bool).with_inputs(input(entity, "state")?, Decode::on_off("on", "off"));
-    let mut points =
-        vec![power.with_command(Some(Command { off_template: Some(off), ..command(Encode::on_off("", "")) }))];
+    let power = entity
+        .point(Kind::Bool)
+        .with_inputs(input(entity, "state")?, Decode::on_off("on", "off"));
+    let mut points = vec![power.with_command(Some(Command {
+        off_template: Some(off),
+        ..command(Encode::on_off("", ""))
+    }))];
 
     for (key, describe) in LEVELS.into_iter().filter(|(key, _)| has(key)) {
         let (point, scale) = describe(entity)?;
         // This schema has no option for the scale of the brightness, which is always 255.
-        let scale = if key == "brightness" { Scale::Brightness(255.0) } else { scale };
+        let scale = if key == "brightness" {
+            Scale::Brightness(255.0)
+        } else {
+            scale
+        };
         let point = point.with_inputs(input(entity, key)?, Decode::Number(scale));
         points.push(point.with_command(Some(lighting(entity, command(Encode::Named(key, scale))))));
     }
@@ -159,28 +199,49 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     if channels.into_iter().all(has) {
         entity.extra(|entity| {
             let extracts = channels.map(|key| Ok(input(entity, key)?.map(|input| input.extract)));
-            let list = extracts.into_iter().collect::<Result<Option<_>, String>>()?.map(Extract::List);
-            let input = config.topic("state_topic")?.zip(list).map(|(topic, extract)| Input { topic, extract });
-            Ok(color(entity, Space::Rgb, input, Some(lighting(entity, command(Encode::channels(Space::Hs, "", ""))))))
+            let list = extracts
+                .into_iter()
+                .collect::<Result<Option<_>, String>>()?
+                .map(Extract::List);
+            let input = config
+                .topic("state_topic")?
+                .zip(list)
+                .map(|(topic, extract)| Input { topic, extract });
+            Ok(color(
+                entity,
+                Space::Rgb,
+                input,
+                Some(lighting(entity, command(Encode::channels(Space::Hs, "", "")))),
+            ))
         });
     }
 
     add_effect(entity, |entity, _| {
-        Ok((input(entity, "effect")?.filter(|_| has("effect")), Some(lighting(entity, command(Encode::Effect)))))
+        Ok((
+            input(entity, "effect")?.filter(|_| has("effect")),
+            Some(lighting(entity, command(Encode::Effect))),
+        ))
     });
     Ok(points)
 }
 
 /// Returns the point for the colour. `reported` is the colour space of the lamp's reports.
 fn color(entity: &Entity<'_>, reported: Space, input: Option<Input>, command: Option<Command>) -> Spec {
-    entity.part("color", "Colour", Kind::Text).with_inputs(input, Decode::Color(reported)).with_command(command)
+    entity
+        .part("color", "Colour", Kind::Text)
+        .with_inputs(input, Decode::Color(reported))
+        .with_command(command)
 }
 
 /// Adds the point for the effect, if the light lists any effects. `wire` returns that point's input and command.
 fn add_effect(entity: &mut Entity<'_>, wire: impl FnOnce(&mut Entity<'_>, &[String]) -> Wires) {
     entity.extra(|entity| {
         let effects = options(entity.config.list("effect_list"))?;
-        let (input, command) = if effects.is_empty() { (None, None) } else { wire(entity, &effects)? };
+        let (input, command) = if effects.is_empty() {
+            (None, None)
+        } else {
+            wire(entity, &effects)?
+        };
         let mut point = choice(entity.part("effect", "Effect", Kind::Text), &effects, input, command);
         point.description.traits.category = Some(Category::Config);
         Ok(point)
@@ -193,7 +254,10 @@ fn brightness(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
         return Err("The option brightness_scale is below 1.".to_owned());
     }
 
-    let point = entity.part("brightness", "Brightness", Kind::Number).with_unit(Some("%")).with_range(1.0, 100.0, 1.0);
+    let point = entity
+        .part("brightness", "Brightness", Kind::Number)
+        .with_unit(Some("%"))
+        .with_range(1.0, 100.0, 1.0);
     Ok((point, Scale::Brightness(max)))
 }
 
@@ -201,8 +265,14 @@ fn color_temp(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     let config = entity.config;
     let min = mireds(config, "min_mireds", "max_kelvin")?.unwrap_or(153.0);
     let max = mireds(config, "max_mireds", "min_kelvin")?.unwrap_or(500.0);
-    let point = entity.part("color_temp", "Colour temperature", Kind::Number).with_unit(Some("mired"));
-    let scale = if config.flag("color_temp_kelvin") { Scale::Kelvin } else { Scale::Mireds };
+    let point = entity
+        .part("color_temp", "Colour temperature", Kind::Number)
+        .with_unit(Some("mired"));
+    let scale = if config.flag("color_temp_kelvin") {
+        Scale::Kelvin
+    } else {
+        Scale::Mireds
+    };
     Ok((point.with_range(min.min(max), min.max(max), 1.0), scale))
 }
 
@@ -210,5 +280,8 @@ fn color_temp(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
 /// it, and the first takes precedence.
 fn mireds(config: Config<'_>, mireds: &str, kelvin: &str) -> Result<Option<f64>, String> {
     let converted = config.number(kelvin)?.and_then(|kelvin| Scale::Kelvin.read(kelvin));
-    Ok(config.number(mireds)?.and_then(|mireds| Scale::Mireds.read(mireds)).or(converted))
+    Ok(config
+        .number(mireds)?
+        .and_then(|mireds| Scale::Mireds.read(mireds))
+        .or(converted))
 }

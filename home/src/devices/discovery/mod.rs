@@ -41,12 +41,17 @@ impl<'a> Address<'a> {
     pub(super) fn parse(topic: &'a str, further: &[String]) -> Option<Self> {
         let path = topic.strip_suffix("/config")?;
         let prefixes = further.iter().map(String::as_str).chain([PREFIX]);
-        let rest =
-            prefixes.filter_map(|prefix| path.strip_prefix(prefix)?.strip_prefix('/')).min_by_key(|rest| rest.len())?;
+        let rest = prefixes
+            .filter_map(|prefix| path.strip_prefix(prefix)?.strip_prefix('/'))
+            .min_by_key(|rest| rest.len())?;
         let prefix = &path[..path.len() - rest.len() - 1];
 
-        let (kind, rest) = rest.split_once('/').filter(|_| !topic.starts_with("tasmota/discovery/"))?;
-        let (node, object) = rest.split_once('/').map_or((None, rest), |(node, object)| (Some(node), object));
+        let (kind, rest) = rest
+            .split_once('/')
+            .filter(|_| !topic.starts_with("tasmota/discovery/"))?;
+        let (node, object) = rest
+            .split_once('/')
+            .map_or((None, rest), |(node, object)| (Some(node), object));
         Some(Self { place: node.unwrap_or(prefix), kind, node, object })
     }
 }
@@ -56,7 +61,9 @@ pub(super) fn prefix_of(topic: &str) -> Option<&str> {
     let (start, _object) = topic.strip_suffix("/config")?.rsplit_once('/')?;
     let without_node = start.rsplit_once('/')?;
     let mut readings = without_node.0.rsplit_once('/').into_iter().chain([without_node]);
-    readings.find(|&(_, kind)| kind == "device" || builder(kind).is_some()).map(|(prefix, _)| prefix)
+    readings
+        .find(|&(_, kind)| kind == "device" || builder(kind).is_some())
+        .map(|(prefix, _)| prefix)
 }
 
 /// Guesses from its keys whether a JSON payload is a description.
@@ -85,22 +92,43 @@ pub(super) fn describe(
     }
 
     if address.kind != "device" {
-        let device = config.object("device").map(|device| device.object("child_device").unwrap_or(device));
+        let device = config
+            .object("device")
+            .map(|device| device.object("child_device").unwrap_or(device));
         add_entity(*address, config, device, templates, meter, &mut found)?;
-        return if found.specs.is_empty() { Err(found.problems.unwrap_or_default()) } else { Ok(found) };
+        return if found.specs.is_empty() {
+            Err(found.problems.unwrap_or_default())
+        } else {
+            Ok(found)
+        };
     }
 
     // The description is of a whole device, whose child devices may have components too.
-    let children = config.list("child_devices").iter().filter_map(Json::as_object).map(|own| Config::new(own, None));
-    let devices = [(config, config.object("device"))].into_iter().chain(children.map(|child| (child, Some(child))));
+    let children = config
+        .list("child_devices")
+        .iter()
+        .filter_map(Json::as_object)
+        .map(|own| Config::new(own, None));
+    let devices = [(config, config.object("device"))]
+        .into_iter()
+        .chain(children.map(|child| (child, Some(child))));
     let mut any = false;
     for (holder, device) in devices {
-        let Some(components) = holder.get("components").and_then(Json::as_object) else { continue };
+        let Some(components) = holder.get("components").and_then(Json::as_object) else {
+            continue;
+        };
         any = true;
         for (id, component) in components {
             let node = address.node.unwrap_or(address.object);
-            let place = address.node.map_or_else(|| node.to_owned(), |node| format!("{node}-{}", address.object));
-            let address = Address { place: &place, kind: "", node: Some(node), object: id };
+            let place = address
+                .node
+                .map_or_else(|| node.to_owned(), |node| format!("{node}-{}", address.object));
+            let address = Address {
+                place: &place,
+                kind: "",
+                node: Some(node),
+                object: id,
+            };
             if let Err(reason) = add_component(address, component, root, device, templates, meter, &mut found) {
                 found.note(&format!("{}: {reason}", cut(id, 80)));
             }
@@ -111,7 +139,11 @@ pub(super) fn describe(
         }
     }
 
-    if any { Ok(found) } else { Err("The description has no components.".to_owned()) }
+    if any {
+        Ok(found)
+    } else {
+        Err("The description has no components.".to_owned())
+    }
 }
 
 /// Adds the points of a component within the description of a whole device.
@@ -133,7 +165,14 @@ fn add_component(
     }
 
     meter.spend(100);
-    add_entity(Address { kind: &kind, ..address }, config, device, templates, meter, found)
+    add_entity(
+        Address { kind: &kind, ..address },
+        config,
+        device,
+        templates,
+        meter,
+        found,
+    )
 }
 
 /// Adds the points of one entity to `found`.

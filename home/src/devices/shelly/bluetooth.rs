@@ -26,7 +26,11 @@ const FLAGS: [&str; 25] = [
 pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<&str, &Json>) -> Option<Vec<Spec>> {
     let family = all.iter().filter(|(_, other)| other["addr"] == settings["addr"]);
     match component.kind {
-        "bthomedevice" => Some(device(component, settings, &family.map(|(_, &other)| other).collect::<Vec<_>>())),
+        "bthomedevice" => Some(device(
+            component,
+            settings,
+            &family.map(|(_, &other)| other).collect::<Vec<_>>(),
+        )),
         // A button's events are points of its `bthomedevice`.
         "bthomesensor" if settings["obj_id"] == BUTTON => Some(Vec::new()),
         "bthomesensor" => {
@@ -34,16 +38,27 @@ pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<
             let what = if class.is_empty() { "value" } else { class };
 
             let mut devices = family.filter(|(key, _)| key.starts_with("bthomedevice:"));
-            let name = match (devices.find_map(|(_, device)| given_name(&device["name"])), component.name) {
+            let name = match (
+                devices.find_map(|(_, device)| given_name(&device["name"])),
+                component.name,
+            ) {
                 (Some(device), name) => {
-                    format!("{device} {}", name.map_or_else(|| what.replace('_', " "), str::to_owned))
+                    format!(
+                        "{device} {}",
+                        name.map_or_else(|| what.replace('_', " "), str::to_owned)
+                    )
                 }
                 (None, Some(name)) => name.to_owned(),
                 (None, None) => format!("{} {}", readable(what), component.n),
             };
 
             let is_counter = kind == Kind::Number && matches!(class, "energy" | "gas" | "water");
-            Some(vec![component.dynamic("value", &name, kind).with_unit(Some(unit)).measuring(class, is_counter)])
+            Some(vec![
+                component
+                    .dynamic("value", &name, kind)
+                    .with_unit(Some(unit))
+                    .measuring(class, is_counter),
+            ])
         }
         _ => None,
     }
@@ -52,9 +67,14 @@ pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<
 /// Returns the points of a Bluetooth device itself: signal strength, battery and buttons. `sensors` has the settings of
 /// the components with the same address.
 fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<Spec> {
-    let name = component.name.map_or_else(|| format!("Bluetooth device {}", component.n), str::to_owned);
+    let name = component
+        .name
+        .map_or_else(|| format!("Bluetooth device {}", component.n), str::to_owned);
     let number = |key, what, unit, class| {
-        component.dynamic(key, &format!("{name} {what}"), Kind::Number).with_unit(Some(unit)).measuring(class, false)
+        component
+            .dynamic(key, &format!("{name} {what}"), Kind::Number)
+            .with_unit(Some(unit))
+            .measuring(class, false)
     };
 
     let mut points = vec![number("rssi", "signal", "dBm", "signal_strength")];
@@ -63,9 +83,20 @@ fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<
     }
 
     // Presses arrive even if no sensor was added for the button. The models 6, 7 and 22 have four buttons.
-    let built_in = if matches!(settings["model_id"].as_u64(), Some(6 | 7 | 22)) { 0..4 } else { 0..1 };
-    let added = sensors.iter().filter(|sensor| sensor["obj_id"] == BUTTON).filter_map(|sensor| sensor["idx"].as_u64());
-    for button in added.chain(built_in).filter(|&button| button < 8).collect::<BTreeSet<_>>() {
+    let built_in = if matches!(settings["model_id"].as_u64(), Some(6 | 7 | 22)) {
+        0..4
+    } else {
+        0..1
+    };
+    let added = sensors
+        .iter()
+        .filter(|sensor| sensor["obj_id"] == BUTTON)
+        .filter_map(|sensor| sensor["idx"].as_u64());
+    for button in added
+        .chain(built_in)
+        .filter(|&button| button < 8)
+        .collect::<BTreeSet<_>>()
+    {
         let id = format!("bthomedevice.{}.{button}", component.n);
         points.extend(component.presses(&id, &format!("{name} button {}", button + 1), button as u8));
     }

@@ -60,7 +60,13 @@ const FIELDS: &[Field] = &[
     field(LIGHTS, &["output"], "", "Light", Output),
     field(LIGHTS, &["brightness"], ".brightness", "Brightness", Brightness),
     field(&["rgb", "rgbw", "rgbcct"], &["rgb"], ".color", "Colour", Color),
-    field(&["cct", "rgbcct"], &["ct"], ".color_temp", "Colour temperature", Kelvins),
+    field(
+        &["cct", "rgbcct"],
+        &["ct"],
+        ".color_temp",
+        "Colour temperature",
+        Kelvins,
+    ),
     field(&["cover"], &["state"], "", "Cover", Motor),
     field(&["cover"], &["state"], ".state", "State", Text),
     // Only a calibrated cover has a position.
@@ -69,10 +75,28 @@ const FIELDS: &[Field] = &[
     field(METERED, &["voltage"], ".voltage", "Voltage", Number("V")),
     field(METERED, &["current"], ".current", "Current", Number("A")),
     field(METERED, &["aenergy", "total"], ".aenergy", "Energy", Number("Wh")),
-    field(METERED, &["ret_aenergy", "total"], ".ret_aenergy", "Returned energy", Number("Wh")),
+    field(
+        METERED,
+        &["ret_aenergy", "total"],
+        ".ret_aenergy",
+        "Returned energy",
+        Number("Wh"),
+    ),
     field(&["em1"], &["act_power"], ".act_power", "Power", Number("W")),
-    field(&["em1data"], &["total_act_energy"], ".total_act_energy", "Energy", Number("Wh")),
-    field(&["em1data"], &["total_act_ret_energy"], ".total_act_ret_energy", "Returned energy", Number("Wh")),
+    field(
+        &["em1data"],
+        &["total_act_energy"],
+        ".total_act_energy",
+        "Energy",
+        Number("Wh"),
+    ),
+    field(
+        &["em1data"],
+        &["total_act_ret_energy"],
+        ".total_act_ret_energy",
+        "Returned energy",
+        Number("Wh"),
+    ),
     field(&["em"], &["total_act_power"], ".total_act_power", "Power", Number("W")),
     field(&["em"], &["a_act_power"], ".a_act_power", "Phase A power", Number("W")),
     field(&["em"], &["b_act_power"], ".b_act_power", "Phase B power", Number("W")),
@@ -84,7 +108,13 @@ const FIELDS: &[Field] = &[
     field(&["em"], &["b_current"], ".b_current", "Phase B current", Number("A")),
     field(&["em"], &["c_current"], ".c_current", "Phase C current", Number("A")),
     field(&["emdata"], &["total_act"], ".total_act", "Energy", Number("Wh")),
-    field(&["emdata"], &["total_act_ret"], ".total_act_ret", "Returned energy", Number("Wh")),
+    field(
+        &["emdata"],
+        &["total_act_ret"],
+        ".total_act_ret",
+        "Returned energy",
+        Number("Wh"),
+    ),
     field(&["input"], &["state"], "", "Input", Flag),
     field(&["input"], &["percent"], "", "Input", Number("%")),
     field(&["input"], &[BUTTON], "", "Button", Buttons),
@@ -103,5 +133,7 @@ pub(super) fn present<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item
         field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()
             || field.role == Buttons && values.get("state").is_some_and(Json::is_null)
     };
-    FIELDS.iter().filter(move |field| field.components.contains(&kind) && has(field))
+    FIELDS
+        .iter()
+        .filter(move |field| field.components.contains(&kind) && has(field))
 }

@@ -72,7 +72,11 @@ pub(super) fn notice<'a>(topic: &'a str, message: &'a Message<'_>, meter: &mut M
     } else {
         let prefix = prefix_of(topic).or_else(|| topic.strip_suffix("/events/rpc"))?;
         let json = message.json(meter)?;
-        let news = if topic.starts_with(CALLER) { answer(json) } else { notification(json) }?;
+        let news = if topic.starts_with(CALLER) {
+            answer(json)
+        } else {
+            notification(json)
+        }?;
         Notice { prefix, device: json["src"].as_str()?, news }
     };
 
@@ -90,7 +94,9 @@ fn answer(json: &Json) -> Option<News<'_>> {
 
     // Errors for the other fixed requests are ignored. Older firmware has no dynamic components, and so no method that
     // lists them.
-    let id = u32::try_from(json["id"].as_u64()?).ok().filter(|id| (STATUS..CONFIG).contains(id))?;
+    let id = u32::try_from(json["id"].as_u64()?)
+        .ok()
+        .filter(|id| (STATUS..CONFIG).contains(id))?;
     let message = cut(error["message"].as_str().unwrap_or("no message"), 160);
     let text = format!("{message} (code {})", error["code"].as_i64().unwrap_or(0));
     Some(News::Error { call: (id != STATUS).then_some(id), text })
@@ -104,13 +110,19 @@ fn notification(json: &Json) -> Option<News<'_>> {
 
     // Settings decide which points exist, and some apply without a restart.
     let changes = ["config_changed", "component_added", "component_removed"];
-    if reading::events(json).iter().any(|event| changes.iter().any(|change| event["event"] == *change)) {
+    if reading::events(json)
+        .iter()
+        .any(|event| changes.iter().any(|change| event["event"] == *change))
+    {
         return Some(News::Changed);
     }
 
-    let senders = reading::events(json).iter().filter_map(|event| event["component"].as_str());
+    let senders = reading::events(json)
+        .iter()
+        .filter_map(|event| event["component"].as_str());
     let mut keys = json["params"].as_object()?.keys().map(String::as_str).chain(senders);
-    keys.find(|key| component(key).is_some_and(|(_, n)| n >= DYNAMIC)).map(News::Mentions)
+    keys.find(|key| component(key).is_some_and(|(_, n)| n >= DYNAMIC))
+        .map(News::Mentions)
 }
 
 /// Returns whether an outline mentions the component with this key.
@@ -146,8 +158,15 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     // A battery device sleeps, so its topic `online` is not used. It is available until two wake-up periods pass in
     // silence.
     let period = wakeup_period(status);
-    let input = Input { topic: format!("{prefix}/online"), extract: Extract::Whole };
-    let signal = Signal { input, online: "true".to_owned(), offline: "false".to_owned() };
+    let input = Input {
+        topic: format!("{prefix}/online"),
+        extract: Extract::Whole,
+    };
+    let signal = Signal {
+        input,
+        online: "true".to_owned(),
+        offline: "false".to_owned(),
+    };
     let signals = if period.is_some() { Vec::new() } else { vec![signal] };
     let availability = Arc::new(Availability { signals, presumed: true, ..Availability::default() });
     let expire_after = period.map(|seconds| 2000 * i64::from(seconds));
@@ -158,20 +177,43 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     let name = named("sys")
         .map(text)
         .or_else(|| (prefix != id).then(|| readable(prefix.rsplit('/').next().unwrap_or(prefix))));
-    let mac = id.rsplit('-').next().filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    let mac = id
+        .rsplit('-')
+        .next()
+        .filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
     let connection = mac.map(|mac| connection("mac", mac));
-    let device = Device { id: id.clone(), name, connection, availability, expire_after };
+    let device = Device {
+        id: id.clone(),
+        name,
+        connection,
+        availability,
+        expire_after,
+    };
 
     let mut found = Found::default();
     found.requests = requests(prefix).into();
 
-    let listed = root.get("dynamic").and_then(Json::as_array).into_iter().flatten().take(super::limits::COMPONENTS);
+    let listed = root
+        .get("dynamic")
+        .and_then(Json::as_array)
+        .into_iter()
+        .flatten()
+        .take(super::limits::COMPONENTS);
     let dynamic: BTreeMap<_, _> = listed.filter_map(|item| Some((item["key"].as_str()?, item))).collect();
     let mut covered = Vec::new();
     for (&key, settings) in &dynamic {
-        let Some((kind, n @ DYNAMIC..)) = component(key).filter(|&(kind, _)| kind != "group") else { continue };
-        let component =
-            Component { device: &device, prefix, key, kind, n, numbered: true, name: given_name(&settings["name"]) };
+        let Some((kind, n @ DYNAMIC..)) = component(key).filter(|&(kind, _)| kind != "group") else {
+            continue;
+        };
+        let component = Component {
+            device: &device,
+            prefix,
+            key,
+            kind,
+            n,
+            numbered: true,
+            name: given_name(&settings["name"]),
+        };
         match bluetooth::points(&component, settings, &dynamic).or_else(|| virtuals::points(&component, settings)) {
             Some(points) => {
                 points.into_iter().for_each(|spec| found.add(spec));
@@ -183,14 +225,26 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     }
 
     for (key, values) in status.iter().filter(|(key, _)| !covered.contains(&key.as_str())) {
-        let Some((kind, n)) = component(key).filter(|_| found.exceeded.is_none()) else { continue };
+        let Some((kind, n)) = component(key).filter(|_| found.exceeded.is_none()) else {
+            continue;
+        };
         let mut fields = fields::present(kind, values).peekable();
         if fields.peek().is_none() {
             found.note(&format!("The component {} is not supported.", cut(key, 40)));
         }
         let numbered = n > 0 || status.contains_key(&format!("{kind}:1"));
-        let component = Component { device: &device, prefix, key, kind, n, numbered, name: named(key) };
-        fields.flat_map(|field| component.points(field)).for_each(|spec| found.add(spec));
+        let component = Component {
+            device: &device,
+            prefix,
+            key,
+            kind,
+            n,
+            numbered,
+            name: named(key),
+        };
+        fields
+            .flat_map(|field| component.points(field))
+            .for_each(|spec| found.add(spec));
     }
 
     if found.specs.is_empty() && found.problems.is_none() {
@@ -212,7 +266,9 @@ fn component(key: &str) -> Option<(&str, u16)> {
 
 /// Returns the seconds between two wake-ups, if the device is one that sleeps.
 fn wakeup_period(status: &Object) -> Option<u32> {
-    u32::try_from(status.get("sys")?.get("wakeup_period")?.as_u64()?).ok().filter(|&seconds| seconds > 0)
+    u32::try_from(status.get("sys")?.get("wakeup_period")?.as_u64()?)
+        .ok()
+        .filter(|&seconds| seconds > 0)
 }
 
 fn is_prefix(prefix: &str) -> bool {
@@ -242,13 +298,19 @@ pub(super) fn requests(prefix: &str) -> [Publish; 3] {
 /// Returns the request for one page of the list of dynamic components.
 pub(super) fn page_request(prefix: &str, offset: usize) -> Publish {
     let params = json!({ "dynamic_only": true, "offset": offset });
-    request(prefix, json!({ "id": LIST, "method": "Shelly.GetComponents", "params": params }))
+    request(
+        prefix,
+        json!({ "id": LIST, "method": "Shelly.GetComponents", "params": params }),
+    )
 }
 
 /// Returns the request for a single dynamic component.
 fn lookup_request(prefix: &str, key: &str) -> Publish {
     let params = json!({ "dynamic_only": true, "keys": [key] });
-    request(prefix, json!({ "id": LOOKUP, "method": "Shelly.GetComponents", "params": params }))
+    request(
+        prefix,
+        json!({ "id": LOOKUP, "method": "Shelly.GetComponents", "params": params }),
+    )
 }
 
 fn status_request(prefix: &str) -> Publish {
@@ -257,5 +319,8 @@ fn status_request(prefix: &str) -> Publish {
 
 fn request(prefix: &str, mut call: Json) -> Publish {
     call["src"] = format!("{CALLER}{prefix}").into();
-    Publish { topic: format!("{prefix}/rpc"), payload: call.to_string() }
+    Publish {
+        topic: format!("{prefix}/rpc"),
+        payload: call.to_string(),
+    }
 }

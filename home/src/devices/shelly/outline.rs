@@ -47,11 +47,18 @@ impl<'a> Answer<'a> {
         if let Some(items) = result["components"].as_array() {
             let count =
                 |key: &str, default| result[key].as_u64().unwrap_or(default).min(limits::COMPONENTS as u64) as usize;
-            Some(Self::Page { items, offset: count("offset", 0), total: count("total", items.len() as u64) })
+            Some(Self::Page {
+                items,
+                offset: count("offset", 0),
+                total: count("total", items.len() as u64),
+            })
         } else if result["sys"]["device"].is_object() || message["id"] == super::CONFIG {
             Some(Self::Config(object))
         } else {
-            object.keys().any(|key| key == "sys" || component(key).is_some()).then_some(Self::Status(object, message))
+            object
+                .keys()
+                .any(|key| key == "sys" || component(key).is_some())
+                .then_some(Self::Status(object, message))
         }
     }
 
@@ -62,14 +69,19 @@ impl<'a> Answer<'a> {
 
     /// Returns the offset of the next page of the list, if there is one.
     pub(in crate::devices) fn next_page(&self) -> Option<usize> {
-        let Self::Page { items: items @ [_, ..], offset, total } = *self else { return None };
+        let Self::Page { items: items @ [_, ..], offset, total } = *self else {
+            return None;
+        };
         Some(offset + items.len()).filter(|&next| next < total)
     }
 
     /// Merges this answer into the `known` outline, and returns the result. A known outline of another device is
     /// discarded.
     pub(in crate::devices) fn merge(&self, device: &str, known: &[u8]) -> Vec<u8> {
-        let known = reading::object(known).ok().map(Json::Object).filter(|known| known["src"] == device);
+        let known = reading::object(known)
+            .ok()
+            .map(Json::Object)
+            .filter(|known| known["src"] == device);
         let mut merged = known.unwrap_or_else(|| json!({ "src": device, "result": outline(&Object::new()) }));
 
         match *self {
@@ -80,7 +92,9 @@ impl<'a> Answer<'a> {
                 }
             }
             Self::Config(config) => {
-                let names = config.iter().map(|(key, it)| (key, &it.get("device").unwrap_or(it)["name"]));
+                let names = config
+                    .iter()
+                    .map(|(key, it)| (key, &it.get("device").unwrap_or(it)["name"]));
                 merged["names"] = names.filter_map(|(key, name)| Some((key, name.as_str()?))).collect();
             }
             Self::Page { items, offset, total } => {
@@ -103,7 +117,9 @@ impl<'a> Answer<'a> {
 fn outline(status: &Object) -> Object {
     let mut outline = Object::new();
     for (key, values) in status {
-        let Some((kind, _)) = component(key).filter(|(kind, _)| !SERVICES.contains(kind)) else { continue };
+        let Some((kind, _)) = component(key).filter(|(kind, _)| !SERVICES.contains(kind)) else {
+            continue;
+        };
         let mut kept = json!({});
         for field in fields::present(kind, values) {
             *field.path.iter().fold(&mut kept, |json, &key| &mut json[key]) = json!({});

@@ -41,13 +41,23 @@ impl Component<'_> {
         };
 
         // A lamp with both colours and whites shows only what its mode selects, so a command also sets the mode.
-        let mode = |mode| if self.kind == "rgbcct" { format!(r#","mode":"{mode}""#) } else { String::new() };
+        let mode = |mode| {
+            if self.kind == "rgbcct" {
+                format!(r#","mode":"{mode}""#)
+            } else {
+                String::new()
+            }
+        };
         let read = |kind, decode| {
-            self.device.point(id.clone(), &name, kind).with_inputs(self.inputs(field.path, field.role), decode)
+            self.device
+                .point(id.clone(), &name, kind)
+                .with_inputs(self.inputs(field.path, field.role), decode)
         };
         let flag = || read(Kind::Bool, Decode::on_off("True", "False"));
         let level = |method, params: &str, scale, unit, (min, max)| {
-            let point = read(Kind::Number, Decode::Number(scale)).with_unit(Some(unit)).with_range(min, max, 1.0);
+            let point = read(Kind::Number, Decode::Number(scale))
+                .with_unit(Some(unit))
+                .with_range(min, max, 1.0);
             let command = self.command(Encode::Between(self.call(method) + params, scale, "}}"));
             let turns_on = (field.role != Role::Position).then(|| format!("{}.{}", self.kind, self.n));
             point.with_command(command.map(|command| Command { turns_on, ..command }))
@@ -61,16 +71,28 @@ impl Component<'_> {
                 let [on, off] = [true, false].map(|on| format!(r#"{},"on":{on}}}}}"#, self.call("Set")));
                 flag().with_command(self.command(Encode::on_off(&on, &off)))
             }
-            Role::Brightness => {
-                level("Set", r#","on":true,"brightness":"#, Scale::Brightness(100.0), "%", (1.0, 100.0))
-            }
+            Role::Brightness => level(
+                "Set",
+                r#","on":true,"brightness":"#,
+                Scale::Brightness(100.0),
+                "%",
+                (1.0, 100.0),
+            ),
             // The range lies within 2,700 to 6,500 K. It is fixed, because a device's own range is not in its status.
-            Role::Kelvins => {
-                level("Set", &(mode("cct") + r#","on":true,"ct":"#), Scale::Kelvin, "mired", (154.0, 370.0))
-            }
-            Role::Position => {
-                level("GoToPosition", r#","pos":"#, Scale::Position { closed: 0.0, open: 100.0 }, "%", (0.0, 100.0))
-            }
+            Role::Kelvins => level(
+                "Set",
+                &(mode("cct") + r#","on":true,"ct":"#),
+                Scale::Kelvin,
+                "mired",
+                (154.0, 370.0),
+            ),
+            Role::Position => level(
+                "GoToPosition",
+                r#","pos":"#,
+                Scale::Position { closed: 0.0, open: 100.0 },
+                "%",
+                (0.0, 100.0),
+            ),
             Role::Color => {
                 let start = self.call("Set") + &mode("rgb") + r#","on":true,"rgb":["#;
                 let turns_on = Some(format!("{}.{}", self.kind, self.n));
@@ -96,8 +118,14 @@ impl Component<'_> {
             (_, "input") => "",
             (Role::Number(_) | Role::Flag, kind) => kind,
             (_, kind) => {
-                let component = if matches!(kind, "switch" | "cover") { kind } else { "light" };
-                return point.with_component(component).with_class(field.suffix.trim_start_matches('.'));
+                let component = if matches!(kind, "switch" | "cover") {
+                    kind
+                } else {
+                    "light"
+                };
+                return point
+                    .with_component(component)
+                    .with_class(field.suffix.trim_start_matches('.'));
             }
         };
         point.measuring(class, class == "energy")
@@ -105,16 +133,24 @@ impl Component<'_> {
 
     /// Returns the point for a value in the status of a dynamic (Bluetooth or virtual) component.
     pub(super) fn dynamic(&self, key: &'static str, name: &str, kind: Kind) -> Spec {
-        let suffix = if key == "value" { String::new() } else { format!(".{key}") };
-        let listed =
-            Input { topic: answer_topic(self.prefix), extract: Extract::Listed { component: self.key.into(), key } };
+        let suffix = if key == "value" {
+            String::new()
+        } else {
+            format!(".{key}")
+        };
+        let listed = Input {
+            topic: answer_topic(self.prefix),
+            extract: Extract::Listed { component: self.key.into(), key },
+        };
         let decode = match kind {
             Kind::Bool => Decode::on_off("True", "False"),
             Kind::Number => Decode::Number(Scale::Same),
             _ => Decode::Text,
         };
 
-        let point = self.device.point(format!("{}.{}{suffix}", self.kind, self.n), name, kind);
+        let point = self
+            .device
+            .point(format!("{}.{}{suffix}", self.kind, self.n), name, kind);
         point.with_inputs(self.inputs(&[key], Role::Text).into_iter().chain([listed]), decode)
     }
 
@@ -145,7 +181,9 @@ impl Component<'_> {
     /// Returns the action point that opens, closes and stops a cover.
     fn motor(&self, id: String, name: &str) -> Spec {
         let actions = ["open", "close", "stop"].map(str::to_owned);
-        let calls = actions.iter().map(|action| (Value::Text(action.clone()), self.call(&readable(action)) + "}}"));
+        let calls = actions
+            .iter()
+            .map(|action| (Value::Text(action.clone()), self.call(&readable(action)) + "}}"));
         let command = self.command(Encode::Words(calls.collect()));
         let mut point = self.device.point(id, name, Kind::Action).with_command(command);
         point.description.options = actions.into();
@@ -156,9 +194,19 @@ impl Component<'_> {
     pub(super) fn presses(&self, id: &str, name: &str, button: u8) -> [Spec; 4] {
         PRESSES.map(|press| {
             let extract = Extract::Event { component: self.key.into(), button, event: press };
-            let input = Input { topic: format!("{}/events/rpc", self.prefix), extract };
-            let point = self.device.point(format!("{id}.{press}"), &readable(&format!("{name} {press}")), Kind::Event);
-            point.with_component("event").with_class("button").with_inputs([input], Decode::Trigger(None))
+            let input = Input {
+                topic: format!("{}/events/rpc", self.prefix),
+                extract,
+            };
+            let point = self.device.point(
+                format!("{id}.{press}"),
+                &readable(&format!("{name} {press}")),
+                Kind::Event,
+            );
+            point
+                .with_component("event")
+                .with_class("button")
+                .with_inputs([input], Decode::Trigger(None))
         })
     }
 
@@ -166,17 +214,27 @@ impl Component<'_> {
     /// must close it with two braces. The request's own id is inserted later.
     pub(super) fn call(&self, method: &str) -> String {
         let is_word = !self.kind.starts_with("rgb") && self.kind != "cct";
-        let space = if is_word { readable(self.kind) } else { self.kind.to_uppercase() };
+        let space = if is_word {
+            readable(self.kind)
+        } else {
+            self.kind.to_uppercase()
+        };
         let caller = Json::from(format!("{CALLER}{}", self.prefix));
-        format!(r#"{{"src":{caller},"method":"{space}.{method}","params":{{"id":{}"#, self.n)
+        format!(
+            r#"{{"src":{caller},"method":"{space}.{method}","params":{{"id":{}"#,
+            self.n
+        )
     }
 
     /// Returns a command that calls the device, and then requests the resulting state. The `Option` is always `Some`,
     /// to suit `with_command`.
     pub(super) fn command(&self, encode: Encode) -> Option<Command> {
         let command = Command::new(format!("{}/rpc", self.prefix), encode);
-        let request =
-            if self.n < DYNAMIC { status_request(self.prefix) } else { lookup_request(self.prefix, self.key) };
+        let request = if self.n < DYNAMIC {
+            status_request(self.prefix)
+        } else {
+            lookup_request(self.prefix, self.key)
+        };
         Some(Command { after: Some(request), is_call: true, ..command })
     }
 }

@@ -12,10 +12,16 @@ use crate::model::point::{Kind, Value};
 
 /// Returns the points of a component, or `None` if it is not a virtual one.
 pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<Spec>> {
-    let name = component.name.map_or_else(|| format!("{} {}", readable(component.kind), component.n), text);
+    let name = component
+        .name
+        .map_or_else(|| format!("{} {}", readable(component.kind), component.n), text);
     let set = component.call("Set") + r#","value":"#;
     let (kind, domain, encode) = match component.kind {
-        "boolean" => (Kind::Bool, "switch", Encode::on_off(&(set.clone() + "true}}"), &(set + "false}}"))),
+        "boolean" => (
+            Kind::Bool,
+            "switch",
+            Encode::on_off(&(set.clone() + "true}}"), &(set + "false}}")),
+        ),
         "number" => (Kind::Number, "number", Encode::Between(set, Scale::Same, "}}")),
         "text" => (Kind::Text, "text", Encode::Quoted(set, "}}")),
         "enum" => (Kind::Text, "select", Encode::Quoted(set, "}}")),
@@ -23,18 +29,34 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
         _ => return None,
     };
 
-    let mut point = component.dynamic("value", &name, kind).with_unit(settings["unit"].as_str());
+    let mut point = component
+        .dynamic("value", &name, kind)
+        .with_unit(settings["unit"].as_str());
     // These views are read-only, because the device's own web UI offers no control for them either.
     if matches!(settings["view"].as_str(), Some("label" | "progressbar")) {
         return Some(vec![point.measuring("", false)]);
     }
 
-    if let Some((min, max)) = settings["min"].as_f64().zip(settings["max"].as_f64()).filter(|(min, max)| min <= max) {
-        point = point.with_range(min, max, settings["step"].as_f64().filter(|&step| step > 0.0).unwrap_or(1.0));
+    if let Some((min, max)) = settings["min"]
+        .as_f64()
+        .zip(settings["max"].as_f64())
+        .filter(|(min, max)| min <= max)
+    {
+        point = point.with_range(
+            min,
+            max,
+            settings["step"].as_f64().filter(|&step| step > 0.0).unwrap_or(1.0),
+        );
     }
-    let options = settings["options"].as_array().into_iter().flatten().take(limits::OPTIONS);
+    let options = settings["options"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .take(limits::OPTIONS);
     point.description.options = options.filter_map(Json::as_str).map(text).collect();
-    Some(vec![point.with_component(domain).with_command(component.command(encode))])
+    Some(vec![
+        point.with_component(domain).with_command(component.command(encode)),
+    ])
 }
 
 /// Returns the events of a virtual button, and the action that presses it.
@@ -42,7 +64,10 @@ fn button(component: &Component<'_>, name: &str) -> Vec<Spec> {
     let id = format!("button.{}", component.n);
     let call = component.call("Trigger") + r#","event":"single_push"}}"#;
     let command = component.command(Encode::Words(vec![(Value::Text("press".to_owned()), call)]));
-    let mut point = component.device.point(id.clone(), name, Kind::Action).with_command(command);
+    let mut point = component
+        .device
+        .point(id.clone(), name, Kind::Action)
+        .with_command(command);
     point.description.options = vec!["press".to_owned()];
     component.presses(&id, name, 0).into_iter().chain([point]).collect()
 }

@@ -80,10 +80,19 @@ impl<'a> Tasmota<'a> {
             let prefix = item(config, "tp", index).unwrap_or(default);
             let host = field("hn").unwrap_or_default();
             // The firmware keeps commands apart from reports, by appending the prefix if FullTopic lacks it.
-            let end = if index == 0 && !pattern.contains("%prefix%") { "/%prefix%" } else { "" };
+            let end = if index == 0 && !pattern.contains("%prefix%") {
+                "/%prefix%"
+            } else {
+                ""
+            };
             start_of_topics(
                 &format!("{pattern}{end}"),
-                [("%prefix%", prefix), ("%topic%", topic), ("%hostname%", host), ("%id%", mac)],
+                [
+                    ("%prefix%", prefix),
+                    ("%topic%", topic),
+                    ("%hostname%", host),
+                    ("%id%", mac),
+                ],
             )
         });
         [&command, &result, &telemetry]
@@ -93,12 +102,22 @@ impl<'a> Tasmota<'a> {
         let online = field("onln").unwrap_or("Online").to_owned();
         // A device that sleeps between its reports is offline most of the time, so its offline message is not honoured.
         let sleeps = config.get("dslp").is_some_and(|flag| flag == 1);
-        let offline = if sleeps { online.clone() } else { field("ofln").unwrap_or("Offline").to_owned() };
-        let input = Input { topic: format!("{telemetry}LWT"), extract: Extract::Whole };
+        let offline = if sleeps {
+            online.clone()
+        } else {
+            field("ofln").unwrap_or("Offline").to_owned()
+        };
+        let input = Input {
+            topic: format!("{telemetry}LWT"),
+            extract: Extract::Whole,
+        };
         let availability = Arc::new(Availability {
             signals: vec![Signal { input, online, offline }],
             presumed: sleeps,
-            request: Some(Publish { topic: format!("{command}STATE"), payload: String::new() }),
+            request: Some(Publish {
+                topic: format!("{command}STATE"),
+                payload: String::new(),
+            }),
             ..Availability::default()
         });
 
@@ -142,27 +161,40 @@ impl<'a> Tasmota<'a> {
 
     /// Returns whether the `SetOption` with this number is on.
     fn has_option(&self, number: &str) -> bool {
-        self.config.get("so").and_then(|options| options.get(number)).is_some_and(|value| value == 1)
+        self.config
+            .get("so")
+            .and_then(|options| options.get(number))
+            .is_some_and(|value| value == 1)
     }
 
     /// Returns the device's payloads for on and off.
     fn words(&self) -> (&str, &str) {
-        (item(self.config, "state", 1).unwrap_or("ON"), item(self.config, "state", 0).unwrap_or("OFF"))
+        (
+            item(self.config, "state", 1).unwrap_or("ON"),
+            item(self.config, "state", 0).unwrap_or("OFF"),
+        )
     }
 
     /// Returns the point of relay `n`, counted from 1.
     fn relay(&self, n: usize, kind: &str, name: &str) -> Spec {
         let (on, off) = self.words();
         // A single relay has no number in reports, unless SetOption26 is on.
-        let keys = [format!("POWER{n}")].into_iter().chain((n == 1).then(|| "POWER".to_owned()));
+        let keys = [format!("POWER{n}")]
+            .into_iter()
+            .chain((n == 1).then(|| "POWER".to_owned()));
         let inputs = keys.flat_map(|key| {
-            let bare = Input { topic: format!("{}{key}", self.result), extract: Extract::Whole };
+            let bare = Input {
+                topic: format!("{}{key}", self.result),
+                extract: Extract::Whole,
+            };
             self.inputs(&key, &key).into_iter().chain([bare])
         });
 
         let command = Command::new(format!("{}Power{n}", self.command), Encode::on_off(on, off));
         let point = self.device.point(format!("{kind}.{n}"), name, Kind::Bool);
-        point.with_inputs(inputs, Decode::on_off(on, off)).with_command(Some(command))
+        point
+            .with_inputs(inputs, Decode::on_off(on, off))
+            .with_command(Some(command))
     }
 
     /// Returns the points for the brightness and any colours of relay `n`. `lights` is the number of the device's
@@ -176,13 +208,29 @@ impl<'a> Tasmota<'a> {
 
         let level = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
             // With `SetOption20`, a new level does not turn the light on, so a command for that follows.
-            let on = Publish { topic: format!("{}Power{n}", self.command), payload: self.words().0.to_owned() };
+            let on = Publish {
+                topic: format!("{}Power{n}", self.command),
+                payload: self.words().0.to_owned(),
+            };
             let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
             let turns_on = Some(format!("light.{n}"));
-            let command = Command { after: self.has_option("20").then_some(on), turns_on, ..command };
-            let name = if lights == 1 { readable(title) } else { format!("{name} {title}") };
-            let point = self.device.point(format!("light.{n}.{suffix}"), &name, Kind::Number).with_class(suffix);
-            point.with_inputs(self.inputs(key, result), Decode::Number(scale)).with_command(Some(command))
+            let command = Command {
+                after: self.has_option("20").then_some(on),
+                turns_on,
+                ..command
+            };
+            let name = if lights == 1 {
+                readable(title)
+            } else {
+                format!("{name} {title}")
+            };
+            let point = self
+                .device
+                .point(format!("light.{n}.{suffix}"), &name, Kind::Number)
+                .with_class(suffix);
+            point
+                .with_inputs(self.inputs(key, result), Decode::Number(scale))
+                .with_command(Some(command))
         };
 
         let (key, result) = match (separate, split) {
@@ -194,12 +242,23 @@ impl<'a> Tasmota<'a> {
         let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
 
         if matches!(channels, 2 | 5) && !separate && !(split && rank == 1) {
-            let (min, max) = if self.has_option("82") { (200.0, 380.0) } else { (153.0, 500.0) };
+            let (min, max) = if self.has_option("82") {
+                (200.0, 380.0)
+            } else {
+                (153.0, 500.0)
+            };
             let point = level("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
             points.push(point.with_unit(Some("mired")).with_range(min, max, 1.0));
         }
         if channels >= 3 && !separate && !(split && rank == 2) {
-            points.push(self.color(n, &if lights == 1 { "Colour".to_owned() } else { format!("{name} colour") }));
+            points.push(self.color(
+                n,
+                &if lights == 1 {
+                    "Colour".to_owned()
+                } else {
+                    format!("{name} colour")
+                },
+            ));
         }
         points
     }
@@ -210,7 +269,10 @@ impl<'a> Tasmota<'a> {
         let start = format!("NoDelay;Power{n} {};NoDelay;HsbColor1 ", self.words().0);
         let encode = Encode::Color(Space::Hsb, vec![start, ";NoDelay;HsbColor2 ".to_owned(), String::new()]);
         let command = Command::new(format!("{}Backlog", self.command), encode);
-        let point = self.device.point(format!("light.{n}.color"), name, Kind::Text).with_class("color");
+        let point = self
+            .device
+            .point(format!("light.{n}.color"), name, Kind::Text)
+            .with_class("color");
         let point = point.with_inputs(self.inputs("HSBColor", "HSBCOLOR"), Decode::Color(Space::Hsb));
         point.with_command(Some(Command { turns_on: Some(format!("light.{n}")), ..command }))
     }
@@ -218,28 +280,49 @@ impl<'a> Tasmota<'a> {
     /// Returns the action and the position of shutter `n`, counted from 1. `shutters` is the number of the device's
     /// shutters.
     fn shutter(&self, n: usize, shutters: usize) -> [Spec; 2] {
-        let name = if shutters == 1 { "Shutter".to_owned() } else { format!("Shutter {n}") };
+        let name = if shutters == 1 {
+            "Shutter".to_owned()
+        } else {
+            format!("Shutter {n}")
+        };
         let topic = |verb: &str| format!("{}Shutter{}{n}", self.command, readable(verb));
         let actions = ["open", "close", "stop"];
         let topics = Encode::Topics(actions.map(|action| (action, topic(action))).into());
-        let mut cover = self.device.point(format!("cover.{n}"), &name, Kind::Action).with_class("shutter");
+        let mut cover = self
+            .device
+            .point(format!("cover.{n}"), &name, Kind::Action)
+            .with_class("shutter");
         cover.description.options = actions.map(str::to_owned).into();
 
         // ShutterInvert is the lowest bit of the options, and makes 0 mean open.
         let options = self.config.get("sho").and_then(|options| options.get(n - 1)?.as_u64());
-        let (closed, open) = if options.unwrap_or(0) & 1 == 1 { (100.0, 0.0) } else { (0.0, 100.0) };
+        let (closed, open) = if options.unwrap_or(0) & 1 == 1 {
+            (100.0, 0.0)
+        } else {
+            (0.0, 100.0)
+        };
         let scale = Scale::Position { closed, open };
         let path = [Step::Key(format!("Shutter{n}").into()), Step::Key("Position".into())];
         let end = if self.has_option("4") { "SHUTTER" } else { "RESULT" };
-        let result = Input { topic: format!("{}{end}", self.result), extract: Extract::Path(path.clone().into()) };
-        let position = self.device.point(format!("cover.{n}.position"), &format!("{name} position"), Kind::Number);
-        let position =
-            position.with_inputs(self.sensor_inputs(&path).into_iter().chain([result]), Decode::Number(scale));
+        let result = Input {
+            topic: format!("{}{end}", self.result),
+            extract: Extract::Path(path.clone().into()),
+        };
+        let position = self
+            .device
+            .point(format!("cover.{n}.position"), &format!("{name} position"), Kind::Number);
+        let position = position.with_inputs(
+            self.sensor_inputs(&path).into_iter().chain([result]),
+            Decode::Number(scale),
+        );
         let position = position.with_command(Some(Command::new(topic("position"), Encode::Number(scale))));
 
         [
             cover.with_command(Some(Command::new(topic("stop"), topics))),
-            position.with_class("position").with_unit(Some("%")).with_range(0.0, 100.0, 1.0),
+            position
+                .with_class("position")
+                .with_unit(Some("%"))
+                .with_range(0.0, 100.0, 1.0),
         ]
     }
 
@@ -247,7 +330,10 @@ impl<'a> Tasmota<'a> {
     /// with `own`.
     fn actions(&self, key: &str, own: &str) -> Input {
         let end = if self.has_option("4") { own } else { "RESULT" };
-        Input { topic: format!("{}{end}", self.result), extract: Extract::keys(&[key, "Action"]) }
+        Input {
+            topic: format!("{}{end}", self.result),
+            extract: Extract::keys(&[key, "Action"]),
+        }
     }
 
     /// Returns the point of switch `n`, which `SetOption114` has detached from its relay. Depending on `mode`, its
@@ -264,9 +350,15 @@ impl<'a> Tasmota<'a> {
 
         // The modes for motion sensors report only the start of a motion, so the point turns itself off after a second.
         let pulses = matches!(mode, 13 | 14);
-        let levels = self.sensor_inputs(&[Step::Key(key.as_str().into())]).into_iter().filter(|_| !pulses);
+        let levels = self
+            .sensor_inputs(&[Step::Key(key.as_str().into())])
+            .into_iter()
+            .filter(|_| !pulses);
         let (on, off) = self.words();
-        let mut point = self.device.point(format!("input.{n}"), &key, Kind::Bool).measuring("", false);
+        let mut point = self
+            .device
+            .point(format!("input.{n}"), &key, Kind::Bool)
+            .measuring("", false);
         point.description.off_delay = pulses.then_some(1000);
         point.with_inputs(levels.chain([actions]), Decode::on_off(on, off))
     }
@@ -274,8 +366,18 @@ impl<'a> Tasmota<'a> {
     /// Returns the events of button `n`, which `SetOption73` has detached from its relay.
     fn button(&self, n: usize) -> [Spec; 4] {
         let hold = item(self.config, "state", 3).unwrap_or("HOLD");
-        [("single", "SINGLE"), ("double", "DOUBLE"), ("triple", "TRIPLE"), ("hold", hold)].map(|(press, word)| {
-            let point = self.device.point(format!("button.{n}.{press}"), &format!("Button {n} {press}"), Kind::Event);
+        [
+            ("single", "SINGLE"),
+            ("double", "DOUBLE"),
+            ("triple", "TRIPLE"),
+            ("hold", hold),
+        ]
+        .map(|(press, word)| {
+            let point = self.device.point(
+                format!("button.{n}.{press}"),
+                &format!("Button {n} {press}"),
+                Kind::Event,
+            );
             let actions = self.actions(&format!("Button{n}"), &format!("BUTTON{n}"));
             point
                 .with_component("event")
@@ -287,7 +389,10 @@ impl<'a> Tasmota<'a> {
     /// Returns the inputs for a path within the report of all sensors.
     fn sensor_inputs(&self, path: &[Step]) -> [Input; 4] {
         let under = |topic: String, outer: Option<&str>| {
-            let steps = outer.map(|key| Step::Key(key.into())).into_iter().chain(path.iter().cloned());
+            let steps = outer
+                .map(|key| Step::Key(key.into()))
+                .into_iter()
+                .chain(path.iter().cloned());
             Input { topic, extract: Extract::Path(steps.collect()) }
         };
         [
@@ -331,8 +436,15 @@ impl<'a> Tasmota<'a> {
             Json::Null if units::unit(path, sample).is_some() => return found.add(self.sensor(path, sample)),
             _ if path.len() >= DEPTH => return,
             // A key that is cut here still makes an id that is too long, so its point is skipped.
-            Json::Object(object) => object.iter().map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v)).collect(),
-            Json::Array(items) => items.iter().enumerate().map(|(index, item)| (Step::Index(index), item)).collect(),
+            Json::Object(object) => object
+                .iter()
+                .map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v))
+                .collect(),
+            Json::Array(items) => items
+                .iter()
+                .enumerate()
+                .map(|(index, item)| (Step::Index(index), item))
+                .collect(),
             _ => return,
         };
 
@@ -346,7 +458,10 @@ impl<'a> Tasmota<'a> {
 
 /// Returns a list from the config, cut to `RELAYS` items.
 fn list<'a>(config: &'a Object, key: &str) -> &'a [Json] {
-    config.get(key).and_then(Json::as_array).map_or(&[], |items| &items[..items.len().min(RELAYS)])
+    config
+        .get(key)
+        .and_then(Json::as_array)
+        .map_or(&[], |items| &items[..items.len().min(RELAYS)])
 }
 
 /// Returns the text at an index of a list in the config, unless it is absent or empty.
@@ -383,20 +498,28 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
             _ => continue,
         };
         let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
-        let name = given.map_or_else(|| readable(&if single { kind.to_owned() } else { format!("{kind} {n}") }), text);
+        let name = given.map_or_else(
+            || readable(&if single { kind.to_owned() } else { format!("{kind} {n}") }),
+            text,
+        );
 
         found.add(tasmota.relay(n, kind, &name));
         if kind == "light" && tasmota.number("if") == 1 {
             found.note("The fan of an iFan is not supported.");
         } else if kind == "light" && tasmota.number("lt_st") > 0 {
             rank += 1;
-            tasmota.levels(n, rank, lights, &name).into_iter().for_each(|spec| found.add(spec));
+            tasmota
+                .levels(n, rank, lights, &name)
+                .into_iter()
+                .for_each(|spec| found.add(spec));
         }
     }
 
     // Each shutter has two relays.
     let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
-    (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)).for_each(|spec| found.add(spec));
+    (1..=shutters)
+        .flat_map(|n| tasmota.shutter(n, shutters))
+        .for_each(|spec| found.add(spec));
 
     for (mode, n) in list(config, "swc").iter().zip(1..) {
         if let Some(mode @ 0..) = mode.as_i64() {
@@ -404,14 +527,21 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
         }
     }
 
-    let buttons = list(config, "btn").iter().zip(1..).filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
-    buttons.flat_map(|(_, n)| tasmota.button(n)).for_each(|spec| found.add(spec));
+    let buttons = list(config, "btn")
+        .iter()
+        .zip(1..)
+        .filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
+    buttons
+        .flat_map(|(_, n)| tasmota.button(n))
+        .for_each(|spec| found.add(spec));
     Ok(found)
 }
 
 /// Returns the points of a `sensors` message. There are none until the device's `config` is known.
 pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object) -> Result<Found, String> {
-    let Some(json @ Json::Object(sample)) = root.get("sn") else { return Err("The description lacks sn.".to_owned()) };
+    let Some(json @ Json::Object(sample)) = root.get("sn") else {
+        return Err("The description lacks sn.".to_owned());
+    };
     let mut found = Found::default();
     found.keep_empty = true;
     match config {

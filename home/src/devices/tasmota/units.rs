@@ -48,7 +48,8 @@ pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
 
 /// Returns the object keys in a path, without its array indices.
 fn keys(path: &[Step]) -> impl DoubleEndedIterator<Item = &str> {
-    path.iter().filter_map(|step| if let Step::Key(key) = step { Some(&**key) } else { None })
+    path.iter()
+        .filter_map(|step| if let Step::Key(key) = step { Some(&**key) } else { None })
 }
 
 /// Returns the unit of a sensor, from the innermost key that implies one.
@@ -57,18 +58,21 @@ pub(super) fn unit(path: &[Step], sample: &Object) -> Option<String> {
     let sensor = keys(path).next()?;
 
     // The outermost key names the sensor, and is only considered if it is the only key.
-    keys(path).rev().take(keys(path).count().saturating_sub(1).max(1)).find_map(|key| {
-        // Several inputs of one kind are numbered, as in Temperature1.
-        match key.trim_end_matches(|c: char| c.is_ascii_digit()) {
-            "Temperature" | "DewPoint" | "HeatIndex" => Some(format!("°{}", setting("TempUnit", "C"))),
-            "Pressure" | "SeaPressure" => Some(setting("PressureUnit", "hPa")),
-            "Speed" => Some(setting("SpeedUnit", "km/h")),
-            // At these sensors, `Energy` is the strength of a signal.
-            "Energy" if matches!(sensor, "AS3935" | "LD2410") => None,
-            "Distance" if sensor == "AS3935" => Some("km".to_owned()),
-            stem => fixed_unit(key).or_else(|| fixed_unit(stem)).map(str::to_owned),
-        }
-    })
+    keys(path)
+        .rev()
+        .take(keys(path).count().saturating_sub(1).max(1))
+        .find_map(|key| {
+            // Several inputs of one kind are numbered, as in Temperature1.
+            match key.trim_end_matches(|c: char| c.is_ascii_digit()) {
+                "Temperature" | "DewPoint" | "HeatIndex" => Some(format!("°{}", setting("TempUnit", "C"))),
+                "Pressure" | "SeaPressure" => Some(setting("PressureUnit", "hPa")),
+                "Speed" => Some(setting("SpeedUnit", "km/h")),
+                // At these sensors, `Energy` is the strength of a signal.
+                "Energy" if matches!(sensor, "AS3935" | "LD2410") => None,
+                "Distance" if sensor == "AS3935" => Some("km".to_owned()),
+                stem => fixed_unit(key).or_else(|| fixed_unit(stem)).map(str::to_owned),
+            }
+        })
 }
 
 /// Returns the unit for a key whose unit does not depend on the device's settings.

@@ -15,11 +15,16 @@ pub(super) const FUNCTIONS: &[&str] = &["namespace", "zip"];
 pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("_copied", copied);
     environment.add_function("zip", |left: &Value, right: &Value| -> Outcome {
-        let pairs = left.try_iter()?.zip(right.try_iter()?).map(|(left, right)| Value::from(vec![left, right]));
+        let pairs = left
+            .try_iter()?
+            .zip(right.try_iter()?)
+            .map(|(left, right)| Value::from(vec![left, right]));
         Ok(Value::from(pairs.collect::<Vec<_>>()))
     });
     environment.add_function("_pairs", |pairs: &Value| {
-        map(pairs.try_iter()?.map(|pair| Ok((pair.get_item_by_index(0)?, pair.get_item_by_index(1)?))))
+        map(pairs
+            .try_iter()?
+            .map(|pair| Ok((pair.get_item_by_index(0)?, pair.get_item_by_index(1)?))))
     });
 }
 
@@ -33,10 +38,19 @@ fn map(pairs: impl Iterator<Item = Result<(Value, Value), Error>>) -> Outcome {
 /// Values are copied before they are stored in a namespace, because a namespace that held itself would never be freed.
 fn copied(value: &Value) -> Outcome {
     match value.kind() {
-        ValueKind::Map => map(value.try_iter()?.map(|key| Ok((copied(&key)?, copied(&value.get_item(&key)?)?)))),
+        ValueKind::Map => map(value
+            .try_iter()?
+            .map(|key| Ok((copied(&key)?, copied(&value.get_item(&key)?)?)))),
         ValueKind::Seq | ValueKind::Iterable => {
-            let items = value.try_iter()?.map(|item| copied(&item)).collect::<Result<Vec<_>, _>>()?;
-            Ok(if value.is_tuple() { Value::from(minijinja::value::Tuple::from(items)) } else { Value::from(items) })
+            let items = value
+                .try_iter()?
+                .map(|item| copied(&item))
+                .collect::<Result<Vec<_>, _>>()?;
+            Ok(if value.is_tuple() {
+                Value::from(minijinja::value::Tuple::from(items))
+            } else {
+                Value::from(items)
+            })
         }
         _ => Ok(value.clone()),
     }

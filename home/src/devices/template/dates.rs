@@ -15,14 +15,36 @@ use minijinja::{Environment, Error, ErrorKind, State, Value, context};
 use super::filters::{Arguments, Outcome, argument, defined, invalid, or_default, to_float};
 
 /// The filters for dates that a template may use.
-pub(super) const FILTERS: &[&str] =
-    &["as_datetime", "as_local", "as_timestamp", "timestamp_custom", "timestamp_local", "timestamp_utc"];
+pub(super) const FILTERS: &[&str] = &[
+    "as_datetime",
+    "as_local",
+    "as_timestamp",
+    "timestamp_custom",
+    "timestamp_local",
+    "timestamp_utc",
+];
 /// The functions for dates that a template may call.
-pub(super) const FUNCTIONS: &[&str] =
-    &["as_datetime", "as_local", "as_timestamp", "now", "strptime", "timedelta", "utcnow"];
+pub(super) const FUNCTIONS: &[&str] = &[
+    "as_datetime",
+    "as_local",
+    "as_timestamp",
+    "now",
+    "strptime",
+    "timedelta",
+    "utcnow",
+];
 /// The methods of dates and time spans that a template may call.
-pub(super) const METHODS: &[&str] =
-    &["astimezone", "date", "isoformat", "isoweekday", "strftime", "time", "timestamp", "total_seconds", "weekday"];
+pub(super) const METHODS: &[&str] = &[
+    "astimezone",
+    "date",
+    "isoformat",
+    "isoweekday",
+    "strftime",
+    "time",
+    "timestamp",
+    "total_seconds",
+    "weekday",
+];
 
 /// The maximum length of a date text or a format string, in bytes.
 const TEXT_BYTES: usize = 100;
@@ -80,15 +102,17 @@ struct Delta(i64);
 
 pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_function("now", |state: &State<'_, '_>| now(state).map(Value::from));
-    environment
-        .add_function("utcnow", |state: &State<'_, '_>| now(state).map(|now| Value::from(now.within(TimeZone::UTC))));
+    environment.add_function("utcnow", |state: &State<'_, '_>| {
+        now(state).map(|now| Value::from(now.within(TimeZone::UTC)))
+    });
     environment.add_function("strptime", strptime);
     environment.add_function("timedelta", timedelta);
 
     // The `guard` module rewrites `a + b - c` to `_sum(a, '+', b, '-', c)`, because the engine cannot add dates.
     environment.add_function("_sum", |first: Value, Rest(rest): Rest<Value>| {
-        rest.chunks_exact(2)
-            .try_fold(first, |sum, next| add(&sum, if next[0].as_str() == Some("-") { -1 } else { 1 }, &next[1]))
+        rest.chunks_exact(2).try_fold(first, |sum, next| {
+            add(&sum, if next[0].as_str() == Some("-") { -1 } else { 1 }, &next[1])
+        })
     });
 
     environment.add_function("as_datetime", as_datetime);
@@ -101,7 +125,11 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("timestamp_custom", timestamp_custom);
     for (name, is_local) in [("timestamp_local", true), ("timestamp_utc", false)] {
         environment.add_filter(name, move |state: &State<'_, '_>, value: &Value, default: Arguments| {
-            or_default(value, Date::from_seconds(state, value, is_local).map(|date| date.iso("T").into()), &default)
+            or_default(
+                value,
+                Date::from_seconds(state, value, is_local).map(|date| date.iso("T").into()),
+                &default,
+            )
         });
     }
 }
@@ -113,17 +141,25 @@ fn no_date<E>(_: E) -> Error {
 
 /// Returns the text, or fails if it is missing or longer than `TEXT_BYTES`.
 fn short(text: Option<&str>) -> Result<&str, Error> {
-    text.filter(|text| text.len() <= TEXT_BYTES).ok_or_else(|| invalid("not a date or a format of at most 100 bytes"))
+    text.filter(|text| text.len() <= TEXT_BYTES)
+        .ok_or_else(|| invalid("not a date or a format of at most 100 bytes"))
 }
 
 /// Converts seconds to microseconds. Fails for numbers that are too large or not finite.
 fn microseconds(seconds: f64) -> Result<i64, Error> {
-    if seconds.abs() < 1e12 { Ok((seconds * 1e6).round() as i64) } else { Err(no_date(())) }
+    if seconds.abs() < 1e12 {
+        Ok((seconds * 1e6).round() as i64)
+    } else {
+        Err(no_date(()))
+    }
 }
 
 /// Returns the current time, which `Clock::add_to` has put among the template's variables.
 fn now(state: &State<'_, '_>) -> Result<Date, Error> {
-    state.lookup("_now").and_then(|now| now.downcast_object_ref().cloned()).ok_or_else(|| no_date(()))
+    state
+        .lookup("_now")
+        .and_then(|now| now.downcast_object_ref().cloned())
+        .ok_or_else(|| no_date(()))
 }
 
 /// Returns the home's time zone.
@@ -164,12 +200,18 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
             .or_else(|_| strtime::parse(format.replace("%z", "%:z"), text.replace('Z', "+00:00")))
             .map_err(no_date)?;
 
-        let filled =
-            || civil::Date::new(parts.year().unwrap_or(1900), parts.month().unwrap_or(1), parts.day().unwrap_or(1));
+        let filled = || {
+            civil::Date::new(
+                parts.year().unwrap_or(1900),
+                parts.month().unwrap_or(1),
+                parts.day().unwrap_or(1),
+            )
+        };
         let date = parts.to_date().or_else(|_| filled()).map_err(no_date)?;
         let [hour, minute, second] = [parts.hour(), parts.minute(), parts.second()].map(|part| part.unwrap_or(0));
-        let time =
-            parts.to_time().or_else(|_| civil::Time::new(hour, minute, second, parts.subsec_nanosecond().unwrap_or(0)));
+        let time = parts
+            .to_time()
+            .or_else(|_| civil::Time::new(hour, minute, second, parts.subsec_nanosecond().unwrap_or(0)));
         Date::new(state, date.to_datetime(time.map_err(no_date)?), parts.offset())
     };
 
@@ -177,18 +219,30 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
 }
 
 fn timedelta(Rest(arguments): Arguments) -> Outcome {
-    let names = ["days", "seconds", "microseconds", "milliseconds", "minutes", "hours", "weeks"];
+    let names = [
+        "days",
+        "seconds",
+        "microseconds",
+        "milliseconds",
+        "minutes",
+        "hours",
+        "weeks",
+    ];
 
     let mut seconds = 0.0;
-    for (position, (name, unit)) in
-        names.into_iter().zip([86_400.0, 1.0, 1e-6, 1e-3, 60.0, 3600.0, 604_800.0]).enumerate()
+    for (position, (name, unit)) in names
+        .into_iter()
+        .zip([86_400.0, 1.0, 1e-6, 1e-3, 60.0, 3600.0, 604_800.0])
+        .enumerate()
     {
         seconds += unit * argument(&arguments, position, name).map_or(Ok(0.0), |count| to_float(&count))?;
     }
 
     // An argument that is undefined, such as a missing field of the message, must fail rather than count as zero.
     for named in arguments.iter().filter(|argument| argument.is_kwargs()) {
-        named.try_iter()?.try_for_each(|name| defined(&named.get_item(&name)?).map(drop))?;
+        named
+            .try_iter()?
+            .try_for_each(|name| defined(&named.get_item(&name)?).map(drop))?;
     }
 
     Ok(Value::from_object(Delta(microseconds(seconds)?)))
@@ -202,7 +256,11 @@ fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
     let delta = |value: &Value| value.downcast_object_ref::<Delta>().map(|delta| delta.0);
     let lengths = (delta(left), delta(right).map(|length| length * i64::from(sign)));
 
-    match ((left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>()), lengths, sign) {
+    match (
+        (left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>()),
+        lengths,
+        sign,
+    ) {
         ((Some(date), _), (_, Some(length)), _) | ((_, Some(date)), (Some(length), _), 1) => {
             date.at(date.time.datetime().checked_add(SignedDuration::from_micros(length)))
         }
@@ -214,9 +272,9 @@ fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
         }
         _ => match (left.as_str(), right.as_str(), sign) {
             (Some(left), Some(right), 1) => Ok(Value::from([left, right].concat())),
-            (None, None, _) => {
-                Ok(Value::from(to_float(defined(left)?)? + f64::from(sign) * to_float(defined(right)?)?))
-            }
+            (None, None, _) => Ok(Value::from(
+                to_float(defined(left)?)? + f64::from(sign) * to_float(defined(right)?)?,
+            )),
             _ => Err(invalid("a text can only be added to a text")),
         },
     }
@@ -236,7 +294,9 @@ impl From<Date> for Value {
 
 impl Date {
     fn new(state: &State<'_, '_>, time: civil::DateTime, offset: Option<Offset>) -> Result<Self, Error> {
-        let time = time.to_zoned_datetime(offset.map_or(zone(state)?, TimeZone::fixed)).map_err(no_date)?;
+        let time = time
+            .to_zoned_datetime(offset.map_or(zone(state)?, TimeZone::fixed))
+            .map_err(no_date)?;
         Ok(Self { time, is_naive: offset.is_none() })
     }
 
@@ -246,13 +306,19 @@ impl Date {
             return Ok(date.clone());
         }
         let pieces = Pieces::parse(short(value.as_str())?).map_err(no_date)?;
-        Self::new(state, pieces.date().to_datetime(pieces.time().unwrap_or_default()), pieces.to_numeric_offset())
+        Self::new(
+            state,
+            pieces.date().to_datetime(pieces.time().unwrap_or_default()),
+            pieces.to_numeric_offset(),
+        )
     }
 
     /// Converts a Unix time in seconds to a date in the home's zone if `is_local`, or else in UTC.
     fn from_seconds(state: &State<'_, '_>, seconds: &Value, is_local: bool) -> Result<Self, Error> {
         let time = Timestamp::from_microsecond(microseconds(to_float(seconds)?)?).map_err(no_date)?;
-        Ok(time.to_zoned_datetime(if is_local { zone(state)? } else { TimeZone::UTC }).into())
+        Ok(time
+            .to_zoned_datetime(if is_local { zone(state)? } else { TimeZone::UTC })
+            .into())
     }
 
     /// Returns the same instant in another time zone.
@@ -262,7 +328,9 @@ impl Date {
 
     /// Returns the date that has the wall-clock time `time` in the zone of this date.
     fn at(&self, time: Result<civil::DateTime, jiff::Error>) -> Outcome {
-        let time = time.and_then(|time| time.to_zoned_datetime(self.time.time_zone().clone())).map_err(no_date)?;
+        let time = time
+            .and_then(|time| time.to_zoned_datetime(self.time.time_zone().clone()))
+            .map_err(no_date)?;
         Ok(Self { time, is_naive: self.is_naive }.into())
     }
 
@@ -277,7 +345,13 @@ impl Date {
     }
 
     fn time_of_day(&self) -> String {
-        self.time.strftime(if self.time.subsec_nanosecond() < 1000 { "%T" } else { "%T%.6f" }).to_string()
+        self.time
+            .strftime(if self.time.subsec_nanosecond() < 1000 {
+                "%T"
+            } else {
+                "%T%.6f"
+            })
+            .to_string()
     }
 
     /// Formats the date in ISO 8601, with `separator` between the day and the time.
@@ -290,7 +364,8 @@ impl Date {
         let format = short(format)?;
         state.consume_fuel(format.len() as u64)?;
         let text = strtime::format(format.replace("%f", "%6f"), &self.time);
-        text.map(Value::from).map_err(|_| invalid("the format is not supported"))
+        text.map(Value::from)
+            .map_err(|_| invalid("the format is not supported"))
     }
 
     /// Implements Python's `datetime.replace`.
@@ -304,13 +379,16 @@ impl Date {
             field("hour", time.hour())?,
             field("minute", time.minute())?,
             field("second", time.second())?,
-            fields.get::<Option<i32>>("microsecond")?.map_or(time.subsec_nanosecond(), |it| it.saturating_mul(1000)),
+            fields
+                .get::<Option<i32>>("microsecond")?
+                .map_or(time.subsec_nanosecond(), |it| it.saturating_mul(1000)),
         );
 
         let zone = fields.get::<Option<&Zone>>("tzinfo")?;
         fields.assert_all_used()?;
 
-        zone.map_or_else(|| self.clone(), |zone| self.within(zone.0.clone())).at(replaced)
+        zone.map_or_else(|| self.clone(), |zone| self.within(zone.0.clone()))
+            .at(replaced)
     }
 }
 
@@ -396,7 +474,17 @@ impl Object for Delta {
             write!(formatter, "{days} day{}, ", if days.abs() == 1 { "" } else { "s" })?;
         }
 
-        write!(formatter, "{}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60)?;
-        if fraction == 0 { Ok(()) } else { write!(formatter, ".{fraction:06}") }
+        write!(
+            formatter,
+            "{}:{:02}:{:02}",
+            seconds / 3600,
+            seconds / 60 % 60,
+            seconds % 60
+        )?;
+        if fraction == 0 {
+            Ok(())
+        } else {
+            write!(formatter, ".{fraction:06}")
+        }
     }
 }

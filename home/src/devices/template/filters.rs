@@ -19,8 +19,19 @@ pub(super) const FILTERS: &[&str] = &[
 ];
 
 /// The functions that a template may call.
-pub(super) const FUNCTIONS: &[&str] =
-    &["bool", "dict", "float", "iif", "int", "is_number", "log", "max", "min", "range", "sqrt"];
+pub(super) const FUNCTIONS: &[&str] = &[
+    "bool",
+    "dict",
+    "float",
+    "iif",
+    "int",
+    "is_number",
+    "log",
+    "max",
+    "min",
+    "range",
+    "sqrt",
+];
 
 /// The tests that a template may use.
 #[rustfmt::skip]
@@ -35,7 +46,9 @@ pub(super) const FIELD_FUEL: u64 = 200;
 
 /// The engine's built-in filters that templates may not use. They are removed because `map` could still call them by
 /// name.
-const REMOVED: [&str; 8] = ["batch", "chain", "dictsort", "groupby", "indent", "pprint", "slice", "zip"];
+const REMOVED: [&str; 8] = [
+    "batch", "chain", "dictsort", "groupby", "indent", "pprint", "slice", "zip",
+];
 
 /// The remaining arguments of a filter or function. Keyword arguments come last, as one item.
 pub(super) type Arguments = Rest<ValueOrKwargs>;
@@ -52,8 +65,12 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         "float" => float, "int" => int, "bool" => boolean, "iif" => iif, "is_number" => is_number, "log" => log,
         "sqrt" => |value: &Value| to_float(value).map(f64::sqrt)
     );
-    environment.add_function("min", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "min", items));
-    environment.add_function("max", |state: &mut State<'_, '_>, items: Rest<Value>| extreme(state, "max", items));
+    environment.add_function("min", |state: &mut State<'_, '_>, items: Rest<Value>| {
+        extreme(state, "min", items)
+    });
+    environment.add_function("max", |state: &mut State<'_, '_>, items: Rest<Value>| {
+        extreme(state, "max", items)
+    });
 
     REMOVED.into_iter().for_each(|name| environment.remove_filter(name));
     environment.remove_global("debug");
@@ -73,10 +90,14 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("trim", |state: &mut State<'_, '_>, text: String, rest: Rest<Value>| {
         super::methods::call(state, &Value::from(text), "strip", &rest)
     });
-    environment.add_filter("format", |state: &mut State<'_, '_>, pattern: &Value, arguments: Arguments| {
-        state.consume_fuel(FIELD_FUEL * pattern.as_str().map_or(0, |pattern| pattern.matches('%').count()) as u64)?;
-        minijinja::filters::format(state, pattern, arguments)
-    });
+    environment.add_filter(
+        "format",
+        |state: &mut State<'_, '_>, pattern: &Value, arguments: Arguments| {
+            state
+                .consume_fuel(FIELD_FUEL * pattern.as_str().map_or(0, |pattern| pattern.matches('%').count()) as u64)?;
+            minijinja::filters::format(state, pattern, arguments)
+        },
+    );
 
     environment.add_filter("truncate", truncate_text);
     environment.add_filter("to_json", to_json);
@@ -92,7 +113,11 @@ pub(super) fn invalid(detail: &'static str) -> Error {
 
 /// Returns the value, or fails if it is undefined.
 pub(super) fn defined(value: &Value) -> Result<&Value, Error> {
-    if value.is_undefined() { Err(ErrorKind::UndefinedError.into()) } else { Ok(value) }
+    if value.is_undefined() {
+        Err(ErrorKind::UndefinedError.into())
+    } else {
+        Ok(value)
+    }
 }
 
 pub(super) fn to_float(value: &Value) -> Result<f64, Error> {
@@ -108,7 +133,9 @@ pub(super) fn to_float(value: &Value) -> Result<f64, Error> {
 pub(super) fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str) -> Option<Value> {
     let named = arguments.last().filter(|last| last.is_kwargs());
     let positional = arguments.get(position).filter(|argument| !argument.is_kwargs());
-    positional.map(|value| Value::clone(value)).or_else(|| named?.get_attr(name).ok().filter(|v| !v.is_undefined()))
+    positional
+        .map(|value| Value::clone(value))
+        .or_else(|| named?.get_attr(name).ok().filter(|v| !v.is_undefined()))
 }
 
 /// Returns the result of a conversion or, if it failed, the default that is the first of `arguments`.
@@ -125,16 +152,31 @@ fn float(value: &Value, Rest(arguments): Arguments) -> Outcome {
 
 /// Converts a number to an integer by dropping its fraction.
 fn truncate(number: f64) -> Outcome {
-    if number.abs() < 1e38 { Ok(Value::from(number as i128)) } else { Err(invalid("not a finite number")) }
+    if number.abs() < 1e38 {
+        Ok(Value::from(number as i128))
+    } else {
+        Err(invalid("not a finite number"))
+    }
 }
 
 fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let base = argument(&arguments, 1, "base").map_or(Ok(10), u32::try_from)?;
-    let exact = value.as_str().filter(|text| text.len() <= 160 && (2..=36).contains(&base)).and_then(|text| {
-        let text = text.trim().to_ascii_lowercase();
-        let prefix = [(2, "0b"), (8, "0o"), (16, "0x")].into_iter().find(|&(known, _)| known == base);
-        i128::from_str_radix(prefix.and_then(|(_, prefix)| text.strip_prefix(prefix)).unwrap_or(&text), base).ok()
-    });
+    let exact = value
+        .as_str()
+        .filter(|text| text.len() <= 160 && (2..=36).contains(&base))
+        .and_then(|text| {
+            let text = text.trim().to_ascii_lowercase();
+            let prefix = [(2, "0b"), (8, "0o"), (16, "0x")]
+                .into_iter()
+                .find(|&(known, _)| known == base);
+            i128::from_str_radix(
+                prefix
+                    .and_then(|(_, prefix)| text.strip_prefix(prefix))
+                    .unwrap_or(&text),
+                base,
+            )
+            .ok()
+        });
 
     let converted = match exact {
         Some(number) => Ok(Value::from(number)),
@@ -145,8 +187,11 @@ fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
 }
 
 fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
-    let among =
-        |words: [&str; 5]| value.as_str().is_some_and(|v| words.iter().any(|w| v.trim().eq_ignore_ascii_case(w)));
+    let among = |words: [&str; 5]| {
+        value
+            .as_str()
+            .is_some_and(|v| words.iter().any(|w| v.trim().eq_ignore_ascii_case(w)))
+    };
     let converted = match value.kind() {
         ValueKind::Bool | ValueKind::Number => Ok(value.is_true()),
         _ if among(["1", "true", "yes", "on", "enable"]) => Ok(true),
@@ -154,11 +199,15 @@ fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
         _ => Err(invalid("not a truth value")),
     };
 
-    converted.map(Value::from).or_else(|error| argument(&arguments, 0, "default").ok_or(error))
+    converted
+        .map(Value::from)
+        .or_else(|error| argument(&arguments, 0, "default").ok_or(error))
 }
 
 fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
-    let precision = argument(&arguments, 0, "precision").map_or(Ok(0), i32::try_from)?.clamp(-20, 20);
+    let precision = argument(&arguments, 0, "precision")
+        .map_or(Ok(0), i32::try_from)?
+        .clamp(-20, 20);
     let method = argument(&arguments, 1, "method");
     let factor = 10_f64.powi(precision);
 
@@ -172,7 +221,11 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
             _ if precision > 0 => format!("{number:.0$}", precision as usize).parse().unwrap_or(number),
             _ => (number * factor).round_ties_even() / factor,
         };
-        if precision == 0 && rounded.is_finite() { truncate(rounded) } else { Ok(Value::from(rounded)) }
+        if precision == 0 && rounded.is_finite() {
+            truncate(rounded)
+        } else {
+            Ok(Value::from(rounded))
+        }
     });
 
     defined(value)?;
@@ -180,15 +233,23 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
 }
 
 fn log(value: &Value, base: Option<f64>) -> Result<f64, Error> {
-    let number = Some(to_float(value)?).filter(|&number| number > 0.0).ok_or_else(|| invalid("not positive"))?;
+    let number = Some(to_float(value)?)
+        .filter(|&number| number > 0.0)
+        .ok_or_else(|| invalid("not positive"))?;
     Ok(base.map_or(number.ln(), |base| number.log(base)))
 }
 
 /// Implements Home Assistant's "immediate if", which chooses among the arguments `if_true`, `if_false` and `if_none`.
 fn iif(value: &Value, Rest(arguments): Arguments) -> Value {
     let if_none = argument(&arguments, 2, "if_none").filter(|_| value.is_none());
-    let (position, name) = if value.is_true() { (0, "if_true") } else { (1, "if_false") };
-    if_none.or_else(|| argument(&arguments, position, name)).unwrap_or_else(|| Value::from(value.is_true()))
+    let (position, name) = if value.is_true() {
+        (0, "if_true")
+    } else {
+        (1, "if_false")
+    };
+    if_none
+        .or_else(|| argument(&arguments, position, name))
+        .unwrap_or_else(|| Value::from(value.is_true()))
 }
 
 fn is_number(value: &Value) -> Result<bool, Error> {
@@ -197,7 +258,11 @@ fn is_number(value: &Value) -> Result<bool, Error> {
 
 /// Applies `min` or `max` to several values, or to one list.
 fn extreme(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>) -> Outcome {
-    let list = if items.len() == 1 { items.remove(0) } else { Value::from(items) };
+    let list = if items.len() == 1 {
+        items.remove(0)
+    } else {
+        Value::from(items)
+    };
     state.apply_filter(filter, &[list])
 }
 
@@ -210,13 +275,21 @@ fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error
     if text.chars().count() <= length {
         return Ok(text.to_owned());
     }
-    Ok(text.chars().take(length.saturating_sub(end.chars().count())).chain(end.chars()).collect())
+    Ok(text
+        .chars()
+        .take(length.saturating_sub(end.chars().count()))
+        .chain(end.chars())
+        .collect())
 }
 
 /// Serialises a value as compact JSON. The option `indent` costs fuel but is not applied, and other options are
 /// ignored.
 fn to_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
-    state.consume_fuel(argument(&arguments, 0, "indent").and_then(|indent| indent.try_into().ok()).unwrap_or(0))?;
+    state.consume_fuel(
+        argument(&arguments, 0, "indent")
+            .and_then(|indent| indent.try_into().ok())
+            .unwrap_or(0),
+    )?;
     serde_json::to_string(defined(value)?).map_err(|_| invalid("not representable as JSON"))
 }
 

@@ -20,8 +20,9 @@ const OPERATORS: usize = 256;
 /// The maximum nesting depth of a value. A deeper value uses up all fuel.
 const VALUE_DEPTH: usize = 32;
 /// The operators and keywords that stand between two operands.
-const BINARY: [&str; 19] =
-    ["+", "-", "*", "/", "//", "%", "**", "~", "==", "!=", "<", "<=", ">", ">=", "and", "or", "in", "if", "else"];
+const BINARY: [&str; 19] = [
+    "+", "-", "*", "/", "//", "%", "**", "~", "==", "!=", "<", "<=", ">", ">=", "and", "or", "in", "if", "else",
+];
 const ARITHMETIC: [&str; 8] = ["+", "-", "*", "/", "//", "%", "**", "~"];
 
 /// Rewritten template text, or the reason why the template is refused.
@@ -36,8 +37,9 @@ pub(super) struct Uses {
 
 /// Adds the filters that rewritten templates use.
 pub(super) fn register(environment: &mut Environment<'static>) {
-    environment
-        .add_filter("_paid", |state: &State<'_, '_>, value: &Value| pay(state, value, 0).map(|()| value.clone()));
+    environment.add_filter("_paid", |state: &State<'_, '_>, value: &Value| {
+        pay(state, value, 0).map(|()| value.clone())
+    });
 
     // This filter is applied to both operands of `*`.
     environment.add_filter("_factor", |value: &Value| match value.as_object() {
@@ -47,15 +49,26 @@ pub(super) fn register(environment: &mut Environment<'static>) {
 
     // Python refuses to compare a missing value with `<` or `>`, whereas the engine would treat it as the smallest.
     environment.add_filter("_ordered", |value: &Value| {
-        if value.is_none() { Err(invalid("None has no order")) } else { defined(value).cloned() }
+        if value.is_none() {
+            Err(invalid("None has no order"))
+        } else {
+            defined(value).cloned()
+        }
     });
 
     // This filter implements Python's `"pattern" % values`.
-    environment.add_filter("_percent", |state: &mut State<'_, '_>, pattern: Value, values: Value| {
-        let values = if values.kind() == ValueKind::Seq { values.try_iter()?.collect() } else { vec![values] };
-        values.iter().try_for_each(|value| defined(value).map(drop))?;
-        state.apply_filter("format", &[vec![pattern], values].concat())
-    });
+    environment.add_filter(
+        "_percent",
+        |state: &mut State<'_, '_>, pattern: Value, values: Value| {
+            let values = if values.kind() == ValueKind::Seq {
+                values.try_iter()?.collect()
+            } else {
+                vec![values]
+            };
+            values.iter().try_for_each(|value| defined(value).map(drop))?;
+            state.apply_filter("format", &[vec![pattern], values].concat())
+        },
+    );
 }
 
 /// Charges fuel for a value and for everything that it contains.
@@ -105,7 +118,11 @@ fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
 
     for tag in tags {
         let mut parser = Parser { rest: &tag.tokens, uses };
-        let content = if tag.statement { parser.statement(&mut blocks)? } else { parser.expression()? };
+        let content = if tag.statement {
+            parser.statement(&mut blocks)?
+        } else {
+            parser.expression()?
+        };
         if !parser.rest.is_empty() {
             return Err(parser.unexpected());
         }
@@ -121,7 +138,11 @@ fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
 
 /// Returns `name` if it is among `names`, or else an error that calls it an unsupported `kind`.
 fn known<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
-    if names.contains(&name) { Ok(name) } else { Err(format!("the {kind} {} is not supported", cut(name, 40))) }
+    if names.contains(&name) {
+        Ok(name)
+    } else {
+        Err(format!("the {kind} {} is not supported", cut(name, 40)))
+    }
 }
 
 /// Parses the tokens of one tag and returns their rewritten text. Operators keep their order, so precedence is left to
@@ -155,7 +176,11 @@ impl<'a> Parser<'a> {
     }
 
     fn word(&mut self) -> Result<&'a str, String> {
-        if matches!(self.rest, [Token::Word(_), ..]) { Ok(self.advance()) } else { Err(self.unexpected()) }
+        if matches!(self.rest, [Token::Word(_), ..]) {
+            Ok(self.advance())
+        } else {
+            Err(self.unexpected())
+        }
     }
 
     /// Checks that the name of a filter, function or method is in `common` or in `dated`. A name in `dated` marks the
@@ -167,12 +192,22 @@ impl<'a> Parser<'a> {
 
     /// Reads the content of a `{% %}` tag. `blocks` counts the `if` and `for` blocks that are open.
     fn statement(&mut self, blocks: &mut usize) -> Text {
-        let keywords = ["if", "elif", "else", "endif", "for", "break", "continue", "endfor", "set"];
+        let keywords = [
+            "if", "elif", "else", "endif", "for", "break", "continue", "endfor", "set",
+        ];
         let keyword = known("statement", self.word()?, &keywords)?;
         self.uses.collections |= matches!(keyword, "break" | "continue");
 
-        if let ("set", [Token::Word(space), Token::Sign("."), Token::Word(name), Token::Sign("="), rest @ ..]) =
-            (keyword, self.rest)
+        if let (
+            "set",
+            [
+                Token::Word(space),
+                Token::Sign("."),
+                Token::Word(name),
+                Token::Sign("="),
+                rest @ ..,
+            ],
+        ) = (keyword, self.rest)
         {
             self.rest = rest;
             return Ok(format!("set {space}.{name} = ({})|_paid|_copied", self.expression()?));
@@ -196,7 +231,11 @@ impl<'a> Parser<'a> {
                 if !self.skip(separator) {
                     return Err(self.unexpected());
                 }
-                Ok(format!("{keyword} {} {separator} {}", names.join(", "), self.expression()?))
+                Ok(format!(
+                    "{keyword} {} {separator} {}",
+                    names.join(", "),
+                    self.expression()?
+                ))
             }
             _ => Ok(keyword.to_owned()),
         }
@@ -267,7 +306,10 @@ impl<'a> Parser<'a> {
 
         let tokens = self.rest;
         output += &self.primary()?;
-        let literal = matches!(tokens[..tokens.len() - self.rest.len()], [Token::Number(_) | Token::Quoted(_)]);
+        let literal = matches!(
+            tokens[..tokens.len() - self.rest.len()],
+            [Token::Number(_) | Token::Quoted(_)]
+        );
         if !literal {
             output.push_str("|_paid");
         }
@@ -276,7 +318,11 @@ impl<'a> Parser<'a> {
             if self.skip("|") {
                 let filter = self.word()?;
                 self.callable("filter", filter, FILTERS, dates::FILTERS)?;
-                let arguments = if self.peek() == "(" { self.brackets()? } else { String::new() };
+                let arguments = if self.peek() == "(" {
+                    self.brackets()?
+                } else {
+                    String::new()
+                };
                 output.extend(["|", filter, &arguments, "|_paid"]);
             } else if self.skip("is") {
                 output += &self.test()?;
@@ -293,7 +339,10 @@ impl<'a> Parser<'a> {
         let arguments = match self.rest {
             [Token::Sign("("), ..] => self.brackets()?,
             [Token::Word(word), ..] if BINARY.contains(word) || *word == "is" => "()".to_owned(),
-            [Token::Word(_) | Token::Number(_) | Token::Quoted(_) | Token::Sign("[" | "{"), ..] => {
+            [
+                Token::Word(_) | Token::Number(_) | Token::Quoted(_) | Token::Sign("[" | "{"),
+                ..,
+            ] => {
                 format!("({}|_paid)", self.primary()?)
             }
             _ => "()".to_owned(),
@@ -307,7 +356,13 @@ impl<'a> Parser<'a> {
         let mut output = match self.rest {
             [Token::Word(word), ..] if BINARY.contains(word) || *word == "not" => return Err(self.unexpected()),
             // Zigbee2MQTT writes `dict.from_keys(pairs)` for `dict(pairs)`, which is what it happens to mean in Python.
-            [Token::Word("dict"), Token::Sign("."), Token::Word("from_keys"), Token::Sign("("), ..] => {
+            [
+                Token::Word("dict"),
+                Token::Sign("."),
+                Token::Word("from_keys"),
+                Token::Sign("("),
+                ..,
+            ] => {
                 (self.rest, self.uses.collections) = (&self.rest[3..], true);
                 "_pairs".to_owned() + &self.brackets()?
             }

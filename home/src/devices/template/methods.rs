@@ -28,7 +28,11 @@ pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, argumen
         (ValueKind::Map, "keys") => state.apply_filter("list", std::slice::from_ref(value)),
         (ValueKind::Map, "values") => {
             state.consume_fuel(value.len().unwrap_or(0) as u64)?;
-            value.try_iter()?.map(|key| value.get_item(&key)).collect::<Result<Vec<_>, _>>().map(Value::from)
+            value
+                .try_iter()?
+                .map(|key| value.get_item(&key))
+                .collect::<Result<Vec<_>, _>>()
+                .map(Value::from)
         }
         (ValueKind::Seq, "index") => {
             let (wanted,): (&Value,) = from_args(arguments)?;
@@ -57,20 +61,39 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
             let (set,): (Option<&str>,) = from_args(arguments)?;
             state.consume_fuel((text.len() as u64).saturating_mul(set.map_or(0, str::len) as u64) / 64)?;
             let strip = |c: char| set.map_or(c.is_whitespace(), |set| set.contains(c));
-            let text = if name == "rstrip" { text } else { text.trim_start_matches(strip) };
-            Ok(Value::from(if name == "lstrip" { text } else { text.trim_end_matches(strip) }))
+            let text = if name == "rstrip" {
+                text
+            } else {
+                text.trim_start_matches(strip)
+            };
+            Ok(Value::from(if name == "lstrip" {
+                text
+            } else {
+                text.trim_end_matches(strip)
+            }))
         }
         "startswith" | "endswith" => {
             let (wanted,): (&Value,) = from_args(arguments)?;
-            let has = |part: &str| if name == "startswith" { text.starts_with(part) } else { text.ends_with(part) };
+            let has = |part: &str| {
+                if name == "startswith" {
+                    text.starts_with(part)
+                } else {
+                    text.ends_with(part)
+                }
+            };
             match wanted.as_str() {
                 Some(part) => Ok(Value::from(has(part))),
-                None => Ok(Value::from(wanted.try_iter()?.any(|part| part.as_str().is_some_and(has)))),
+                None => Ok(Value::from(
+                    wanted.try_iter()?.any(|part| part.as_str().is_some_and(has)),
+                )),
             }
         }
         "find" => {
             let (part,): (&str,) = from_args(arguments)?;
-            Ok(Value::from(text.find(part).map_or(-1, |offset| text[..offset].chars().count() as i64)))
+            Ok(Value::from(
+                text.find(part)
+                    .map_or(-1, |offset| text[..offset].chars().count() as i64),
+            ))
         }
         "join" => {
             let (items,): (&Value,) = from_args(arguments)?;
@@ -85,17 +108,29 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
 
 /// Formats as Python's `str.format` does, after charging fuel for the largest possible result.
 fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<Value, Error> {
-    if arguments.iter().any(|argument| argument.as_object().is_some() || argument.is_undefined()) {
+    if arguments
+        .iter()
+        .any(|argument| argument.as_object().is_some() || argument.is_undefined())
+    {
         return Err(invalid("only texts and numbers can be formatted, by position"));
     }
 
-    let longest = arguments.iter().filter_map(Value::as_str).map(str::len).max().unwrap_or(0) as u64;
+    let longest = arguments
+        .iter()
+        .filter_map(Value::as_str)
+        .map(str::len)
+        .max()
+        .unwrap_or(0) as u64;
     let mut fuel = 0_u64;
     for field in pattern.split('{').skip(1) {
         // All numbers up to the next `{` are counted, because the width and the precision are among them. The first `}`
         // need not end the field, since the fill character may be a brace.
-        let numbers = field.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty());
-        let widths = numbers.map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from)).sum::<u64>();
+        let numbers = field
+            .split(|c: char| !c.is_ascii_digit())
+            .filter(|digits| !digits.is_empty());
+        let widths = numbers
+            .map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from))
+            .sum::<u64>();
         fuel = fuel.saturating_add(FIELD_FUEL + (4 * widths + longest) / 64);
     }
     state.consume_fuel(fuel)?;

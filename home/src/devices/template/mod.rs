@@ -60,7 +60,9 @@ impl Compiled {
 
         let mut environment = ENVIRONMENT.clone();
         let (rewritten, uses) = guard::rewrite(source, &tags)?;
-        environment.add_template_owned(NAME, rewritten).map_err(|error| explain(&error))?;
+        environment
+            .add_template_owned(NAME, rewritten)
+            .map_err(|error| explain(&error))?;
         Ok(Self::Program(Box::new(environment), uses))
     }
 
@@ -94,7 +96,11 @@ impl Template {
 
     /// Returns the path within `value_json`, if the template does nothing but print what is there.
     pub(super) fn path(&self) -> Option<&[Step]> {
-        if let Compiled::Path(path) = &*self.compiled { Some(path) } else { None }
+        if let Compiled::Path(path) = &*self.compiled {
+            Some(path)
+        } else {
+            None
+        }
     }
 
     /// Returns whether the template uses dates or collections, which the smart home's first release did not support.
@@ -117,8 +123,15 @@ impl Template {
             return Err(Miss::Undefined);
         };
 
-        let variables = if uses.dates { meter.clock.add_to(variables) } else { variables };
-        match environment.get_template(NAME).and_then(|template| template.render_captured(variables)) {
+        let variables = if uses.dates {
+            meter.clock.add_to(variables)
+        } else {
+            variables
+        };
+        match environment
+            .get_template(NAME)
+            .and_then(|template| template.render_captured(variables))
+        {
             Ok(captured) => {
                 meter.spend(32 + captured.state().fuel_levels().map_or(0, |(used, _)| used as usize));
                 Ok(captured.output().trim().to_owned())
@@ -181,7 +194,11 @@ impl Templates {
         if self.weight + weight > (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES) {
             meter.spend(self.compiled.len());
             self.compiled.retain(|_, compiled| Arc::strong_count(compiled) > 1);
-            self.weight = self.compiled.iter().map(|(source, compiled)| compiled.weight(source)).sum();
+            self.weight = self
+                .compiled
+                .iter()
+                .map(|(source, compiled)| compiled.weight(source))
+                .sum();
             self.swept = self.weight;
         }
 
@@ -208,12 +225,22 @@ pub(super) fn variables(text: &str, json: Option<&Json>) -> Value {
 
 /// Returns the additional variables for the templates of a cover, such as a blind: the two ends of its travel.
 pub(super) fn travel(closed: f64, open: f64) -> Value {
-    numbers([("position_closed", closed), ("position_open", open), ("tilt_min", closed), ("tilt_max", open)])
+    numbers([
+        ("position_closed", closed),
+        ("position_open", open),
+        ("tilt_min", closed),
+        ("tilt_max", open),
+    ])
 }
 
 /// Returns template variables with numeric values. If a name occurs twice, the later value is used.
 pub(super) fn numbers(named: impl IntoIterator<Item = (&'static str, f64)>) -> Value {
-    Value::from(named.into_iter().map(|(name, value)| (Value::from(name), number(value))).collect::<BTreeMap<_, _>>())
+    Value::from(
+        named
+            .into_iter()
+            .map(|(name, value)| (Value::from(name), number(value)))
+            .collect::<BTreeMap<_, _>>(),
+    )
 }
 
 /// Converts a number to a template value that is printed without a fraction if the number is whole.

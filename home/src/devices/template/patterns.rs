@@ -16,13 +16,19 @@ const COMPILED_BYTES: usize = 16 << 10;
 
 pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("regex_replace", replace);
-    environment.add_filter("regex_findall", |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
-        Search::new(state, text, &arguments, 1)?.find_all(state)
-    });
-    environment.add_filter("regex_findall_index", |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
-        let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
-        defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
-    });
+    environment.add_filter(
+        "regex_findall",
+        |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
+            Search::new(state, text, &arguments, 1)?.find_all(state)
+        },
+    );
+    environment.add_filter(
+        "regex_findall_index",
+        |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
+            let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
+            defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
+        },
+    );
 
     for (filter, test, anchored) in [("regex_match", "match", true), ("regex_search", "search", false)] {
         let search = move |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
@@ -37,13 +43,24 @@ pub(super) fn register(environment: &mut Environment<'static>) {
 /// Compiles a pattern. Returns `None` if it is invalid, or if it could be slow to compile because it is too large or
 /// turns on Unicode.
 pub(in crate::devices) fn compile(pattern: &str, ignore_case: bool) -> Option<Regex> {
-    let unicode = |group: &str| group.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'u');
+    let unicode = |group: &str| {
+        group
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .any(|flag| flag == 'u')
+    };
     if pattern.len() > PATTERN_BYTES || pattern.split("(?").skip(1).any(unicode) {
         return None;
     }
 
     let mut builder = RegexBuilder::new(pattern);
-    builder.unicode(false).case_insensitive(ignore_case).size_limit(COMPILED_BYTES).nest_limit(16).build().ok()
+    builder
+        .unicode(false)
+        .case_insensitive(ignore_case)
+        .size_limit(COMPILED_BYTES)
+        .nest_limit(16)
+        .build()
+        .ok()
 }
 
 /// A compiled pattern and the text to search with it.
@@ -62,13 +79,18 @@ impl Search {
 
         let ignore_case = argument(arguments, flag, "ignorecase").is_some_and(|flag| flag.is_true());
         let regex = pattern.as_str().and_then(|pattern| compile(pattern, ignore_case));
-        Ok(Self { regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?, text })
+        Ok(Self {
+            regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?,
+            text,
+        })
     }
 
     /// Returns the matches, and charges fuel for each one, because each search may read the rest of the text.
     fn matches<'a>(&'a self, state: &'a State<'_, '_>) -> impl Iterator<Item = Result<Captures<'a>, Error>> {
         let fuel = (self.regex.captures_len() * (1 + self.text.len())) as u64;
-        self.regex.captures_iter(&self.text).map(move |captures| state.consume_fuel(fuel).map(|()| captures))
+        self.regex
+            .captures_iter(&self.text)
+            .map(move |captures| state.consume_fuel(fuel).map(|()| captures))
     }
 
     /// Returns a list with one item for each match: the list of its groups, its only group, or the whole match if the
@@ -77,9 +99,16 @@ impl Search {
         let each = |captures: Captures<'_>| {
             let text = |group| Value::from(&*String::from_utf8_lossy(bytes(group)));
             let mut groups: Vec<_> = captures.iter().map(text).collect();
-            if groups.len() <= 2 { groups.pop().unwrap_or_default() } else { Value::from(groups.split_off(1)) }
+            if groups.len() <= 2 {
+                groups.pop().unwrap_or_default()
+            } else {
+                Value::from(groups.split_off(1))
+            }
         };
-        self.matches(state).map(|captures| captures.map(each)).collect::<Result<Vec<_>, _>>().map(Value::from)
+        self.matches(state)
+            .map(|captures| captures.map(each))
+            .collect::<Result<Vec<_>, _>>()
+            .map(Value::from)
     }
 }
 

@@ -71,7 +71,12 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
             && let Some(after) = rest.strip_prefix(['-', '+']).unwrap_or(rest).strip_prefix(closing)
         {
             let content = start..source.len() - rest.len();
-            return Ok(Tag { statement, tokens, content, end: source.len() - after.len() });
+            return Ok(Tag {
+                statement,
+                tokens,
+                content,
+                end: source.len() - after.len(),
+            });
         }
 
         let token = token(rest, tokens.last() == Some(&Token::Sign(".")))?;
@@ -90,12 +95,19 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
 /// Reads the token at the start of a text. After a dot, digits are an index and have no fraction.
 fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
     let first = text.chars().next().ok_or("a tag is not closed")?;
-    let word = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    let word = text
+        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+        .unwrap_or(text.len());
     Ok(match first {
         '\'' | '"' => Token::Quoted(&text[..quoted_length(text).ok_or("a string is not closed")?]),
         '0'..='9' => Token::Number(&text[..number_length(text.as_bytes(), after_dot)]),
         _ if word > 0 => Token::Word(&text[..word]),
-        _ => Token::Sign(PAIRS.into_iter().find(|pair| text.starts_with(pair)).unwrap_or(&text[..first.len_utf8()])),
+        _ => Token::Sign(
+            PAIRS
+                .into_iter()
+                .find(|pair| text.starts_with(pair))
+                .unwrap_or(&text[..first.len_utf8()]),
+        ),
     })
 }
 
@@ -133,7 +145,11 @@ fn quoted_length(text: &str) -> Option<usize> {
 /// Returns the path within `value_json`, if the template does nothing but print what is there.
 pub(super) fn path(source: &str, tags: &[Tag<'_>]) -> Option<Box<[Step]>> {
     let [tag] = tags else { return None };
-    if source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty() { field(&tag.tokens) } else { None }
+    if source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty() {
+        field(&tag.tokens)
+    } else {
+        None
+    }
 }
 
 /// Returns the path of a tag such as `{{ value_json.a["b"] }}`.

@@ -23,7 +23,11 @@ fn a_zigbee_device_needs_its_bridge_and_itself_to_be_online() {
         .map(|topic| json!({"topic": topic, "value_template": "{{ value_json.state }}"}));
     let mut home = zigbee("switch", json!({"availability": entries, "availability_mode": "all"}));
 
-    let steps = [("bridge/state", "online"), ("shed/availability", "online"), ("bridge/state", "offline")];
+    let steps = [
+        ("bridge/state", "online"),
+        ("shed/availability", "online"),
+        ("bridge/state", "offline"),
+    ];
     let seen = steps.map(|(topic, state)| {
         home.send(&format!("z/{topic}"), json!({"state": state}));
         home.point("switch.x").available
@@ -36,12 +40,21 @@ fn zigbee_truth_values_have_several_forms() {
     let config = json!({"value_template": "{{ value_json[\"contact\"] }}", "payload_on": false, "payload_off": true});
     let mut home = zigbee("binary_sensor", config);
     assert_eq!(home.after("z/shed", json!({"contact": false}), "binary_sensor.x"), true);
-    assert_eq!(home.after("z/shed", json!({"contact": null}), "binary_sensor.x"), Json::Null);
+    assert_eq!(
+        home.after("z/shed", json!({"contact": null}), "binary_sensor.x"),
+        Json::Null
+    );
 
-    for template in ["{% if value_json.led %} true {% else %} false {% endif %}", "{{ value_json.led | lower }}"] {
+    for template in [
+        "{% if value_json.led %} true {% else %} false {% endif %}",
+        "{{ value_json.led | lower }}",
+    ] {
         let config = json!({"value_template": template, "payload_on": "true", "payload_off": "false"});
         let mut home = zigbee("switch", config);
-        assert_eq!([true, false].map(|on| home.after("z/shed", json!({"led": on}), "switch.x")), [true, false]);
+        assert_eq!(
+            [true, false].map(|on| home.after("z/shed", json!({"led": on}), "switch.x")),
+            [true, false]
+        );
         assert_eq!(home.set("switch.x", true), ["z/shed/set true"]);
     }
 }
@@ -50,7 +63,10 @@ fn zigbee_truth_values_have_several_forms() {
 fn a_gang_of_a_zigbee_switch_reads_only_its_own_state() {
     let config = json!({"value_template": "{{ value_json.state_l2 }}", "command_topic": "z/shed/l2/set"});
     let mut home = zigbee("switch", config);
-    assert_eq!(home.after("z/shed", json!({"state_l1": "ON", "state_l2": "OFF"}), "switch.x"), false);
+    assert_eq!(
+        home.after("z/shed", json!({"state_l1": "ON", "state_l2": "OFF"}), "switch.x"),
+        false
+    );
     assert_eq!(home.set("switch.x", true), ["z/shed/l2/set ON"]);
 }
 
@@ -58,9 +74,18 @@ fn a_gang_of_a_zigbee_switch_reads_only_its_own_state() {
 fn a_zigbee_text_is_shortened_and_may_be_missing() {
     let template = "{{ value_json.plan | default('',True) | string | truncate(254, True, '', 0) }}";
     let mut home = zigbee("sensor", json!({"value_template": template}));
-    assert_eq!(home.after("z/shed", json!({"plan": "p".repeat(900)}), "sensor.x"), "p".repeat(254));
-    assert_eq!(home.after("z/shed", json!({"plan": {"days": [1]}}), "sensor.x"), "{'days': [1]}");
-    assert_eq!(home.after("z/shed", json!({"other": null}), "sensor.x"), "{'days': [1]}");
+    assert_eq!(
+        home.after("z/shed", json!({"plan": "p".repeat(900)}), "sensor.x"),
+        "p".repeat(254)
+    );
+    assert_eq!(
+        home.after("z/shed", json!({"plan": {"days": [1]}}), "sensor.x"),
+        "{'days': [1]}"
+    );
+    assert_eq!(
+        home.after("z/shed", json!({"other": null}), "sensor.x"),
+        "{'days': [1]}"
+    );
     assert_eq!(home.after("z/shed", json!({"plan": null}), "sensor.x"), "");
 }
 
@@ -71,7 +96,10 @@ fn the_bridge_reads_its_settings_from_a_large_message() {
     let mut home = zigbee("select", config);
     let info = json!({"log_level": "INFO", "schema": vec![json!({"type": "string"}); 12_000]});
     assert_eq!(home.after("z/shed", info, "select.x"), "info");
-    assert_eq!(home.set("select.x", "debug"), [r#"z/shed/set {"advanced": {"level": "debug" } }"#]);
+    assert_eq!(
+        home.set("select.x", "debug"),
+        [r#"z/shed/set {"advanced": {"level": "debug" } }"#]
+    );
 }
 
 #[test]
@@ -87,7 +115,10 @@ fn a_zigbee_blind_takes_its_position_in_an_object() {
 #[test]
 fn a_cover_without_a_position_has_a_state() {
     let config = json!({"value_template": "{{ value_json.state }}", "state_open": "OPEN", "state_closed": "CLOSE"});
-    assert_eq!(zigbee("cover", config).after("z/shed", json!({"state": "CLOSE"}), "cover.x.state"), "closed");
+    assert_eq!(
+        zigbee("cover", config).after("z/shed", json!({"state": "CLOSE"}), "cover.x.state"),
+        "closed"
+    );
     let mut home = Home::with("cover", json!({"stat_t": "s", "cmd_t": "c"}));
     assert_eq!(home.after("s", "opening", "cover.x.state"), "opening");
 }
@@ -97,7 +128,10 @@ fn a_thermostat_that_also_cools_has_two_targets() {
     let config = json!({"temperature_low_state_topic": "z/shed", "temperature_low_command_topic": "z/shed/set/heat",
         "temperature_low_state_template": "{{ value_json.heat }}", "temp_hi_stat_t": "high", "temp_hi_cmd_t": "set"});
     let mut home = zigbee("climate", config);
-    assert_eq!(home.after("z/shed", json!({"heat": 19.5}), "climate.x.target_low"), 19.5);
+    assert_eq!(
+        home.after("z/shed", json!({"heat": 19.5}), "climate.x.target_low"),
+        19.5
+    );
     assert_eq!(home.after("high", "26.0", "climate.x.target_high"), 26);
     assert_eq!(home.set("climate.x.target_low", 20), ["z/shed/set/heat 20"]);
     assert_eq!(home.set("climate.x.target_high", 25.5), ["set 25.5"]);
@@ -108,15 +142,25 @@ fn a_valve_may_have_presets_instead_of_modes() {
     let config = json!({"preset_modes": ["schedule", "manual"], "preset_mode_state_topic": "z/shed",
         "preset_mode_value_template": "{{ value_json.preset }}", "preset_mode_command_topic": "z/shed/set/preset"});
     let mut home = zigbee("climate", config);
-    assert_eq!(home.after("z/shed", json!({"preset": "schedule"}), "climate.x.preset"), "schedule");
+    assert_eq!(
+        home.after("z/shed", json!({"preset": "schedule"}), "climate.x.preset"),
+        "schedule"
+    );
     assert_eq!(home.set("climate.x.preset", "manual"), ["z/shed/set/preset manual"]);
 }
 
 #[test]
 fn the_numbers_of_esphome_lose_the_noise_of_their_floats() {
-    let mut home = Home::with("number", json!({"stat_t": "s", "cmd_t": "c", "max": 199.8, "step": 0.100_000_001}));
+    let mut home = Home::with(
+        "number",
+        json!({"stat_t": "s", "cmd_t": "c", "max": 199.8, "step": 0.100_000_001}),
+    );
     assert_eq!(home.point("number.x").description.step, Some(0.1));
-    for (payload, expected) in [("100.099998", 100.1), ("199.800003", 199.8), ("150.1234567", 150.123_456_7)] {
+    for (payload, expected) in [
+        ("100.099998", 100.1),
+        ("199.800003", 199.8),
+        ("150.1234567", 150.123_456_7),
+    ] {
         assert_eq!(home.after("s", payload, "number.x"), expected);
     }
     assert_eq!(home.after("s", "nan", "number.x"), Json::Null);

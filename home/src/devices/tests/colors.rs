@@ -10,7 +10,10 @@ const COLOR: &str = "light.x.color";
 
 /// Returns a home with a lamp of the JSON schema, which supports a colour temperature and the colour mode `mode`.
 fn lamp(mode: &str) -> Home {
-    Home::with("light", json!({"schema": "json", "stat_t": "s", "cmd_t": "c", "sup_clrm": ["color_temp", mode]}))
+    Home::with(
+        "light",
+        json!({"schema": "json", "stat_t": "s", "cmd_t": "c", "sup_clrm": ["color_temp", mode]}),
+    )
 }
 
 /// Returns the field `color` of the command that sets the lamp to this colour.
@@ -31,14 +34,24 @@ fn a_colour_is_sent_in_the_space_of_the_lamp() {
         let home = lamp(mode);
         assert_eq!(sent(&home, "#FF8000"), expected);
         assert_eq!(home.encode(COLOR, "#000000").is_ok(), mode.starts_with("rgb"));
-        assert!(["red", "#f80", "#+f8000", "#ff800é"].iter().all(|&text| home.encode(COLOR, text).is_err()));
+        assert!(
+            ["red", "#f80", "#+f8000", "#ff800é"]
+                .iter()
+                .all(|&text| home.encode(COLOR, text).is_err())
+        );
     }
 }
 
 #[test]
 fn a_rounded_report_confirms_but_another_colour_does_not() {
     // The lamp rounds each number that it reports down to a multiple of 1 / `steps`.
-    for (mode, steps) in [("rgb", 1.0), ("rgbw", 1.0), ("rgbww", 1.0), ("hs", 1.0), ("xy", 65535.0)] {
+    for (mode, steps) in [
+        ("rgb", 1.0),
+        ("rgbw", 1.0),
+        ("rgbww", 1.0),
+        ("hs", 1.0),
+        ("xy", 65535.0),
+    ] {
         let mut home = lamp(mode);
         for n in 0..256_usize {
             // The two colours differ by 64 in one channel.
@@ -54,7 +67,10 @@ fn a_rounded_report_confirms_but_another_colour_does_not() {
             }
             home.send("s", json!({"color_mode": mode, "color": color}));
 
-            assert!(home.confirms(COLOR, &*wanted) && !home.confirms(COLOR, other), "{mode} {wanted}");
+            assert!(
+                home.confirms(COLOR, &*wanted) && !home.confirms(COLOR, other),
+                "{mode} {wanted}"
+            );
         }
     }
 }
@@ -63,7 +79,10 @@ fn a_rounded_report_confirms_but_another_colour_does_not() {
 fn a_lamp_has_a_colour_or_a_temperature() {
     let mut home = lamp("hs");
     for (mode, expected) in [("hs", json!(["#00ff00", null])), ("color_temp", json!([null, 300]))] {
-        home.send("s", json!({"color_mode": mode, "color": {"h": 120, "s": 100}, "color_temp": 300}));
+        home.send(
+            "s",
+            json!({"color_mode": mode, "color": {"h": 120, "s": 100}, "color_temp": 300}),
+        );
         assert_eq!(json!([home.value(COLOR), home.value("light.x.color_temp")]), expected);
     }
 
@@ -74,8 +93,10 @@ fn a_lamp_has_a_colour_or_a_temperature() {
 #[test]
 fn a_basic_light_has_topics_for_its_colour() {
     let template = "{{ '%02x-%02x-%02x' % (red, green, blue) }}";
-    let mut home =
-        Home::with("light", json!({"cmd_t": "c", "rgb_cmd_t": "r", "rgb_stat_t": "s", "rgb_cmd_tpl": template}));
+    let mut home = Home::with(
+        "light",
+        json!({"cmd_t": "c", "rgb_cmd_t": "r", "rgb_stat_t": "s", "rgb_cmd_tpl": template}),
+    );
     assert_eq!(home.set(COLOR, "#102030"), ["r 10-20-30", "c ON"]);
     assert_eq!(home.after("s", "16, 32, 48", COLOR), "#102030");
     assert!(!home.confirms(COLOR, "#204060"));
@@ -106,21 +127,33 @@ fn a_template_light_gets_only_what_is_set() {
         assert_eq!(home.value(point), value);
         assert_eq!(home.set(point, value), [command]);
     }
-    assert_eq!([home.set("light.x", false), home.set("light.x.effect", "fire")], [["c off"], ["c on,,,,,fire"]]);
+    assert_eq!(
+        [home.set("light.x", false), home.set("light.x.effect", "fire")],
+        [["c off"], ["c on,,,,,fire"]]
+    );
 }
 
 #[test]
 fn a_tasmota_keeps_its_brightness() {
     let mut home = Home::default();
     let point = "light.1.color";
-    home.send("tasmota/discovery/d/config", tasmota::config(&json!({"rl": [2], "lt_st": 5})));
+    home.send(
+        "tasmota/discovery/d/config",
+        tasmota::config(&json!({"rl": [2], "lt_st": 5})),
+    );
 
     assert!(
         home.set(point, "#ff8000")[0]
             .ends_with("/Backlog NoDelay;Power1 ON;NoDelay;HsbColor1 30;NoDelay;HsbColor2 100")
     );
-    assert_eq!(home.after("tele/strip/STATE", json!({"HSBColor": "30,100,40"}), point), "#ff8000");
-    assert_eq!(home.after("tele/strip/STATE", json!({"HSBColor": "30,100,0"}), point), Json::Null);
+    assert_eq!(
+        home.after("tele/strip/STATE", json!({"HSBColor": "30,100,40"}), point),
+        "#ff8000"
+    );
+    assert_eq!(
+        home.after("tele/strip/STATE", json!({"HSBColor": "30,100,0"}), point),
+        Json::Null
+    );
 }
 
 #[test]
@@ -134,6 +167,12 @@ fn a_shelly_changes_its_mode() {
     let expected = json!(["RGBCCT.Set", {"id": 0, "on": true, "mode": "rgb", "rgb": [0, 16, 255]}]);
     assert_eq!(shelly::call(&home, points[1], "#0010ff"), expected);
 
-    home.send("barn/door/status/rgbcct:0", json!({"mode": "rgb", "ct": 4000, "rgb": [0, 16, 255]}));
-    assert_eq!(json!(points.map(|id| home.value(id))), json!(["#010203", "#0010ff", null]));
+    home.send(
+        "barn/door/status/rgbcct:0",
+        json!({"mode": "rgb", "ct": 4000, "rgb": [0, 16, 255]}),
+    );
+    assert_eq!(
+        json!(points.map(|id| home.value(id))),
+        json!(["#010203", "#0010ff", null])
+    );
 }

@@ -11,11 +11,28 @@ use super::{Change, Home, Value, topic};
 #[test]
 fn the_device_is_its_first_identifier_or_else_node_or_object() {
     let mut home = Home::default();
-    for (object, ids) in [("a", json!("text")), ("b", json!(["first", "second"])), ("c", json!(17)), ("d", json!([]))] {
-        home.send(&format!("homeassistant/sensor/node/{object}/config"), json!({"stat_t": "s", "dev": {"ids": ids}}));
+    for (object, ids) in [
+        ("a", json!("text")),
+        ("b", json!(["first", "second"])),
+        ("c", json!(17)),
+        ("d", json!([])),
+    ] {
+        home.send(
+            &format!("homeassistant/sensor/node/{object}/config"),
+            json!({"stat_t": "s", "dev": {"ids": ids}}),
+        );
     }
     home.send("homeassistant/sensor/e/config", json!({"stat_t": "s"}));
-    assert_eq!(home.ids(), ["17/sensor.c", "e/sensor.e", "first/sensor.b", "node/sensor.d", "text/sensor.a"]);
+    assert_eq!(
+        home.ids(),
+        [
+            "17/sensor.c",
+            "e/sensor.e",
+            "first/sensor.b",
+            "node/sensor.d",
+            "text/sensor.a"
+        ]
+    );
 }
 
 #[test]
@@ -29,7 +46,10 @@ fn points_have_readable_names() {
         let mut home = Home::default();
         let config = json!({"stat_t": "s", "name": name, "dev_cla": class, "dev": {"name": "Cellar"}});
         home.send(&format!("homeassistant/binary_sensor/d/{object}/config"), config);
-        assert_eq!(home.point(&format!("binary_sensor.{object}")).description.name, expected);
+        assert_eq!(
+            home.point(&format!("binary_sensor.{object}")).description.name,
+            expected
+        );
     }
 }
 
@@ -52,8 +72,10 @@ fn availability_follows_its_mode() {
         ("any", [true, true, true, true]),
         ("latest", [true, true, false, false]),
     ] {
-        let mut home =
-            Home::with("sensor", json!({"stat_t": "s", "avty_mode": mode, "avty": [{"t": "a"}, {"t": "b"}]}));
+        let mut home = Home::with(
+            "sensor",
+            json!({"stat_t": "s", "avty_mode": mode, "avty": [{"t": "a"}, {"t": "b"}]}),
+        );
         let seen = [("a", "online"), ("b", "online"), ("a", "offline"), ("a", "other")].map(|(topic, word)| {
             home.send(topic, word);
             home.point("sensor.x").available
@@ -71,7 +93,10 @@ fn remembered_messages_are_replayed_in_their_order() {
     home.send("gate/1/air", json!({"t": 2}));
 
     let template = "{{ value_json.t | is_defined }}";
-    home.add("sensor", json!({"stat_t": "+/+/air", "val_tpl": template, "avty": [{"t": "a"}, {"t": "b"}]}));
+    home.add(
+        "sensor",
+        json!({"stat_t": "+/+/air", "val_tpl": template, "avty": [{"t": "a"}, {"t": "b"}]}),
+    );
     let seen = home.point("sensor.x");
     assert!(seen.available && seen.fresh.is_empty());
     assert_eq!(home.value("sensor.x"), "2");
@@ -97,7 +122,10 @@ fn a_repeated_description_changes_nothing_and_a_changed_one_keeps_the_handle() {
 
     assert_eq!(home.add("sensor", json!({"stat_t": "s"})), []);
     let changes = home.add("sensor", json!({"stat_t": "s", "name": "New"}));
-    assert!(matches!(changes[..], [Change::Described(..), Change::Available(_, true), Change::Save { .. }]));
+    assert!(matches!(
+        changes[..],
+        [Change::Described(..), Change::Available(_, true), Change::Save { .. }]
+    ));
 
     home.add("sensor", json!({"stat_t": "other"}));
     assert_eq!(home.after("s", "2", "sensor.x"), "1");
@@ -124,7 +152,10 @@ fn a_second_claim_waits_and_then_takes_over() {
     assert_eq!(home.after("second", "2", "sensor.x"), json!(null));
 
     let mut home = home.restart();
-    assert!(home.reason(second).contains("already described by homeassistant/sensor/d/x/config"));
+    assert!(
+        home.reason(second)
+            .contains("already described by homeassistant/sensor/d/x/config")
+    );
 
     home.send("second", "2");
     home.add("sensor", json!(""));
@@ -142,7 +173,10 @@ fn components_share_options_and_can_be_removed() {
 
     let mut home = Home::with("device", describe(json!({"p": "sensor", "stat_t": "own"})));
     assert_eq!(home.ids(), ["box/sensor.b", "box/switch.a", "probe/sensor.t"]);
-    assert_eq!(home.reason(&topic("device")), "c: The kind \"vacuum\" is not supported.");
+    assert_eq!(
+        home.reason(&topic("device")),
+        "c: The kind \"vacuum\" is not supported."
+    );
 
     home.send("up", "ONLINE");
     assert_eq!(home.after("s", "ON", "switch.a"), true);
@@ -158,7 +192,10 @@ fn components_share_options_and_can_be_removed() {
 fn a_migration_hands_the_point_to_another_topic() {
     let mut home = Home::with("sensor", json!({"stat_t": "s"}));
     home.add("sensor", json!({"migrate_discovery": true}));
-    home.add("device", json!({"dev": {"ids": "d"}, "cmps": {"x": {"p": "sensor", "stat_t": "s"}}}));
+    home.add(
+        "device",
+        json!({"dev": {"ids": "d"}, "cmps": {"x": {"p": "sensor", "stat_t": "s"}}}),
+    );
     home.add("sensor", json!(""));
     assert_eq!(home.restart().ids(), ["d/sensor.x"]);
     assert_eq!(home.devices.skipped(), []);
@@ -181,11 +218,19 @@ fn a_forgotten_device_leaves_nothing_behind() {
 fn unusable_descriptions_are_skipped_with_the_reason() {
     for (kind, config, reason) in [
         ("vacuum", json!({"cmd_t": "c"}), "kind \"vacuum\""),
-        ("light", json!({"cmd_t": "c", "schema": "template"}), "command_on_template is missing"),
+        (
+            "light",
+            json!({"cmd_t": "c", "schema": "template"}),
+            "command_on_template is missing",
+        ),
         ("sensor", json!({"name": "N"}), "state_topic is missing"),
         ("sensor", json!([1]), "not a JSON object"),
         ("sensor", json!({"stat_t": "a/#/b"}), "misplaced wildcard"),
-        ("sensor", json!({"stat_t": "s", "dev": {"ids": "i".repeat(256)}}), "255 bytes"),
+        (
+            "sensor",
+            json!({"stat_t": "s", "dev": {"ids": "i".repeat(256)}}),
+            "255 bytes",
+        ),
         ("switch", json!({"cmd_t": "a/+"}), "wildcard"),
         ("switch", json!({"cmd_t": "a\0"}), "control character"),
         ("switch", json!({"cmd_t": ""}), "command_topic is missing"),
@@ -196,7 +241,11 @@ fn unusable_descriptions_are_skipped_with_the_reason() {
         ("cover", json!({"name": "s"}), "no topic"),
     ] {
         let home = Home::with(kind, config);
-        assert!(home.reason(&topic(kind)).contains(reason), "{reason}: {:?}", home.devices.skipped());
+        assert!(
+            home.reason(&topic(kind)).contains(reason),
+            "{reason}: {:?}",
+            home.devices.skipped()
+        );
         assert!(home.points.is_empty() && home.saved.is_empty());
     }
 }

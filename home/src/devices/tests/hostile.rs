@@ -16,7 +16,10 @@ fn run(template: &str) -> Home {
 /// Describes a device with `count` components in one message. `component` returns the description for each index.
 fn add_many(home: &mut Home, device: &str, count: usize, component: impl Fn(usize) -> Json) {
     let components: Map<_, _> = (0..count).map(|n| (n.to_string(), component(n))).collect();
-    home.send(&format!("homeassistant/device/{device}/config"), json!({"stat_t": "s", "cmps": components}));
+    home.send(
+        &format!("homeassistant/device/{device}/config"),
+        json!({"stat_t": "s", "cmps": components}),
+    );
 }
 
 #[test]
@@ -36,30 +39,40 @@ fn costly_templates_are_stopped_for_good() {
         "value | regex_replace('', value)",
         "range(1500) | map('default', value) | map('replace', '', value) | list",
     ];
-    let templates = expressions.map(|expression| format!("{{{{ {expression} }}}}")).into_iter().chain([
-        doubled("{% set a = a ~ a %}"),
-        doubled("{% set a = [a, a] %}"),
-        doubled("{% set a = {1: a, 2: a} %}"),
-        doubled("{% set a = [a] %}"),
-        doubled("{% set a = a + a %}") + "{{ now() }}",
-        doubled("{% set a = zip(a, a) %}"),
-        "{% set n = namespace() %}{% for i in range(99) %}{% set n.a = [n, n] %}{% endfor %}".to_owned(),
-        "{% for i in range(999) %}{% for j in range(999) %}{% endfor %}{% endfor %}".to_owned(),
-        "{% for i in range(999) %}{{ value_json.text[49999] }}{% endfor %}".to_owned(),
-    ]);
+    let templates = expressions
+        .map(|expression| format!("{{{{ {expression} }}}}"))
+        .into_iter()
+        .chain([
+            doubled("{% set a = a ~ a %}"),
+            doubled("{% set a = [a, a] %}"),
+            doubled("{% set a = {1: a, 2: a} %}"),
+            doubled("{% set a = [a] %}"),
+            doubled("{% set a = a + a %}") + "{{ now() }}",
+            doubled("{% set a = zip(a, a) %}"),
+            "{% set n = namespace() %}{% for i in range(99) %}{% set n.a = [n, n] %}{% endfor %}".to_owned(),
+            "{% for i in range(999) %}{% for j in range(999) %}{% endfor %}{% endfor %}".to_owned(),
+            "{% for i in range(999) %}{{ value_json.text[49999] }}{% endfor %}".to_owned(),
+        ]);
 
     for template in templates {
         let mut home = run(&template);
         home.send("s", "again");
         assert!(home.reason(&topic("sensor")).contains("fuel"), "{template}");
-        assert_eq!((home.exceeded("template_fuel"), home.point("sensor.x").fresh.len()), (1, 0), "{template}");
+        assert_eq!(
+            (home.exceeded("template_fuel"), home.point("sensor.x").fresh.len()),
+            (1, 0),
+            "{template}"
+        );
     }
 }
 
 #[test]
 fn a_stopped_template_still_runs_for_other_points() {
     let mut home = run("{{ value | list | last }}");
-    home.send("homeassistant/sensor/y/config", json!({"stat_t": "t", "val_tpl": "{{ value | list | last }}"}));
+    home.send(
+        "homeassistant/sensor/y/config",
+        json!({"stat_t": "t", "val_tpl": "{{ value | list | last }}"}),
+    );
     assert_eq!(home.after("t", "ab", "sensor.y"), "b");
     assert_eq!(home.devices.skipped().len(), 1);
 }
@@ -80,7 +93,10 @@ fn unbounded_constructs_are_refused_or_fail() {
 
     for template in refused {
         let home = run(&template);
-        assert!(home.points.is_empty() && !home.reason(&topic("sensor")).is_empty(), "{template}");
+        assert!(
+            home.points.is_empty() && !home.reason(&topic("sensor")).is_empty(),
+            "{template}"
+        );
     }
 
     for failing in [
@@ -98,22 +114,41 @@ fn unbounded_constructs_are_refused_or_fail() {
         "'a' | regex_search('(a{999}){999}')",
         r"'a' | regex_search('(?iu)' ~ '[\s\S]' * 40)",
     ] {
-        assert_eq!(run(&format!("{{{{ {failing} }}}}")).point("sensor.x").fresh, [], "{failing}");
+        assert_eq!(
+            run(&format!("{{{{ {failing} }}}}")).point("sensor.x").fresh,
+            [],
+            "{failing}"
+        );
     }
 }
 
 #[test]
 fn the_longest_chains_fit_the_stack() {
-    let chains =
-        [("", "|d"), ("", "[0]"), ("", ".0"), ("", " is odd"), ("", "*1"), ("not ", ""), ("-", ""), ("'%s' % ", "")];
+    let chains = [
+        ("", "|d"),
+        ("", "[0]"),
+        ("", ".0"),
+        ("", " is odd"),
+        ("", "*1"),
+        ("not ", ""),
+        ("-", ""),
+        ("'%s' % ", ""),
+    ];
     let expressions = chains.map(|(before, after)| format!("{{{{ {}'1'{} }}}}", before.repeat(256), after.repeat(256)));
     let branches = format!("{{% if 0 %}}{}{{% endif %}}", "{% elif 0 %}".repeat(255));
     let inner = format!("{}'1'{}{}", "(".repeat(12), "|d".repeat(230), ")".repeat(12));
-    let nested = format!("{}{{{{ {inner} }}}}{}", "{% if 1 %}".repeat(12), "{% endif %}".repeat(12));
+    let nested = format!(
+        "{}{{{{ {inner} }}}}{}",
+        "{% if 1 %}".repeat(12),
+        "{% endif %}".repeat(12)
+    );
 
     for template in expressions.into_iter().chain([branches, nested]) {
         let home = run(&template);
-        assert!(home.points.len() == 1 || home.reason(&topic("sensor")).contains("too deeply"), "{template}");
+        assert!(
+            home.points.len() == 1 || home.reason(&topic("sensor")).contains("too deeply"),
+            "{template}"
+        );
     }
 }
 
@@ -130,7 +165,10 @@ fn odd_bytes_do_no_harm() {
     home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", true);
     assert_eq!(home.after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
     // Text is cut to 255 bytes, which hold 85 characters of 3 bytes.
-    assert_eq!(home.after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"), "€".repeat(85));
+    assert_eq!(
+        home.after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"),
+        "€".repeat(85)
+    );
 }
 
 #[test]
@@ -154,7 +192,12 @@ fn points_beyond_the_limit_are_skipped_until_there_is_room() {
 #[test]
 fn the_work_for_one_message_is_bounded() {
     let mut home = Home::default();
-    add_many(&mut home, "a", 2000, |_| json!({"p": "sensor", "val_tpl": "{{ value | upper }}"}));
+    add_many(
+        &mut home,
+        "a",
+        2000,
+        |_| json!({"p": "sensor", "val_tpl": "{{ value | upper }}"}),
+    );
     assert!(home.send("s", "x".repeat(50_000)).len() < 2000);
     assert_eq!(home.send("s", "x").len(), 2000);
     assert_eq!(home.exceeded("message_fuel"), 1);
@@ -162,7 +205,10 @@ fn the_work_for_one_message_is_bounded() {
 
 #[test]
 fn descriptions_are_bounded_singly_and_together() {
-    let mut home = Home::with("sensor", json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES)}));
+    let mut home = Home::with(
+        "sensor",
+        json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES)}),
+    );
     assert!(home.reason(&topic("sensor")).contains("256 KiB"));
 
     let padded = format!("{{\"stat_t\":\"s\"}}{}", " ".repeat(250_000));
@@ -176,13 +222,21 @@ fn descriptions_are_bounded_singly_and_together() {
 #[test]
 fn skipped_topics_and_wildcards_are_bounded() {
     let mut home = Home::default();
-    add_many(&mut home, "a", 1001, |n| json!({"p": "sensor", "stat_t": format!("+/{n}")}));
+    add_many(
+        &mut home,
+        "a",
+        1001,
+        |n| json!({"p": "sensor", "stat_t": format!("+/{n}")}),
+    );
     assert_eq!((home.points.len(), home.exceeded("wildcards")), (limits::WILDCARDS, 1));
 
     for n in 0..1005 {
         home.send(&format!("homeassistant/fan/{n}/config"), "?");
     }
-    assert_eq!((home.devices.skipped().len(), home.exceeded("skipped")), (limits::SKIPPED, 5));
+    assert_eq!(
+        (home.devices.skipped().len(), home.exceeded("skipped")),
+        (limits::SKIPPED, 5)
+    );
 }
 
 #[test]

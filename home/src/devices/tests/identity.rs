@@ -27,7 +27,10 @@ fn entities_keep_their_ids_in_any_order() {
     home.send("homeassistant/switch/b/x/config", "");
     ["c", "b", "a"].into_iter().for_each(|node| relay(&mut home, node));
     let mut home = home.restart();
-    assert_eq!(["switch.x", "switch.x@b", "switch.x@c"].map(|id| home.set(id, true)), [["a ON"], ["b ON"], ["c ON"]]);
+    assert_eq!(
+        ["switch.x", "switch.x@b", "switch.x@c"].map(|id| home.set(id, true)),
+        [["a ON"], ["b ON"], ["c ON"]]
+    );
 
     home.act(|devices, changes| devices.forget("d", changes));
     assert_eq!(home.saved, []);
@@ -46,8 +49,14 @@ fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
     }
 
     home.send("b", "pressed");
-    assert_eq!(["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh.len()), [0, 1]);
-    assert_eq!(home.encode("light.x@b.brightness", 5).unwrap().turns_on.unwrap(), "light.x@b");
+    assert_eq!(
+        ["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh.len()),
+        [0, 1]
+    );
+    assert_eq!(
+        home.encode("light.x@b.brightness", 5).unwrap().turns_on.unwrap(),
+        "light.x@b"
+    );
 }
 
 #[test]
@@ -77,35 +86,68 @@ fn a_mac_address_groups_devices_of_all_families() {
     let mut home = Home::default();
     for (object, mac) in [("t", "02:AA:00:00:00:01"), ("h", "02aa00000001")] {
         let device = json!({"name": "Box", "cns": [["ip", object], ["mac", mac]]});
-        home.send(&format!("homeassistant/sensor/{object}/config"), json!({"stat_t": "s", "dev": device}));
+        home.send(
+            &format!("homeassistant/sensor/{object}/config"),
+            json!({"stat_t": "s", "dev": device}),
+        );
     }
-    home.send("tasmota/discovery/02AA00000001/config", tasmota::config(&json!({"rl": [1]})));
-    home.send(shelly::ANSWER, json!({"src": "shelly1-02aa00000001", "result": {"switch:0": {"output": true}}}));
+    home.send(
+        "tasmota/discovery/02AA00000001/config",
+        tasmota::config(&json!({"rl": [1]})),
+    );
+    home.send(
+        shelly::ANSWER,
+        json!({"src": "shelly1-02aa00000001", "result": {"switch:0": {"output": true}}}),
+    );
 
     let groups =
         ["sensor.t", "sensor.h", "switch.1", "switch.0"].map(|id| home.point(id).description.group.clone().unwrap());
     assert!(groups.iter().all(|group| group.id == "mac:02aa00000001"));
-    assert_eq!((&*groups[0].name, &*home.point("sensor.h").description.device), ("Box", "h"));
+    assert_eq!(
+        (&*groups[0].name, &*home.point("sensor.h").description.device),
+        ("Box", "h")
+    );
 }
 
 #[test]
 fn points_say_what_they_are_for() {
     let mut home =
         shelly::with(&json!({"pm1:0": {"voltage": 1, "aenergy": {"total": 1}}, "flood:0": {"alarm": false}}));
-    home.add("sensor", json!({"stat_t": "s", "dev_cla": "gas", "stat_cla": "total", "en": "false"}));
+    home.add(
+        "sensor",
+        json!({"stat_t": "s", "dev_cla": "gas", "stat_cla": "total", "en": "false"}),
+    );
     home.add("light", json!({"cmd_t": "c", "bri_stat_t": "s", "en": false}));
     home.add("switch", json!({"cmd_t": "c", "ent_cat": "diagnostic"}));
     home.send("tasmota/discovery/t/config", tasmota::config(&json!({})));
-    home.send("tasmota/discovery/t/sensors", json!({"sn": {"ENERGY": {"Total": 1, "Today": 1}}}));
+    home.send(
+        "tasmota/discovery/t/sensors",
+        json!({"sn": {"ENERGY": {"Total": 1, "Today": 1}}}),
+    );
 
     for (point, traits) in [
-        ("sensor.x", json!({"component": "sensor", "class": "gas", "category": "diagnostic", "counter": "net"})),
-        ("light.x.brightness", json!({"component": "light", "class": "brightness", "category": "config"})),
+        (
+            "sensor.x",
+            json!({"component": "sensor", "class": "gas", "category": "diagnostic", "counter": "net"}),
+        ),
+        (
+            "light.x.brightness",
+            json!({"component": "light", "class": "brightness", "category": "config"}),
+        ),
         ("switch.x", json!({"component": "switch", "category": "diagnostic"})),
-        ("pm1.0.voltage", json!({"component": "sensor", "class": "voltage", "category": "diagnostic"})),
-        ("pm1.0.aenergy", json!({"component": "sensor", "class": "energy", "counter": "increasing"})),
+        (
+            "pm1.0.voltage",
+            json!({"component": "sensor", "class": "voltage", "category": "diagnostic"}),
+        ),
+        (
+            "pm1.0.aenergy",
+            json!({"component": "sensor", "class": "energy", "counter": "increasing"}),
+        ),
         ("flood.0", json!({"component": "binary_sensor", "class": "moisture"})),
-        ("sensor.ENERGY.Total", json!({"component": "sensor", "class": "energy", "counter": "increasing"})),
+        (
+            "sensor.ENERGY.Total",
+            json!({"component": "sensor", "class": "energy", "counter": "increasing"}),
+        ),
         ("sensor.ENERGY.Today", json!({"component": "sensor", "class": "energy"})),
     ] {
         assert_eq!(home.traits(point), traits, "{point}");
@@ -115,7 +157,10 @@ fn points_say_what_they_are_for() {
 #[test]
 fn the_owner_chooses_the_type_of_a_read_only_point() {
     let choose = |home: &mut Home, types: &[(&str, Kind)]| {
-        let types = types.iter().map(|&(point, kind)| (("d".to_owned(), point.to_owned()), kind)).collect();
+        let types = types
+            .iter()
+            .map(|&(point, kind)| (("d".to_owned(), point.to_owned()), kind))
+            .collect();
         home.act(|devices, changes| devices.set_types(types, changes));
     };
 
@@ -126,7 +171,10 @@ fn the_owner_chooses_the_type_of_a_read_only_point() {
 
     home.add("sensor", json!({"stat_t": "s", "name": "Later"}));
     home.add("text", json!({"stat_t": "s", "cmd_t": "c"}));
-    assert_eq!([home.after("s", "7", "sensor.x"), home.value("text.x")], [json!(7), json!("7")]);
+    assert_eq!(
+        [home.after("s", "7", "sensor.x"), home.value("text.x")],
+        [json!(7), json!("7")]
+    );
 
     choose(&mut home, &[]);
     assert_eq!(home.value("sensor.x"), "7");
@@ -135,5 +183,8 @@ fn the_owner_chooses_the_type_of_a_read_only_point() {
     home.send("s", "idle");
     assert!(home.reason(&topic("sensor")).contains("set its type to text"));
     choose(&mut home, &[("sensor.x", Kind::Text)]);
-    assert_eq!((home.value("sensor.x"), home.devices.skipped()), (json!("idle"), vec![]));
+    assert_eq!(
+        (home.value("sensor.x"), home.devices.skipped()),
+        (json!("idle"), vec![])
+    );
 }

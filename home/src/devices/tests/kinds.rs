@@ -25,7 +25,13 @@ fn a_unit_or_a_numeric_class_makes_a_sensor_a_number() {
         ("dev_cla", "timestamp", Kind::Text),
         ("unit_of_meas", "", Kind::Text),
     ] {
-        assert_eq!(Home::with("sensor", json!({"stat_t": "s", key: value})).point("sensor.x").description.kind, kind);
+        assert_eq!(
+            Home::with("sensor", json!({"stat_t": "s", key: value}))
+                .point("sensor.x")
+                .description
+                .kind,
+            kind
+        );
     }
 }
 
@@ -52,9 +58,12 @@ fn payloads_are_compared_as_numbers() {
 
 #[test]
 fn a_binary_sensor_may_have_an_off_delay() {
-    for (seconds, expected) in
-        [(json!(5), Some(5000)), (json!("30"), Some(30_000)), (json!(-1), None), (json!(null), None)]
-    {
+    for (seconds, expected) in [
+        (json!(5), Some(5000)),
+        (json!("30"), Some(30_000)),
+        (json!(-1), None),
+        (json!(null), None),
+    ] {
         let home = Home::with("binary_sensor", json!({"stat_t": "s", "off_dly": seconds}));
         assert_eq!(home.point("binary_sensor.x").description.off_delay, expected);
         assert_eq!(home.devices.skipped(), []);
@@ -72,18 +81,29 @@ fn a_switch_may_report_other_words_than_it_takes() {
     assert_eq!(home.set("switch.x", true), [r#"c {"do": "go"}"#]);
 
     assert!(home.point("switch.x").description.reports);
-    assert!(!Home::with("switch", json!({"cmd_t": "c"})).point("switch.x").description.reports);
+    assert!(
+        !Home::with("switch", json!({"cmd_t": "c"}))
+            .point("switch.x")
+            .description
+            .reports
+    );
 }
 
 #[test]
 fn a_lock_keeps_its_value_while_it_moves() {
-    let mut home = Home::with("lock", json!({"stat_t": "s", "cmd_t": "c", "stat_locked": "LOCK", "pl_unlk": "U"}));
+    let mut home = Home::with(
+        "lock",
+        json!({"stat_t": "s", "cmd_t": "c", "stat_locked": "LOCK", "pl_unlk": "U"}),
+    );
     assert_eq!(home.after("s", "LOCK", "lock.x"), true);
     assert_eq!(home.after("s", "UNLOCKING", "lock.x"), true);
     assert_eq!(home.after("s", "JAMMED", "lock.x"), Json::Null);
     assert_eq!(home.after("s", "UNLOCKED", "lock.x"), false);
 
-    assert_eq!([home.set("lock.x", true), home.set("lock.x", false)], [["c LOCK"], ["c U"]]);
+    assert_eq!(
+        [home.set("lock.x", true), home.set("lock.x", false)],
+        [["c LOCK"], ["c U"]]
+    );
 }
 
 #[test]
@@ -97,7 +117,10 @@ fn a_cover_scales_its_position() {
     assert_eq!(home.set("cover.x", "close"), ["c DOWN"]);
 
     assert_eq!(home.after("p", "50", "cover.x.position"), 75);
-    assert_eq!(home.after("p", json!({"position": 999, "tilt_position": 1}), "cover.x.position"), 0);
+    assert_eq!(
+        home.after("p", json!({"position": 999, "tilt_position": 1}), "cover.x.position"),
+        0
+    );
     assert_eq!(home.set("cover.x.position", 10), ["go 180"]);
 
     config["set_pos_tpl"] = json!("{{ position }} {{ value }} {{ position_closed }}");
@@ -114,17 +137,32 @@ fn a_plain_light_is_turned_on_with_its_brightness_in_the_given_order() {
             "bri_cmd_t": "b", "bri_stat_t": "s", "bri_val_tpl": "{{ value_json.level }}", "bri_scl": 10})
     };
 
-    assert_eq!(Home::with("light", config("last")).set("light.x.brightness", 50), ["b 5", "c ON"]);
-    assert_eq!(Home::with("light", config("first")).set("light.x.brightness", 1), ["c ON", "b 1"]);
+    assert_eq!(
+        Home::with("light", config("last")).set("light.x.brightness", 50),
+        ["b 5", "c ON"]
+    );
+    assert_eq!(
+        Home::with("light", config("first")).set("light.x.brightness", 1),
+        ["c ON", "b 1"]
+    );
 
     let mut home = Home::with("light", config("brightness"));
     assert_eq!(home.set("light.x", true), ["b 10"]);
-    assert_eq!(home.after("s", json!({"on": "ON", "level": 3}), "light.x.brightness"), 30);
+    assert_eq!(
+        home.after("s", json!({"on": "ON", "level": 3}), "light.x.brightness"),
+        30
+    );
     assert_eq!(home.after("s", json!({"on": "OFF", "level": 0}), "light.x"), false);
-    assert_eq!([home.set("light.x", true), home.set("light.x", false)], [["b 3"], ["c OFF"]]);
+    assert_eq!(
+        [home.set("light.x", true), home.set("light.x", false)],
+        [["b 3"], ["c OFF"]]
+    );
 
     // The device has only ten levels, so a report of 50 % must confirm a command for 47 %.
-    let encoded = home.devices.encode(home.handle("light.x.brightness"), &Value::Number(47.0)).unwrap();
+    let encoded = home
+        .devices
+        .encode(home.handle("light.x.brightness"), &Value::Number(47.0))
+        .unwrap();
     assert_eq!(encoded.expected, Value::Number(50.0));
 }
 
@@ -136,7 +174,10 @@ fn a_json_light_confirms_every_level_that_it_is_sent() {
 
     // The point is in mireds: 6500 K is 153, and 2500 K is 400.
     assert_eq!(range(&home, "light.x.color_temp"), [153.0, 400.0, 1.0]);
-    assert_eq!(home.set("light.x.color_temp", 250), [r#"c {"state":"ON","color_temp":4000}"#]);
+    assert_eq!(
+        home.set("light.x.color_temp", 250),
+        [r#"c {"state":"ON","color_temp":4000}"#]
+    );
 
     for (point, levels) in [("light.x.brightness", 1..=100), ("light.x.color_temp", 153..=400)] {
         for level in levels {
@@ -146,7 +187,12 @@ fn a_json_light_confirms_every_level_that_it_is_sent() {
         }
     }
 
-    assert_eq!(Home::with("light", json!({"schema": "json", "cmd_t": "c", "sup_clrm": ["onoff"]})).points.len(), 1);
+    assert_eq!(
+        Home::with("light", json!({"schema": "json", "cmd_t": "c", "sup_clrm": ["onoff"]}))
+            .points
+            .len(),
+        1
+    );
 }
 
 #[test]
@@ -167,10 +213,16 @@ fn a_thermostat_has_defaults_and_only_the_points_that_it_has_topics_for() {
 
 #[test]
 fn a_number_stays_within_its_range() {
-    let mut home = Home::with("number", json!({"cmd_t": "c", "stat_t": "s", "step": "0.5", "pl_rst": "-"}));
+    let mut home = Home::with(
+        "number",
+        json!({"cmd_t": "c", "stat_t": "s", "step": "0.5", "pl_rst": "-"}),
+    );
 
     assert_eq!(range(&home, "number.x"), [0.0, 100.0, 0.5]);
-    assert_eq!([home.set("number.x", 7.0), home.set("number.x", 7.5)], [["c 7"], ["c 7.5"]]);
+    assert_eq!(
+        [home.set("number.x", 7.0), home.set("number.x", 7.5)],
+        [["c 7"], ["c 7.5"]]
+    );
 
     assert_eq!(home.after("s", "7", "number.x"), 7);
     assert_eq!(home.after("s", "101", "number.x"), 7);
@@ -212,7 +264,10 @@ fn a_trigger_fires_on_each_fresh_match() {
 #[test]
 fn a_failing_command_template_sends_nothing() {
     let home = Home::with("button", json!({"cmd_t": "c", "cmd_tpl": "{{ this.state }}"}));
-    let error = home.devices.encode(home.handle("button.x"), &Value::Text("press".to_owned())).unwrap_err();
+    let error = home
+        .devices
+        .encode(home.handle("button.x"), &Value::Text("press".to_owned()))
+        .unwrap_err();
     assert!(error.contains("template"), "{error}");
 }
 
@@ -233,7 +288,12 @@ fn a_sensor_is_listed_as_skipped_while_its_reports_are_not_numbers() {
 
 #[test]
 fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
-    let reads = ["value_json.e", "value_json.e | upper", "value_json.e | default('')", "value_json.get('e', '')"];
+    let reads = [
+        "value_json.e",
+        "value_json.e | upper",
+        "value_json.e | default('')",
+        "value_json.get('e', '')",
+    ];
     for read in reads {
         let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": format!("{{{{ {read} }}}}")}));
         for payload in [json!({"e": "E4"}), json!({"other": ""}), json!("")] {
@@ -242,7 +302,10 @@ fn an_empty_field_clears_a_text_and_a_missing_one_does_not() {
         assert_eq!(home.after("s", json!({"e": ""}), "sensor.x"), "", "{read}");
     }
 
-    for config in [json!({"stat_t": "s"}), json!({"stat_t": "s", "val_tpl": "{{ value | trim }}"})] {
+    for config in [
+        json!({"stat_t": "s"}),
+        json!({"stat_t": "s", "val_tpl": "{{ value | trim }}"}),
+    ] {
         let mut home = Home::with("sensor", config);
         assert_eq!(["E4", ""].map(|text| home.after("s", text, "sensor.x")), ["E4", ""]);
     }
@@ -267,8 +330,15 @@ fn a_null_does_not_select_the_option_that_is_called_none() {
         let config = json!({"stat_t": "s", "cmd_t": "c", "ops": ["None", "Eco"], "val_tpl": template});
         let mut home = Home::with("select", config);
 
-        assert_eq!(home.after("s", json!({"mode": "None", "other": null}), "select.x"), "None");
-        assert_eq!(home.after("s", json!({"mode": null}), "select.x"), Json::Null, "{template}");
+        assert_eq!(
+            home.after("s", json!({"mode": "None", "other": null}), "select.x"),
+            "None"
+        );
+        assert_eq!(
+            home.after("s", json!({"mode": null}), "select.x"),
+            Json::Null,
+            "{template}"
+        );
     }
 }
 
@@ -285,7 +355,10 @@ fn neither_a_repeat_nor_a_new_description_takes_a_placeholder() {
     }
 
     home.add("sensor", config(1));
-    assert_eq!((home.value("sensor.x"), home.point("sensor.x").available), (json!(21), false));
+    assert_eq!(
+        (home.value("sensor.x"), home.point("sensor.x").available),
+        (json!(21), false)
+    );
 }
 
 #[test]
@@ -309,11 +382,20 @@ fn a_fan_has_steps() {
     );
 
     // Step 2 of 3 is 66 %. Step 4 is out of range, so the value stays.
-    assert_eq!(["2", "4"].map(|step| home.after("s", step, "fan.x.percentage")), [66, 66]);
+    assert_eq!(
+        ["2", "4"].map(|step| home.after("s", step, "fan.x.percentage")),
+        [66, 66]
+    );
     assert!(home.confirms("fan.x.percentage", 50) && !home.confirms("fan.x.percentage", 33));
 
-    assert_eq!([home.set("fan.x", true), home.set("fan.x.oscillation", true)], [["c ON"], ["o oscillate_on"]]);
-    assert_eq!([home.set("fan.x.preset", "eco"), home.set("fan.x.direction", "reverse")], [["m eco"], ["d reverse"]]);
+    assert_eq!(
+        [home.set("fan.x", true), home.set("fan.x.oscillation", true)],
+        [["c ON"], ["o oscillate_on"]]
+    );
+    assert_eq!(
+        [home.set("fan.x.preset", "eco"), home.set("fan.x.direction", "reverse")],
+        [["m eco"], ["d reverse"]]
+    );
 }
 
 #[test]
@@ -324,9 +406,15 @@ fn a_valve_is_open_or_has_a_position() {
         [true, true, false]
     );
 
-    assert_eq!([home.set("valve.x", false), home.set("valve.x.stop", "stop")], [["c CLOSE"], ["c HALT"]]);
+    assert_eq!(
+        [home.set("valve.x", false), home.set("valve.x.stop", "stop")],
+        [["c CLOSE"], ["c HALT"]]
+    );
 
-    home.add("valve", json!({"stat_t": "s", "cmd_t": "c", "pos": true, "pos_open": 200}));
+    home.add(
+        "valve",
+        json!({"stat_t": "s", "cmd_t": "c", "pos": true, "pos_open": 200}),
+    );
     assert_eq!(
         ["50", r#"{"position":20}"#, "opening"].map(|state| home.after("s", state, "valve.x.position")),
         [25, 10, 10]
@@ -337,7 +425,10 @@ fn a_valve_is_open_or_has_a_position() {
 
 #[test]
 fn a_text_has_bounds_and_a_password_no_value() {
-    let mut home = Home::with("text", json!({"stat_t": "s", "cmd_t": "c", "max": 3, "ptrn": "[a-z]+$"}));
+    let mut home = Home::with(
+        "text",
+        json!({"stat_t": "s", "cmd_t": "c", "max": 3, "ptrn": "[a-z]+$"}),
+    );
     assert_eq!(home.set("text.x", "abc"), ["c abc"]);
     assert!(home.encode("text.x", "abcd").is_err() && home.encode("text.x", "1a").is_err());
     assert_eq!(home.after("s", "ab", "text.x"), "ab");
@@ -349,12 +440,48 @@ fn a_text_has_bounds_and_a_password_no_value() {
 #[test]
 fn scenes_sirens_slats_and_air_conditioners_take_commands() {
     for (kind, config, point, value, command) in [
-        ("scene", json!({"cmd_t": "c", "pl_on": "7"}), "scene.x", json!("activate"), "c 7"),
-        ("siren", json!({"cmd_t": "c"}), "siren.x", json!(true), r#"c {"state":"ON"}"#),
-        ("siren", json!({"cmd_t": "c", "cmd_off_tpl": "{{ value }}!"}), "siren.x", json!(false), "c OFF!"),
-        ("cover", json!({"tilt_cmd_t": "c", "tilt_max": 180}), "cover.x.tilt", json!(50), "c 90"),
-        ("climate", json!({"fan_mode_cmd_t": "c"}), "climate.x.fan_mode", json!("low"), "c low"),
-        ("climate", json!({"hum_cmd_t": "c"}), "climate.x.target_humidity", json!(45), "c 45"),
+        (
+            "scene",
+            json!({"cmd_t": "c", "pl_on": "7"}),
+            "scene.x",
+            json!("activate"),
+            "c 7",
+        ),
+        (
+            "siren",
+            json!({"cmd_t": "c"}),
+            "siren.x",
+            json!(true),
+            r#"c {"state":"ON"}"#,
+        ),
+        (
+            "siren",
+            json!({"cmd_t": "c", "cmd_off_tpl": "{{ value }}!"}),
+            "siren.x",
+            json!(false),
+            "c OFF!",
+        ),
+        (
+            "cover",
+            json!({"tilt_cmd_t": "c", "tilt_max": 180}),
+            "cover.x.tilt",
+            json!(50),
+            "c 90",
+        ),
+        (
+            "climate",
+            json!({"fan_mode_cmd_t": "c"}),
+            "climate.x.fan_mode",
+            json!("low"),
+            "c low",
+        ),
+        (
+            "climate",
+            json!({"hum_cmd_t": "c"}),
+            "climate.x.target_humidity",
+            json!(45),
+            "c 45",
+        ),
     ] {
         assert_eq!(Home::with(kind, config).set(point, value), [command]);
     }
@@ -366,11 +493,21 @@ fn an_update_compares_its_versions_once_per_message() {
     assert_eq!(home.after("s", "1.9.0", "update.x"), json!(null));
 
     let latest = ["1.10.0", "1.9.0", "1.8.2", "1.9.0-beta", "nightly"];
-    assert_eq!(latest.map(|version| home.after("l", version, "update.x")), [true, false, false, false, true]);
+    assert_eq!(
+        latest.map(|version| home.after("l", version, "update.x")),
+        [true, false, false, false, true]
+    );
 
     // One change each for the installed version, the latest version and the result of their comparison.
-    assert_eq!(home.send("s", json!({"installed_version": "2", "latest_version": "2"})).len(), 3);
-    assert_eq!([home.value("update.x"), home.value("update.x.latest_version")], [json!(false), json!("2")]);
+    assert_eq!(
+        home.send("s", json!({"installed_version": "2", "latest_version": "2"}))
+            .len(),
+        3
+    );
+    assert_eq!(
+        [home.value("update.x"), home.value("update.x.latest_version")],
+        [json!(false), json!("2")]
+    );
     assert!(home.points.values().all(|seen| !seen.description.writable));
 }
 
@@ -385,5 +522,8 @@ fn an_event_has_a_point_for_each_type() {
         home.receive("s", br#"{"left":"a","right":"b"}"#, fresh);
     }
 
-    assert_eq!(["x.a", "x.b", "y.a", "y.b"].map(|id| home.point(&format!("event.{id}")).fresh.len()), [2, 0, 0, 2]);
+    assert_eq!(
+        ["x.a", "x.b", "y.a", "y.b"].map(|id| home.point(&format!("event.{id}")).fresh.len()),
+        [2, 0, 0, 2]
+    );
 }

@@ -45,7 +45,10 @@ struct Home {
 
 /// Returns a JSON value as an MQTT payload. A JSON string gives its content, without quotes.
 fn bytes(payload: &Json) -> Vec<u8> {
-    payload.as_str().map_or_else(|| payload.to_string(), str::to_owned).into_bytes()
+    payload
+        .as_str()
+        .map_or_else(|| payload.to_string(), str::to_owned)
+        .into_bytes()
 }
 
 /// Returns the Home Assistant discovery topic for the entity `x` of the device `d`. `kind` is, for example, `sensor`.
@@ -123,8 +126,23 @@ impl Home {
 
     /// Adds or updates a point, and asserts that its description is within the limits.
     fn describe(&mut self, handle: Handle, description: Description) {
-        let Description { device, device_name, point, name, unit, options, min, max, .. } = &description;
-        for text in [device, point, name].into_iter().chain(device_name).chain(unit).chain(options) {
+        let Description {
+            device,
+            device_name,
+            point,
+            name,
+            unit,
+            options,
+            min,
+            max,
+            ..
+        } = &description;
+        for text in [device, point, name]
+            .into_iter()
+            .chain(device_name)
+            .chain(unit)
+            .chain(options)
+        {
             assert!(text.len() <= TEXT_MAX, "{description:?}");
         }
         assert!(!device.is_empty() && min <= max, "{description:?}");
@@ -134,7 +152,15 @@ impl Home {
             assert_eq!((&seen.description.device, &seen.description.point), (device, point));
             seen.description = description;
         } else {
-            self.points.insert(handle, Seen { description, value: None, available: false, fresh: Vec::new() });
+            self.points.insert(
+                handle,
+                Seen {
+                    description,
+                    value: None,
+                    available: false,
+                    fresh: Vec::new(),
+                },
+            );
         }
     }
 
@@ -146,7 +172,8 @@ impl Home {
 
         // Topics that begin with `#` record which entity owns a contested point id. The replay does not save them
         // again.
-        home.saved.extend(self.saved.iter().filter(|(topic, _)| topic.starts_with('#')).cloned());
+        home.saved
+            .extend(self.saved.iter().filter(|(topic, _)| topic.starts_with('#')).cloned());
         for (topic, payload) in &self.saved {
             home.receive(topic, payload, false);
         }
@@ -159,7 +186,9 @@ impl Home {
     /// Returns the sorted ids of all points, as `DEVICE/POINT`.
     fn ids(&self) -> Vec<String> {
         let descriptions = self.points.values().map(|seen| &seen.description);
-        let mut ids: Vec<_> = descriptions.map(|point| format!("{}/{}", point.device, point.point)).collect();
+        let mut ids: Vec<_> = descriptions
+            .map(|point| format!("{}/{}", point.device, point.point))
+            .collect();
         ids.sort();
         ids
     }
@@ -167,7 +196,9 @@ impl Home {
     /// Returns the handle of the point with this id, on any device.
     fn handle(&self, point: &str) -> Handle {
         let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
-        *found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped())).0
+        *found
+            .unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped()))
+            .0
     }
 
     fn point(&self, point: &str) -> &Seen {
@@ -181,17 +212,25 @@ impl Home {
     /// Returns the MQTT messages that would set a point to `value`, each as `TOPIC PAYLOAD`.
     fn set(&self, point: &str, value: impl Into<Json>) -> Vec<String> {
         let encoded = self.encode(point, value).unwrap();
-        encoded.messages.iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
+        encoded
+            .messages
+            .iter()
+            .map(|message| format!("{} {}", message.topic, message.payload))
+            .collect()
     }
 
     /// Returns whether the present value of a point would confirm a command that sets it to `value`.
     fn confirms(&self, point: &str, value: impl Into<Json>) -> bool {
         let encoded = self.encode(point, value).unwrap();
-        self.point(point).value.as_ref().is_some_and(|value| encoded.is_reached_by(value))
+        self.point(point)
+            .value
+            .as_ref()
+            .is_some_and(|value| encoded.is_reached_by(value))
     }
 
     fn encode(&self, point: &str, value: impl Into<Json>) -> Result<Encoded, String> {
-        self.devices.encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
+        self.devices
+            .encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
     }
 
     /// Calls a method of `Devices`, and applies the changes that it produces.
@@ -207,11 +246,21 @@ impl Home {
 
     /// Returns why `topic` is listed as skipped, or an empty string if it is not.
     fn reason(&self, topic: &str) -> String {
-        self.devices.skipped().into_iter().find(|(skipped, _)| skipped == topic).unwrap_or_default().1
+        self.devices
+            .skipped()
+            .into_iter()
+            .find(|(skipped, _)| skipped == topic)
+            .unwrap_or_default()
+            .1
     }
 
     /// Returns how often the limit with this name was exceeded.
     fn exceeded(&self, limit: &str) -> u64 {
-        self.devices.exceeded().into_iter().find(|(name, _)| *name == limit).unwrap().1
+        self.devices
+            .exceeded()
+            .into_iter()
+            .find(|(name, _)| *name == limit)
+            .unwrap()
+            .1
     }
 }

@@ -25,33 +25,58 @@ fn corpus() -> Vec<(String, Json)> {
 
     let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
     let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
-    corpus.extend("event fan valve text scene update siren".split(' ').map(|kind| (topic(kind), further.clone())));
+    corpus.extend(
+        "event fan valve text scene update siren"
+            .split(' ')
+            .map(|kind| (topic(kind), further.clone())),
+    );
 
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
     let parts = json!({"cct:0": {"output": true, "brightness": 5, "ct": 3000}, "input:0": {"state": null},
         "cover:0": {"state": "open", "current_pos": 9}, "rgb:0": {"rgb": [1, 2, 3]}});
     let press = json!({"component": "input:0", "event": "long_push"});
     let others = [
-        ("homeassistant/device/d/config", json!({"stat_t": "s", "cmps": components})),
+        (
+            "homeassistant/device/d/config",
+            json!({"stat_t": "s", "cmps": components}),
+        ),
         (
             "tasmota/discovery/d/config",
             tasmota::config(&json!({"rl": [1, 2, 3, 3], "lt_st": 5, "sho": [1], "swc": [0, 1]})),
         ),
-        ("tasmota/discovery/d/sensors", json!({"sn": {"x": 1, "ENERGY": {"Power": [1, 2]}}})),
-        ("tele/strip/STATE", json!({"POWER1": "ON", "Dimmer": 5, "HSBColor": "1,2,3"})),
+        (
+            "tasmota/discovery/d/sensors",
+            json!({"sn": {"x": 1, "ENERGY": {"Power": [1, 2]}}}),
+        ),
+        (
+            "tele/strip/STATE",
+            json!({"POWER1": "ON", "Dimmer": 5, "HSBColor": "1,2,3"}),
+        ),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),
         ("tele/strip/LWT", json!("Online")),
         (shelly::ANSWER, shelly::status(1)),
         ("hearsay/shelly/other/rpc", shelly::status(2)),
         ("hearsay/shelly/third/rpc", json!({"src": "third", "result": parts})),
-        ("third/events/rpc", json!({"method": "NotifyEvent", "params": {"events": [press]}})),
+        (
+            "third/events/rpc",
+            json!({"method": "NotifyEvent", "params": {"events": [press]}}),
+        ),
         ("s", json!({"a": 1, "state": "ON"})),
         ("up", json!("online")),
         ("up", json!(3)),
-        ("s", json!({"color_mode": "xy", "color": {"x": 0.3, "y": 0.4}, "event_type": "a", "latest_version": "1.2"})),
+        (
+            "s",
+            json!({"color_mode": "xy", "color": {"x": 0.3, "y": 0.4}, "event_type": "a", "latest_version": "1.2"}),
+        ),
         ("homeassistant/light/d/t/config", templated),
-        ("homeassistant/light/d/j/config", json!({"schema": "json", "stat_t": "s", "cmd_t": "c", "sup_clrm": ["xy"]})),
-        ("homeassistant/sensor/d/t/config", json!({"stat_t": "s", "val_tpl": dated})),
+        (
+            "homeassistant/light/d/j/config",
+            json!({"schema": "json", "stat_t": "s", "cmd_t": "c", "sup_clrm": ["xy"]}),
+        ),
+        (
+            "homeassistant/sensor/d/t/config",
+            json!({"stat_t": "s", "val_tpl": dated}),
+        ),
         (
             "homeassistant/switch/e/x/config",
             json!({"cmd_t": "c", "uniq_id": "e", "dev": {"ids": "d", "cns": [["mac", "1"]]}}),
@@ -59,7 +84,10 @@ fn corpus() -> Vec<(String, Json)> {
         ("other/switch/e/x/config", json!({"cmd_t": "c"})),
         (shelly::ANSWER, shelly::page(0..7, 7)),
         (shelly::ANSWER, shelly::names()),
-        (shelly::ANSWER, json!({"id": 2, "src": "s", "error": {"code": 1, "message": "m"}})),
+        (
+            shelly::ANSWER,
+            json!({"id": 2, "src": "s", "error": {"code": 1, "message": "m"}}),
+        ),
     ];
     corpus.extend(others.map(|(topic, payload)| (topic.to_owned(), payload)));
 
@@ -85,7 +113,22 @@ fn mutate(json: &mut Json, rng: &mut Rng) {
             text.insert(at, signs[rng.random_range(0..signs.len())]);
         }
         _ => {
-            let odd = json!([null, true, 0, -1, 0.5, 1e308, -1e308, 1e-308, "", "nan", "#", "€".repeat(99), [], {}]);
+            let odd = json!([
+                null,
+                true,
+                0,
+                -1,
+                0.5,
+                1e308,
+                -1e308,
+                1e-308,
+                "",
+                "nan",
+                "#",
+                "€".repeat(99),
+                [],
+                {}
+            ]);
             *json = odd[rng.random_range(0..14)].clone();
         }
     }
@@ -109,12 +152,21 @@ fn mutated_messages_keep_the_invariants() {
         home.receive(&topic, &payload, rng.random());
 
         // Every 20th round, encode a command for each writable point.
-        for (&handle, seen) in home.points.iter().filter(|(_, seen)| seen.description.writable && round % 20 == 0) {
+        for (&handle, seen) in home
+            .points
+            .iter()
+            .filter(|(_, seen)| seen.description.writable && round % 20 == 0)
+        {
             let point = &seen.description;
             let color = (point.kind == Kind::Text).then(|| "#80ff00".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);
             let value = option.or(point.max.map(Value::Number)).unwrap_or(Value::Bool(true));
-            for message in home.devices.encode(handle, &value).into_iter().flat_map(|encoded| encoded.messages) {
+            for message in home
+                .devices
+                .encode(handle, &value)
+                .into_iter()
+                .flat_map(|encoded| encoded.messages)
+            {
                 assert!(!message.topic.is_empty() && !message.topic.contains(['+', '#', '\0']));
                 commands += 1;
             }

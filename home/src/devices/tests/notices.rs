@@ -15,18 +15,52 @@ fn an_ignored_report_is_listed_until_a_good_one() {
         ("select", json!({"ops": ["a", "b"]}), "c", r#"one of "a", "b""#, "a"),
         ("switch", json!({}), "on", r#""on" is not one of "ON""#, "ON"),
         ("lock", json!({}), "STUCK", "LOCKED", "UNLOCKING"),
-        ("sensor", json!({"val_tpl": "{{ value | float }}"}), "x", "not a number", "1"),
-        ("sensor", json!({"val_tpl": "{{ value_json.a }}"}), "x", "not JSON", r#"{"a":1}"#),
-        ("sensor", json!({"val_tpl": "{{ value_json.a.b }}"}), "{}", "is missing", r#"{"a":{"b":1}}"#),
-        ("event", json!({"evt_typ": ["a", "b"]}), r#"{"event_type":"c"}"#, "event types", r#"{"event_type":"b"}"#),
-        ("event", json!({"evt_typ": ["a"]}), "a", "object with event_type", r#"{"event_type":"a"}"#),
+        (
+            "sensor",
+            json!({"val_tpl": "{{ value | float }}"}),
+            "x",
+            "not a number",
+            "1",
+        ),
+        (
+            "sensor",
+            json!({"val_tpl": "{{ value_json.a }}"}),
+            "x",
+            "not JSON",
+            r#"{"a":1}"#,
+        ),
+        (
+            "sensor",
+            json!({"val_tpl": "{{ value_json.a.b }}"}),
+            "{}",
+            "is missing",
+            r#"{"a":{"b":1}}"#,
+        ),
+        (
+            "event",
+            json!({"evt_typ": ["a", "b"]}),
+            r#"{"event_type":"c"}"#,
+            "event types",
+            r#"{"event_type":"b"}"#,
+        ),
+        (
+            "event",
+            json!({"evt_typ": ["a"]}),
+            "a",
+            "object with event_type",
+            r#"{"event_type":"a"}"#,
+        ),
         ("button", json!({"avty_t": "s"}), "Online", "availability", "online"),
     ] {
         (config["stat_t"], config["cmd_t"]) = (json!("s"), json!("c"));
         let mut home = Home::with(kind, config);
 
         home.send("s", bad);
-        assert!(home.reason(&topic(kind)).contains(reason), "{reason}: {:?}", home.devices.skipped());
+        assert!(
+            home.reason(&topic(kind)).contains(reason),
+            "{reason}: {:?}",
+            home.devices.skipped()
+        );
 
         home.send("s", good);
         assert_eq!(home.devices.skipped(), []);
@@ -68,7 +102,10 @@ fn another_prefix_is_listed_or_used() {
     for n in 0..=limits::NOTICES {
         home.send(&format!("third/sensor/{n}/config"), config.clone());
     }
-    assert_eq!((home.devices.skipped().len(), home.exceeded("skipped")), (limits::NOTICES, 1));
+    assert_eq!(
+        (home.devices.skipped().len(), home.exceeded("skipped")),
+        (limits::NOTICES, 1)
+    );
 }
 
 #[test]
@@ -90,7 +127,10 @@ fn the_troubles_of_tasmotas_are_listed() {
     home.send("tele/own/SENSOR", json!({"ZbReceived": {"0x1234": {"Power": 1}}}));
     assert!(home.reason("tele/own/SENSOR").contains("ZbReceived"));
     for receiver in ["RfReceived", "IrReceived"] {
-        home.send(&format!("tele/{receiver}/RESULT"), json!({receiver: {"Data": "A1B2C3"}}));
+        home.send(
+            &format!("tele/{receiver}/RESULT"),
+            json!({receiver: {"Data": "A1B2C3"}}),
+        );
         assert!(home.reason(&format!("tele/{receiver}/RESULT")).contains(receiver));
     }
 
@@ -101,7 +141,10 @@ fn the_troubles_of_tasmotas_are_listed() {
 #[test]
 fn messages_for_others_on_a_shared_topic_are_not_listed() {
     let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": "A1", "off_dly": 5}));
-    home.add("event", json!({"stat_t": "s", "evt_typ": ["a"], "val_tpl": "{{ value_json.events.0 | to_json }}"}));
+    home.add(
+        "event",
+        json!({"stat_t": "s", "evt_typ": ["a"], "val_tpl": "{{ value_json.events.0 | to_json }}"}),
+    );
     home.add("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a }}"}));
 
     home.send("s", json!({"b": 1}));

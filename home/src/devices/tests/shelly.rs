@@ -32,9 +32,15 @@ fn whatever_comes_online_is_asked_but_only_a_status_describes() {
     home.send("barn/door/online", "false");
     home.receive("barn/door/online", b"true", false);
     // The three requests are for the status, the dynamic components and the configuration.
-    assert_eq!(home.asked.iter().map(|request| &request.topic).collect::<Vec<_>>(), ["barn/door/rpc"; 3]);
+    assert_eq!(
+        home.asked.iter().map(|request| &request.topic).collect::<Vec<_>>(),
+        ["barn/door/rpc"; 3]
+    );
 
-    for answer in [json!({"src": "s", "error": {"code": 401}}), json!({"src": "s", "result": {"was_on": true}})] {
+    for answer in [
+        json!({"src": "s", "error": {"code": 401}}),
+        json!({"src": "s", "result": {"was_on": true}}),
+    ] {
         assert_eq!(home.send(ANSWER, answer), []);
     }
     assert!(home.devices.skipped().is_empty() && home.devices.requests().is_empty());
@@ -45,11 +51,17 @@ fn values_come_from_answers_notifications_and_status_topics() {
     let mut home = home();
     assert_eq!(home.points.len(), 7);
     assert_eq!(home.point("switch.1.apower").fresh.len(), 1);
-    assert_eq!([home.value("input.100"), home.value("temperature.100")], [json!(40), Json::Null]);
+    assert_eq!(
+        [home.value("input.100"), home.value("temperature.100")],
+        [json!(40), Json::Null]
+    );
 
     let change = json!({"src": "shellypro2-02bb", "method": "NotifyStatus", "params": {"switch:0": {"output": true}}});
     assert_eq!(home.after("barn/door/events/rpc", change, "switch.0"), true);
-    assert_eq!(home.after("barn/door/status/switch:1", json!({"apower": null}), "switch.1.apower"), Json::Null);
+    assert_eq!(
+        home.after("barn/door/status/switch:1", json!({"apower": null}), "switch.1.apower"),
+        Json::Null
+    );
     assert_eq!((home.points.len(), home.value("switch.1")), (7, json!(true)));
 
     home.send("barn/door/online", "false");
@@ -59,17 +71,29 @@ fn values_come_from_answers_notifications_and_status_topics() {
 #[test]
 fn a_command_is_followed_by_a_request_for_the_status() {
     let messages = home().set("switch.1", false);
-    let frames: Vec<Json> =
-        messages.iter().map(|m| serde_json::from_str(m.strip_prefix("barn/door/rpc ").unwrap()).unwrap()).collect();
+    let frames: Vec<Json> = messages
+        .iter()
+        .map(|m| serde_json::from_str(m.strip_prefix("barn/door/rpc ").unwrap()).unwrap())
+        .collect();
 
-    assert_eq!((&frames[0]["method"], &frames[0]["params"]), (&json!("Switch.Set"), &json!({"id": 1, "on": false})));
-    assert_eq!(frames[1], json!({"id": 1, "src": "hearsay/shelly/barn/door", "method": "Shelly.GetStatus"}));
+    assert_eq!(
+        (&frames[0]["method"], &frames[0]["params"]),
+        (&json!("Switch.Set"), &json!({"id": 1, "on": false}))
+    );
+    assert_eq!(
+        frames[1],
+        json!({"id": 1, "src": "hearsay/shelly/barn/door", "method": "Shelly.GetStatus"})
+    );
 }
 
 #[test]
 fn the_points_are_saved_once_and_without_values() {
     let mut home = home();
-    assert!(home.send(ANSWER, status(20)).iter().all(|change| matches!(change, Change::Report { .. })));
+    assert!(
+        home.send(ANSWER, status(20))
+            .iter()
+            .all(|change| matches!(change, Change::Report { .. }))
+    );
 
     let restarted = home.restart();
     assert_eq!((restarted.ids(), &restarted.saved), (home.ids(), &home.saved));
@@ -81,7 +105,10 @@ fn the_points_are_saved_once_and_without_values() {
 fn a_sleeping_device_expires_after_two_periods() {
     let mut home = Home::default();
     let params = json!({"humidity:0": {"rh": 50}, "sys": {"wakeup_period": 600}});
-    home.send("ht/events/rpc", json!({"src": "ht", "method": "NotifyFullStatus", "params": params}));
+    home.send(
+        "ht/events/rpc",
+        json!({"src": "ht", "method": "NotifyFullStatus", "params": params}),
+    );
 
     let mut home = home.restart();
     home.send("ht/online", "false");
@@ -95,7 +122,10 @@ fn a_new_prefix_replaces_the_old_one() {
     let handle = home.handle("switch.0");
 
     home.send("hearsay/shelly/gate/rpc", status(30));
-    assert_eq!((home.handle("switch.0"), home.value("switch.1.apower"), home.saved.len()), (handle, json!(30), 1));
+    assert_eq!(
+        (home.handle("switch.0"), home.value("switch.1.apower"), home.saved.len()),
+        (handle, json!(30), 1)
+    );
 
     assert!(home.set("switch.0", true)[0].starts_with("gate/rpc "));
     assert_eq!(home.devices.forget("shellypro2-02bb", &mut Vec::new()), ["gate/online"]);
@@ -104,8 +134,14 @@ fn a_new_prefix_replaces_the_old_one() {
 #[test]
 fn other_components_are_skipped() {
     let mut home = Home::default();
-    home.send(ANSWER, json!({"src": "s", "result": {"thermostat:0": {"enable": true}, "input:0": {"state": true}}}));
-    assert_eq!(home.restart().reason(ANSWER), "The component thermostat:0 is not supported.");
+    home.send(
+        ANSWER,
+        json!({"src": "s", "result": {"thermostat:0": {"enable": true}, "input:0": {"state": true}}}),
+    );
+    assert_eq!(
+        home.restart().reason(ANSWER),
+        "The component thermostat:0 is not supported."
+    );
     assert_eq!(home.ids(), ["s/input.0"]);
 }
 
@@ -115,7 +151,10 @@ pub(super) fn with(components: &Json) -> Home {
     home.send(ANSWER, json!({"src": "s", "result": components}));
 
     let restarted = home.restart();
-    assert_eq!((restarted.ids(), &restarted.saved, home.devices.skipped()), (home.ids(), &home.saved, vec![]));
+    assert_eq!(
+        (restarted.ids(), &restarted.saved, home.devices.skipped()),
+        (home.ids(), &home.saved, vec![])
+    );
     home
 }
 
@@ -129,7 +168,10 @@ pub(super) fn call(home: &Home, point: &str, value: impl Into<Json>) -> Json {
 
 /// Publishes a notification from the device.
 fn notify(home: &mut Home, method: &str, params: &Json) {
-    home.send("barn/door/events/rpc", json!({"src": "s", "method": method, "params": params}));
+    home.send(
+        "barn/door/events/rpc",
+        json!({"src": "s", "method": method, "params": params}),
+    );
 }
 
 #[test]
@@ -141,28 +183,58 @@ fn lights_have_a_brightness_and_their_own_methods() {
     let points = ["light.1", "light.1.brightness", "light.1.apower", "cct.0.color_temp"];
     assert_eq!(json!(points.map(|id| home.value(id))), json!([true, 35, 0, 250]));
 
-    assert_eq!(call(&home, "light.1", false), json!(["Light.Set", {"id": 1, "on": false}]));
-    assert_eq!(call(&home, "rgbw.0.brightness", 7), json!(["RGBW.Set", {"id": 0, "on": true, "brightness": 7}]));
-    assert_eq!(call(&home, "cct.0.color_temp", 370), json!(["CCT.Set", {"id": 0, "on": true, "ct": 2702}]));
+    assert_eq!(
+        call(&home, "light.1", false),
+        json!(["Light.Set", {"id": 1, "on": false}])
+    );
+    assert_eq!(
+        call(&home, "rgbw.0.brightness", 7),
+        json!(["RGBW.Set", {"id": 0, "on": true, "brightness": 7}])
+    );
+    assert_eq!(
+        call(&home, "cct.0.color_temp", 370),
+        json!(["CCT.Set", {"id": 0, "on": true, "ct": 2702}])
+    );
 }
 
 #[test]
 fn only_a_calibrated_cover_has_a_position() {
     let mut home = with(&json!({"cover:0": {"state": "stopped"}, "cover:1": {"state": "open", "current_pos": 100}}));
-    assert_eq!(home.ids(), ["s/cover.0", "s/cover.0.state", "s/cover.1", "s/cover.1.position", "s/cover.1.state"]);
+    assert_eq!(
+        home.ids(),
+        [
+            "s/cover.0",
+            "s/cover.0.state",
+            "s/cover.1",
+            "s/cover.1.position",
+            "s/cover.1.state"
+        ]
+    );
 
-    notify(&mut home, "NotifyStatus", &json!({"cover:1": {"state": "closed", "current_pos": 0}}));
-    assert_eq!([home.value("cover.1.state"), home.value("cover.1.position")], [json!("closed"), json!(0)]);
+    notify(
+        &mut home,
+        "NotifyStatus",
+        &json!({"cover:1": {"state": "closed", "current_pos": 0}}),
+    );
+    assert_eq!(
+        [home.value("cover.1.state"), home.value("cover.1.position")],
+        [json!("closed"), json!(0)]
+    );
 
     assert_eq!(call(&home, "cover.0", "close"), json!(["Cover.Close", {"id": 0}]));
-    assert_eq!(call(&home, "cover.1.position", 45), json!(["Cover.GoToPosition", {"id": 1, "pos": 45}]));
+    assert_eq!(
+        call(&home, "cover.1.position", 45),
+        json!(["Cover.GoToPosition", {"id": 1, "pos": 45}])
+    );
 }
 
 #[test]
 fn meters_and_alarms_only_report() {
-    let home = with(&json!({"pm1:0": {"apower": -410.5, "ret_aenergy": {"total": 88}}, "em1:1": {"act_power": 12},
+    let home = with(
+        &json!({"pm1:0": {"apower": -410.5, "ret_aenergy": {"total": 88}}, "em1:1": {"act_power": 12},
         "em1data:1": {"total_act_energy": 700}, "em:0": {"b_voltage": 228, "total_act_power": 950},
-        "emdata:0": {"total_act_ret": 31}, "smoke:0": {"alarm": true}}));
+        "emdata:0": {"total_act_ret": 31}, "smoke:0": {"alarm": true}}),
+    );
 
     for (id, value, unit) in [
         ("pm1.0.apower", json!(-410.5), Some("W")),
@@ -175,7 +247,11 @@ fn meters_and_alarms_only_report() {
         ("smoke.0", json!(true), None),
     ] {
         let description = &home.point(id).description;
-        assert_eq!((home.value(id), description.unit.as_deref(), description.writable), (value, unit, false), "{id}");
+        assert_eq!(
+            (home.value(id), description.unit.as_deref(), description.writable),
+            (value, unit, false),
+            "{id}"
+        );
     }
 }
 
@@ -190,7 +266,11 @@ fn an_input_without_a_state_is_a_button() {
     notify(&mut home, "NotifyEvent", &params);
     notify(&mut home, "NotifyEvent", &params);
     // A replayed message (`false` means not fresh) must not count as a press.
-    home.receive("barn/door/events/rpc", json!({"params": params}).to_string().as_bytes(), false);
+    home.receive(
+        "barn/door/events/rpc",
+        json!({"params": params}).to_string().as_bytes(),
+        false,
+    );
 
     let points = ["input.1.double_push", "input.1.single_push", "input.0.double_push"];
     assert_eq!(points.map(|id| home.point(id).fresh.len()), [2, 0, 0]);
@@ -201,7 +281,11 @@ fn an_input_without_a_state_is_a_button() {
 #[test]
 fn new_settings_cause_a_request_for_the_status() {
     let mut home = home();
-    notify(&mut home, "NotifyEvent", &json!({"events": [{"component": "input:0", "event": "config_changed"}]}));
+    notify(
+        &mut home,
+        "NotifyEvent",
+        &json!({"events": [{"component": "input:0", "event": "config_changed"}]}),
+    );
     assert_eq!(home.asked, home.devices.requests());
 }
 
@@ -210,11 +294,23 @@ fn new_settings_cause_a_request_for_the_status() {
 pub(super) fn page(part: std::ops::Range<usize>, total: usize) -> Json {
     let item = |key, value: Json, config: Json| json!({"key": key, "status": {"value": value}, "config": config});
     let all = [
-        item("bthomedevice:200", Json::Null, json!({"addr": "a", "name": "Porch", "key": "secret"})),
+        item(
+            "bthomedevice:200",
+            Json::Null,
+            json!({"addr": "a", "name": "Porch", "key": "secret"}),
+        ),
         item("bthomesensor:200", json!(4.5), json!({"addr": "a", "obj_id": 69})),
         item("bthomesensor:201", json!(true), json!({"addr": "a", "obj_id": 45})),
-        item("bthomesensor:202", Json::Null, json!({"addr": "a", "obj_id": 58, "idx": 1})),
-        item("number:200", json!(3), json!({"min": 1, "max": 9, "meta": {"ui": {"view": "slider", "unit": "s"}}})),
+        item(
+            "bthomesensor:202",
+            Json::Null,
+            json!({"addr": "a", "obj_id": 58, "idx": 1}),
+        ),
+        item(
+            "number:200",
+            json!(3),
+            json!({"min": 1, "max": 9, "meta": {"ui": {"view": "slider", "unit": "s"}}}),
+        ),
         item("enum:200", json!("a"), json!({"options": ["a", "\"b"]})),
         item("boolean:200", json!(true), json!({"meta": {"ui": {"view": "label"}}})),
     ];
@@ -250,7 +346,13 @@ fn dynamic_components_are_listed_in_pages() {
     home.send(ANSWER, page(2..7, 7));
     assert!(home.asked.len() == 2 && home.asked[1].payload.contains(r#""offset":2"#));
 
-    let points = ["bthomesensor.200", "bthomesensor.201", "number.200", "enum.200", "boolean.200"];
+    let points = [
+        "bthomesensor.200",
+        "bthomesensor.201",
+        "number.200",
+        "enum.200",
+        "boolean.200",
+    ];
     assert_eq!(json!(points.map(|id| home.value(id))), json!([4.5, true, 3, "a", true]));
     assert_eq!(home.devices.skipped(), []);
     assert!(!String::from_utf8_lossy(&home.saved[0].1).contains("secret"));
@@ -264,11 +366,23 @@ fn dynamic_components_are_listed_in_pages() {
         &json!({"events": [{"component": "bthomedevice:200", "event": "long_push", "idx": 1}]}),
     );
 
-    assert_eq!([0, 1].map(|button| home.point(&format!("bthomedevice.200.{button}.long_push")).fresh.len()), [0, 1]);
-    assert_eq!((home.value(points[0]), &*home.point(points[1]).description.name), (json!(6), "Porch window"));
+    assert_eq!(
+        [0, 1].map(|button| home.point(&format!("bthomedevice.200.{button}.long_push")).fresh.len()),
+        [0, 1]
+    );
+    assert_eq!(
+        (home.value(points[0]), &*home.point(points[1]).description.name),
+        (json!(6), "Porch window")
+    );
 
-    assert_eq!(call(&home, "number.200", 2.5), json!(["Number.Set", {"id": 200, "value": 2.5}]));
-    assert_eq!(call(&home, "enum.200", "\"b"), json!(["Enum.Set", {"id": 200, "value": "\"b"}]));
+    assert_eq!(
+        call(&home, "number.200", 2.5),
+        json!(["Number.Set", {"id": 200, "value": 2.5}])
+    );
+    assert_eq!(
+        call(&home, "enum.200", "\"b"),
+        json!(["Enum.Set", {"id": 200, "value": "\"b"}])
+    );
     assert!(home.encode("boolean.200", true).is_err());
 
     // An empty list removes the dynamic components, which leaves the seven points of the status.
@@ -284,7 +398,10 @@ fn an_error_names_its_call() {
 
     let error = |id| json!({"id": id, "src": "s", "error": {"code": -109, "message": "Too hot"}});
     let reason = "the device answered with an error: Too hot (code -109)".to_owned();
-    assert_eq!(home.send(ANSWER, error(second)), [Change::Refused { device: "s".to_owned(), call: second, reason }]);
+    assert_eq!(
+        home.send(ANSWER, error(second)),
+        [Change::Refused { device: "s".to_owned(), call: second, reason }]
+    );
     assert!(home.reason(ANSWER).contains("last command"));
 
     home.send(ANSWER, json!({"id": first, "src": "s", "result": null}));

@@ -18,7 +18,10 @@ pub(super) fn config(changes: &Json) -> Json {
     let mut config = json!({"dn": "Strip", "fn": ["Strip", "Fan", null], "hn": "host", "t": "strip",
         "ft": "%prefix%/%topic%/", "tp": ["cmnd", "stat", "tele"], "onln": "Online", "ofln": "Offline",
         "state": ["OFF", "ON"], "rl": [1, 0], "lt_st": 0, "lk": 1, "so": {"4": 0}});
-    config.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    config
+        .as_object_mut()
+        .unwrap()
+        .extend(changes.as_object().unwrap().clone());
     config
 }
 
@@ -31,8 +34,10 @@ fn home(changes: &Json) -> Home {
 
 #[test]
 fn topics_and_words_are_the_devices_own() {
-    let mut home = home(&json!({"ft": "%hostname%/%id%/%topic%/%prefix%", "tp": ["do", "did", "is"],
-        "state": ["AUS", "AN"], "onln": "da"}));
+    let mut home = home(
+        &json!({"ft": "%hostname%/%id%/%topic%/%prefix%", "tp": ["do", "did", "is"],
+        "state": ["AUS", "AN"], "onln": "da"}),
+    );
 
     assert_eq!(home.set("switch.1", true), ["host/02BB00000001/strip/do/Power1 AN"]);
     assert_eq!(home.after("host/02BB00000001/strip/did/POWER", "AN", "switch.1"), true);
@@ -44,9 +49,15 @@ fn topics_and_words_are_the_devices_own() {
 fn each_relay_reads_its_own_key() {
     let mut home = home(&json!({"rl": [1, 1, 2, 3, 3], "lt_st": 1}));
     let points = ["switch.1", "switch.2", "light.3", "light.3.brightness"];
-    assert_eq!(points.map(|id| home.point(id).description.name.clone()), ["Switch 1", "Fan", "Light 3", "Brightness"]);
+    assert_eq!(
+        points.map(|id| home.point(id).description.name.clone()),
+        ["Switch 1", "Fan", "Light 3", "Brightness"]
+    );
 
-    home.send("tele/strip/STATE", json!({"POWER1": "ON", "POWER2": "OFF", "POWER3": "ON", "Dimmer": 8}));
+    home.send(
+        "tele/strip/STATE",
+        json!({"POWER1": "ON", "POWER2": "OFF", "POWER3": "ON", "Dimmer": 8}),
+    );
     home.send("stat/strip/STATUS11", json!({"StatusSTS": {"POWER3": "OFF"}}));
     assert_eq!(json!(points.map(|id| home.value(id))), json!([true, false, false, 8]));
 
@@ -57,8 +68,18 @@ fn each_relay_reads_its_own_key() {
 fn results_may_come_on_the_topic_of_their_command() {
     let mut home = home(&json!({"rl": [2], "lt_st": 1, "so": {"4": 1}}));
     assert_eq!(home.after("stat/strip/POWER", json!({"POWER": "ON"}), "light.1"), true);
-    assert_eq!(home.after("stat/strip/STATE", json!({"POWER": "OFF"}), "light.1"), false);
-    assert_eq!(home.after("stat/strip/DIMMER", json!({"POWER": "ON", "Dimmer": 30}), "light.1.brightness"), 30);
+    assert_eq!(
+        home.after("stat/strip/STATE", json!({"POWER": "OFF"}), "light.1"),
+        false
+    );
+    assert_eq!(
+        home.after(
+            "stat/strip/DIMMER",
+            json!({"POWER": "ON", "Dimmer": 30}),
+            "light.1.brightness"
+        ),
+        30
+    );
     assert_eq!(home.value("light.1"), true);
 }
 
@@ -75,7 +96,10 @@ fn separate_lights_have_separate_dimmers() {
 
 #[test]
 fn a_device_is_asked_once_when_it_is_online_whichever_message_is_first() {
-    let request = [Publish { topic: "cmnd/strip/STATE".to_owned(), payload: String::new() }];
+    let request = [Publish {
+        topic: "cmnd/strip/STATE".to_owned(),
+        payload: String::new(),
+    }];
     let mut home = Home::default();
 
     home.receive("tele/strip/LWT", b"Online", false);
@@ -115,14 +139,27 @@ fn sensors_are_nested_and_have_units() {
         ("SDS.PM2.5", "SDS PM2.5", Some("µg/m³"), 9.0),
     ] {
         let seen = home.point(&format!("sensor.{id}"));
-        assert_eq!((&*seen.description.name, seen.description.unit.as_deref()), (name, unit));
+        assert_eq!(
+            (&*seen.description.name, seen.description.unit.as_deref()),
+            (name, unit)
+        );
         assert_eq!((json!(seen.value).as_f64(), seen.fresh.len()), (Some(value), 0));
     }
 
     let power = "sensor.ENERGY.Power.0";
-    assert_eq!(home.after("stat/strip/STATUS10", json!({"StatusSNS": {"ENERGY": {"Power": [7]}}}), power), 7);
+    assert_eq!(
+        home.after(
+            "stat/strip/STATUS10",
+            json!({"StatusSNS": {"ENERGY": {"Power": [7]}}}),
+            power
+        ),
+        7
+    );
     assert_eq!(home.send(SENSORS, json!({"sn": sample})), []);
-    assert_eq!(home.after("tele/strip/SENSOR", json!({"ENERGY": {"Power": [null]}}), power), Json::Null);
+    assert_eq!(
+        home.after("tele/strip/SENSOR", json!({"ENERGY": {"Power": [null]}}), power),
+        Json::Null
+    );
 }
 
 #[test]
@@ -147,22 +184,42 @@ fn sensors_follow_the_config_and_are_forgotten_with_it() {
 fn commands_have_a_prefix_even_if_the_full_topic_has_none() {
     let mut home = home(&json!({"ft": "house/%topic%/"}));
     assert_eq!(home.set("switch.1", true), ["house/strip/cmnd/Power1 ON"]);
-    assert_eq!(home.after("house/strip/RESULT", json!({"POWER": "ON"}), "switch.1"), true);
+    assert_eq!(
+        home.after("house/strip/RESULT", json!({"POWER": "ON"}), "switch.1"),
+        true
+    );
 }
 
 #[test]
 fn a_sensor_without_a_reading_in_the_sample_still_gets_its_point() {
     let mut home = home(&json!({"rl": [0]}));
-    home.send(SENSORS, json!({"sn": {"DHT11": {"Temperature": null, "Note": null}, "TempUnit": "C"}}));
+    home.send(
+        SENSORS,
+        json!({"sn": {"DHT11": {"Temperature": null, "Note": null}, "TempUnit": "C"}}),
+    );
     assert_eq!(home.ids(), ["02BB00000001/sensor.DHT11.Temperature"]);
-    assert_eq!(home.after("tele/strip/SENSOR", json!({"DHT11": {"Temperature": 17}}), "sensor.DHT11.Temperature"), 17);
+    assert_eq!(
+        home.after(
+            "tele/strip/SENSOR",
+            json!({"DHT11": {"Temperature": 17}}),
+            "sensor.DHT11.Temperature"
+        ),
+        17
+    );
 }
 
 #[test]
 fn a_meter_may_report_fewer_phases_than_it_announced() {
     let mut home = home(&json!({}));
     home.send(SENSORS, json!({"sn": {"ENERGY": {"Power": [0, 0, 0]}}}));
-    assert_eq!(home.after("tele/strip/SENSOR", json!({"ENERGY": {"Power": 310}}), "sensor.ENERGY.Power.0"), 310);
+    assert_eq!(
+        home.after(
+            "tele/strip/SENSOR",
+            json!({"ENERGY": {"Power": 310}}),
+            "sensor.ENERGY.Power.0"
+        ),
+        310
+    );
     assert_eq!(home.value("sensor.ENERGY.Power.1"), 0);
 }
 
@@ -170,14 +227,24 @@ fn a_meter_may_report_fewer_phases_than_it_announced() {
 fn a_level_turns_the_light_on_even_if_the_device_would_not() {
     // With `SetOption20`, a new level does not turn the light on.
     let home = home(&json!({"rl": [2], "lt_st": 1, "so": {"20": 1}}));
-    assert_eq!(home.set("light.1.brightness", 5), ["cmnd/strip/Dimmer 5", "cmnd/strip/Power1 ON"]);
+    assert_eq!(
+        home.set("light.1.brightness", 5),
+        ["cmnd/strip/Dimmer 5", "cmnd/strip/Power1 ON"]
+    );
 }
 
 #[test]
 fn lights_with_two_whites_have_a_colour_temperature() {
     // `SetOption82` narrows the range to 200 to 380 mireds.
     let mut bulb = home(&json!({"rl": [2], "lt_st": 5, "so": {"82": 1}}));
-    assert_eq!(bulb.after("stat/strip/RESULT", json!({"POWER": "ON", "CT": 320}), "light.1.color_temp"), 320);
+    assert_eq!(
+        bulb.after(
+            "stat/strip/RESULT",
+            json!({"POWER": "ON", "CT": 320}),
+            "light.1.color_temp"
+        ),
+        320
+    );
     assert_eq!(bulb.set("light.1.color_temp", 250), ["cmnd/strip/CT 250"]);
     assert_eq!(bulb.point("light.1.color_temp").description.max, Some(380.0));
 
@@ -189,7 +256,11 @@ fn lights_with_two_whites_have_a_colour_temperature() {
     ] {
         let ids = home(&changes).ids();
         // The first 13 bytes of an id are the MAC address and a slash.
-        let found: Vec<_> = ids.iter().filter(|id| id.ends_with("temp")).map(|id| &id[13..]).collect();
+        let found: Vec<_> = ids
+            .iter()
+            .filter(|id| id.ends_with("temp"))
+            .map(|id| &id[13..])
+            .collect();
         assert_eq!(found, expected, "{changes}");
     }
 }
@@ -200,8 +271,22 @@ fn two_relays_make_a_shutter_which_may_be_inverted() {
     let mut home = home(&json!({"rl": [3, 3, 3, 3], "sho": [0, 5]}));
     assert_eq!((home.points.len(), home.devices.skipped()), (4, vec![]));
 
-    assert_eq!(home.after(SENSORS, json!({"sn": {"Shutter1": {"Position": 12}}}), "cover.1.position"), 12);
-    assert_eq!(home.after("stat/strip/RESULT", json!({"Shutter2": {"Position": 30}}), "cover.2.position"), 70);
+    assert_eq!(
+        home.after(
+            SENSORS,
+            json!({"sn": {"Shutter1": {"Position": 12}}}),
+            "cover.1.position"
+        ),
+        12
+    );
+    assert_eq!(
+        home.after(
+            "stat/strip/RESULT",
+            json!({"Shutter2": {"Position": 30}}),
+            "cover.2.position"
+        ),
+        70
+    );
 
     assert_eq!(home.set("cover.1.position", 0), ["cmnd/strip/ShutterPosition1 0"]);
     assert_eq!(home.set("cover.2.position", 10), ["cmnd/strip/ShutterPosition2 90"]);
@@ -215,10 +300,26 @@ fn a_detached_switch_has_a_state_or_an_event() {
     let mut home = home(&json!({"rl": [0], "swc": [1, 0, 13, -1], "swn": ["Gate", null, null, null]}));
     assert_eq!(home.points.len(), 3);
 
-    assert_eq!(home.after(SENSORS, json!({"sn": {"Gate": "OFF", "Switch3": "ON"}}), "input.1"), false);
-    assert_eq!(home.after("stat/strip/RESULT", json!({"Gate": {"Action": "ON"}}), "input.1"), true);
-    assert_eq!(home.after("stat/strip/RESULT", json!({"Switch2": {"Action": "TOGGLE"}}), "input.2.toggle"), true);
-    assert_eq!((home.value("input.3"), home.point("input.3").description.off_delay), (Json::Null, Some(1000)));
+    assert_eq!(
+        home.after(SENSORS, json!({"sn": {"Gate": "OFF", "Switch3": "ON"}}), "input.1"),
+        false
+    );
+    assert_eq!(
+        home.after("stat/strip/RESULT", json!({"Gate": {"Action": "ON"}}), "input.1"),
+        true
+    );
+    assert_eq!(
+        home.after(
+            "stat/strip/RESULT",
+            json!({"Switch2": {"Action": "TOGGLE"}}),
+            "input.2.toggle"
+        ),
+        true
+    );
+    assert_eq!(
+        (home.value("input.3"), home.point("input.3").description.off_delay),
+        (Json::Null, Some(1000))
+    );
 }
 
 #[test]
@@ -228,7 +329,10 @@ fn a_detached_button_has_an_event_for_each_kind_of_press() {
 
     let mut home = home(&json!({"btn": [0, 1], "so": {"73": 1}, "state": ["AUS", "AN", "UM", "LANG"]}));
     home.send("stat/strip/RESULT", json!({"Button2": {"Action": "LANG"}}));
-    assert_eq!(["button.2.hold", "button.2.single"].map(|id| home.point(id).fresh.len()), [1, 0]);
+    assert_eq!(
+        ["button.2.hold", "button.2.single"].map(|id| home.point(id).fresh.len()),
+        [1, 0]
+    );
 }
 
 #[test]
@@ -239,7 +343,10 @@ fn a_probe_that_vanishes_from_the_reports_is_unavailable_until_it_returns() {
     home.send(SENSORS, json!({"sn": both}));
     home.send("tele/strip/LWT", "Online");
 
-    for rest in [json!({"DS18B20-1": {"Temperature": 4}}), json!({"DS18B20-1": {"Temperature": 4}, "DS18B20-2": {}})] {
+    for rest in [
+        json!({"DS18B20-1": {"Temperature": 4}}),
+        json!({"DS18B20-1": {"Temperature": 4}, "DS18B20-2": {}}),
+    ] {
         // A sensor becomes unavailable when it is missing from three successive reports.
         for _ in 0..3 {
             assert!(home.point(second).available);
@@ -258,7 +365,10 @@ fn a_probe_that_vanishes_from_the_reports_is_unavailable_until_it_returns() {
 #[test]
 fn messages_between_the_reports_of_all_sensors_make_none_of_them_missing() {
     let mut home = home(&json!({}));
-    home.send(SENSORS, json!({"sn": {"DS18B20": {"Temperature": 4}, "SML": {"Power": 1, "Total": 2, "Export": 3}}}));
+    home.send(
+        SENSORS,
+        json!({"sn": {"DS18B20": {"Temperature": 4}, "SML": {"Power": 1, "Total": 2, "Export": 3}}}),
+    );
     home.send("tele/strip/LWT", "Online");
 
     for _ in 0..5 {

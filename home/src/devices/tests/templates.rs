@@ -71,7 +71,10 @@ fn texts_and_collections_have_their_filters_and_methods() {
         (r"@.s | regex_replace('(b),', '\\1-')", "Ab-c"),
         (r"'21 °C' | regex_replace(find=' °C', replace='')", "21"),
         (r"'a12b7' | regex_findall_index('\d+', 1)", "7"),
-        ("@.s is match('a', ignorecase=True) and not @.s is match('b') and @.s is search('b')", "True"),
+        (
+            "@.s is match('a', ignorecase=True) and not @.s is match('b') and @.s is search('b')",
+            "True",
+        ),
     ] {
         assert_eq!(expression(source), Some(json!(expected)), "{source}");
     }
@@ -79,7 +82,16 @@ fn texts_and_collections_have_their_filters_and_methods() {
 
 #[test]
 fn a_missing_field_changes_nothing_unless_the_template_handles_it() {
-    let sources = ["@.x", "@.x.y", "@.x | float(0)", "@.x | is_defined", "@.x + 1", "@.x > 1", "1 < @.n", "@.n | int"];
+    let sources = [
+        "@.x",
+        "@.x.y",
+        "@.x | float(0)",
+        "@.x | is_defined",
+        "@.x + 1",
+        "@.x > 1",
+        "1 < @.n",
+        "@.n | int",
+    ];
     for source in sources {
         assert_eq!(expression(source), None, "{source}");
     }
@@ -94,9 +106,15 @@ fn a_missing_field_changes_nothing_unless_the_template_handles_it() {
 #[test]
 fn statements_comments_and_white_space_work() {
     for (template, expected) in [
-        ("{% if value_json.n %} a {% elif value_json.i >= 5 %} b {% else %} c {% endif %}", "b"),
+        (
+            "{% if value_json.n %} a {% elif value_json.i >= 5 %} b {% else %} c {% endif %}",
+            "b",
+        ),
         ("{% set words = {5: 'five'} %}{{ words[value_json.i] }}", "five"),
-        ("{% for k, v in value_json.o.items() if v %}{{ loop.index }}{{ k }}{{ v }}{% endfor %}", "1kv"),
+        (
+            "{% for k, v in value_json.o.items() if v %}{{ loop.index }}{{ k }}{{ v }}{% endfor %}",
+            "1kv",
+        ),
         ("a{#} {{ not closed #} {{- '}}' -}} \n b", "a}}b"),
         ("{\"a\":{\"b\":{{value_json.i}}}}", "{\"a\":{\"b\":5}}"),
         ("{{ value_json.i }} W", "5 W"),
@@ -117,7 +135,11 @@ fn what_is_not_supported_is_named() {
         ("{% if value %}", "syntax error"),
     ] {
         let home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
-        assert!(home.reason(&topic("sensor")).contains(reason), "{template}: {:?}", home.devices.skipped());
+        assert!(
+            home.reason(&topic("sensor")).contains(reason),
+            "{template}: {:?}",
+            home.devices.skipped()
+        );
     }
 }
 
@@ -126,7 +148,10 @@ fn dates_are_in_the_zone_of_the_home() {
     for (source, expected) in [
         ("now()", "2026-07-01 12:00:00+02:00"),
         ("utcnow().strftime('%d.%m. %H:%M')", "01.07. 10:00"),
-        ("(as_timestamp(now()) - @.i) | timestamp_local", "2026-07-01T11:59:55+02:00"),
+        (
+            "(as_timestamp(now()) - @.i) | timestamp_local",
+            "2026-07-01T11:59:55+02:00",
+        ),
         (
             "(now() - timedelta(hours=@.i - 1) + timedelta(1)).replace(minute=7).isoformat()",
             "2026-07-02T08:07:00+02:00",
@@ -135,19 +160,29 @@ fn dates_are_in_the_zone_of_the_home() {
         ("0 | timestamp_custom('%H') + 0 | timestamp_custom('%H', false)", "0100"),
         ("@.i | as_datetime | as_local", "1970-01-01 01:00:05+01:00"),
         ("as_timestamp('1970-01-01 02:00') - 2 * 3", "3594.0"),
-        ("now().replace(tzinfo=utcnow().tzinfo).isoformat(timespec='seconds')", "2026-07-01T12:00:00+00:00"),
+        (
+            "now().replace(tzinfo=utcnow().tzinfo).isoformat(timespec='seconds')",
+            "2026-07-01T12:00:00+00:00",
+        ),
         ("strptime('1.5', '%S.%f').time()", "00:00:01.500000"),
         ("as_timestamp(@.s, 7)", "7"),
         ("strptime('3.2.2026', '%d.%m.%Y')", "2026-02-03 00:00:00"),
         ("strptime('10:00Z', '%H:%M%z')", "1900-01-01 10:00:00+00:00"),
         ("now() - as_datetime('2026-06-30T09:30:00Z')", "1 day, 0:30:00"),
-        ("1 + 1 if not now() - timedelta(1) > now() and now().hour + 1 == 13 else 0", "2"),
+        (
+            "1 + 1 if not now() - timedelta(1) > now() and now().hour + 1 == 13 else 0",
+            "2",
+        ),
     ] {
         assert_eq!(expression(source), Some(json!(expected)), "{source}");
     }
 
-    for source in ["now() - timedelta(seconds=@.x)", "as_timestamp(now()) - @.x", "@.x | timestamp_local", "now() + 1"]
-    {
+    for source in [
+        "now() - timedelta(seconds=@.x)",
+        "as_timestamp(now()) - @.x",
+        "@.x | timestamp_local",
+        "now() + 1",
+    ] {
         assert_eq!(expression(source), None, "{source}");
     }
 }
@@ -159,5 +194,8 @@ fn a_loop_can_collect_pairs() {
         {{ dict.from_keys(n.all | reject('eq', ('c', 3))) | to_json }}";
     assert_eq!(report(template), Some(json!(r#"{"a":1}"#)));
     // A value is copied when it is stored in a namespace, so this makes no cycle.
-    assert_eq!(report("{% set n = namespace(a=1) %}{% set n.a = n %}{{ n.a.a }}"), Some(json!("1")));
+    assert_eq!(
+        report("{% set n = namespace(a=1) %}{% set n.a = n %}{{ n.a.a }}"),
+        Some(json!("1"))
+    );
 }

@@ -33,7 +33,12 @@ impl Entry {
 
         house.rule_commands += 1;
         let id = format!("rule-{}-{}", house.boot(), house.rule_commands);
-        let order = Order { device, point, value, expires_at: Some(due + DEFAULT_LIFETIME) };
+        let order = Order {
+            device,
+            point,
+            value,
+            expires_at: Some(due + DEFAULT_LIFETIME),
+        };
         let command = order.into_command(id, State::Sent, format!("rule:{}", self.name), now.wall);
         let chain = self.chain.iter().chain([&self.name]).cloned().collect();
         let origin = Origin { rule: self.name.clone(), serial, chain };
@@ -48,12 +53,19 @@ impl Entry {
         notification.rule = Some(self.name.clone());
         if let Condition::Point(test) = &self.rule.when {
             notification.title = house.device_title(&test.device);
-            notification.value = house.find(&test.device, &test.point).ok().and_then(|it| it.1.series.value.clone());
+            notification.value = house
+                .find(&test.device, &test.point)
+                .ok()
+                .and_then(|it| it.1.series.value.clone());
             (notification.device, notification.point) = (Some(test.device.clone()), Some(test.point.clone()));
         }
 
-        if house.channels.post(&notification, |name, _| channel.is_none_or(|channel| channel == name)) {
-            self.progress.conclude(serial, Outcome::Done, Some("the notification was queued".to_owned()));
+        if house
+            .channels
+            .post(&notification, |name, _| channel.is_none_or(|channel| channel == name))
+        {
+            self.progress
+                .conclude(serial, Outcome::Done, Some("the notification was queued".to_owned()));
         } else {
             self.fail(house, serial, "no channel has taken its notification", now);
         }
@@ -96,6 +108,8 @@ impl Entry {
         let title = format!("The rule {} fails", self.name);
         let notification = Notification::new(cause, title, detail.to_owned(), now.wall);
         let notification = Notification { rule: Some(self.name.clone()), ..notification };
-        house.channels.post(&notification, |_, channel| channel.wants(Alert::Rule));
+        house
+            .channels
+            .post(&notification, |_, channel| channel.wants(Alert::Rule));
     }
 }

@@ -99,7 +99,10 @@ impl Entry {
             return false;
         }
 
-        let parts = [serde_json::json!((&rule.when, rule.keep, rule.paused)), serde_json::json!((rule, &steps))];
+        let parts = [
+            serde_json::json!((&rule.when, rule.keep, rule.paused)),
+            serde_json::json!((rule, &steps)),
+        ];
         let hashes = parts.map(|part| format!("{:.16}", hash(&part.to_string())));
         (self.rule, self.steps) = (rule.clone(), steps);
         // After a restart, the saved hashes show whether the progress belongs to this version of the rule.
@@ -127,8 +130,15 @@ impl Entry {
     pub(super) fn inspect(&mut self, house: &House) {
         self.defect = self.rule.tests().find_map(|(position, test)| {
             let problem = test.check(position == 0, house).err()?;
-            let reason = if problem.status == 404 { "it does not exist" } else { &problem.detail };
-            Some(format!("it cannot test {}: {reason}", house.title(&test.device, &test.point)))
+            let reason = if problem.status == 404 {
+                "it does not exist"
+            } else {
+                &problem.detail
+            };
+            Some(format!(
+                "it cannot test {}: {reason}",
+                house.title(&test.device, &test.point)
+            ))
         });
         self.inspect_units(house);
     }
@@ -147,7 +157,9 @@ impl Entry {
     /// Records a fresh report for the condition at `position`, where 0 is `when`. Returns whether the rule must be
     /// evaluated.
     pub(super) fn on_report(&mut self, position: usize, handle: Handle, point: &Point, old: Option<&Value>) -> bool {
-        let Some(Condition::Point(test)) = self.rule.conditions().nth(position) else { return false };
+        let Some(Condition::Point(test)) = self.rule.conditions().nth(position) else {
+            return false;
+        };
         let [before, after] = [old, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
         let is_trigger = position == 0 && !self.rule.keep && after.is_some();
         let is_news = is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == Kind::Event);
@@ -175,7 +187,9 @@ impl House {
     pub(super) fn truth(&self, condition: &Condition, now: Now) -> Truth {
         match condition {
             Condition::Point(test) => {
-                let Ok((_, point)) = self.find(&test.device, &test.point) else { return Truth::Unknown };
+                let Ok((_, point)) = self.find(&test.device, &test.point) else {
+                    return Truth::Unknown;
+                };
                 match &point.series.value {
                     Some(value) if !test.holds(value) => Truth::False,
                     Some(_) if self.connected && point.is_available(now) && !self.is_outdated(point, now) => {
@@ -193,20 +207,31 @@ impl House {
     /// Returns the class, such as `motion`, of the point that a condition tests.
     pub(super) fn class_of(&self, condition: &Condition) -> Option<&str> {
         let Condition::Point(test) = condition else { return None };
-        self.find(&test.device, &test.point).ok()?.1.description.traits.class.as_deref()
+        self.find(&test.device, &test.point)
+            .ok()?
+            .1
+            .description
+            .traits
+            .class
+            .as_deref()
     }
 
     /// Returns whether a point's value is outdated because the point has long been silent and its device counts as
     /// dead.
     fn is_outdated(&self, point: &Point, now: Now) -> bool {
         point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX)
-            && self.devices.get(&point.description.device).is_some_and(|device| self.is_dead(device, now))
+            && self
+                .devices
+                .get(&point.description.device)
+                .is_some_and(|device| self.is_dead(device, now))
     }
 
     /// Returns the time at which a condition's time window began, or `None` if the window is closed or the condition is
     /// not a window.
     pub(super) fn period(&self, condition: &Condition, now: Now) -> Option<i64> {
-        let Condition::Window(window) = condition else { return None };
+        let Condition::Window(window) = condition else {
+            return None;
+        };
         self.calendar.as_ref()?.window_at(window, now.wall)
     }
 

@@ -57,7 +57,16 @@ pub(super) struct Goal {
 impl Goal {
     pub(super) fn new(target: Target) -> Self {
         let (retry, problem, reports) = Default::default();
-        Self { target, tries: 0, is_moved: false, is_open: false, retry, problem, is_heard: false, reports }
+        Self {
+            target,
+            tries: 0,
+            is_moved: false,
+            is_open: false,
+            retry,
+            problem,
+            is_heard: false,
+            reports,
+        }
     }
 
     /// Processes the queued reports. Returns the goal's outcome and the reason for it, if the goal has now ended.
@@ -69,7 +78,11 @@ impl Goal {
                 return Some((Outcome::Done, "it reported the value later"));
             }
 
-            let is_against = if is_own { !has_value } else { house.is_dark(&self.target) };
+            let is_against = if is_own {
+                !has_value
+            } else {
+                house.is_dark(&self.target)
+            };
             self.is_moved |= is_manual && is_against && house.recent_cause(&self.target.device, now).is_none();
 
             // A device without availability messages shows its return only by a report, so the first report ends the
@@ -89,14 +102,24 @@ impl Entry {
 
     /// Records a fresh report of a point that the rule sets. Returns whether the rule must be evaluated.
     pub(super) fn on_goal_report(&mut self, Point { description, .. }: &Point, source: Option<Source>) -> bool {
-        let Some(episode) = &mut self.progress.episode else { return false };
+        let Some(episode) = &mut self.progress.episode else {
+            return false;
+        };
         let is_manual = source == Some(Source::Device);
 
         let is_own =
             |it: &Target| source.is_some() && (&it.device, &it.point) == (&description.device, &description.point);
-        episode.reached.iter_mut().filter(|it| is_own(&it.target)).for_each(|it| it.change = source);
+        episode
+            .reached
+            .iter_mut()
+            .filter(|it| is_own(&it.target))
+            .for_each(|it| it.change = source);
 
-        for goal in episode.goals.iter_mut().filter(|goal| goal.target.device == description.device) {
+        for goal in episode
+            .goals
+            .iter_mut()
+            .filter(|goal| goal.target.device == description.device)
+        {
             goal.reports.push((description.point.clone(), is_manual));
         }
 
@@ -113,7 +136,9 @@ impl Entry {
             episode.goals.retain_mut(|goal| {
                 if let Some((outcome, reason)) = goal.review(house, now) {
                     self.conclude(house, episode.serial, goal, outcome, reason);
-                    episode.reached.extend((outcome == Outcome::Done).then(|| Reached::new(goal.target.clone())));
+                    episode
+                        .reached
+                        .extend((outcome == Outcome::Done).then(|| Reached::new(goal.target.clone())));
                     return false;
                 }
 
@@ -147,7 +172,8 @@ impl Entry {
     /// Records the outcome of a goal in the run with the number `serial`.
     fn conclude(&mut self, house: &House, serial: u64, goal: &Goal, outcome: Outcome, reason: &str) {
         let title = house.title(&goal.target.device, &goal.target.point);
-        self.progress.conclude(serial, outcome, Some(format!("{title}: {reason}")));
+        self.progress
+            .conclude(serial, outcome, Some(format!("{title}: {reason}")));
         self.is_dirty = true;
     }
 
@@ -156,11 +182,17 @@ impl Entry {
     pub(super) fn on_try_ended(&mut self, house: &House, command: &Command, serial: u64, now: Now) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial == serial) else {
             // If the run's goals have yielded to later commands, the run already has its outcome.
-            return self.progress.runs.iter().any(|record| record.serial == serial && record.open == 0);
+            return self
+                .progress
+                .runs
+                .iter()
+                .any(|record| record.serial == serial && record.open == 0);
         };
 
         let target = command.target();
-        let Some(index) = episode.goals.iter().position(|goal| goal.target == target) else { return true };
+        let Some(index) = episode.goals.iter().position(|goal| goal.target == target) else {
+            return true;
+        };
         let goal = &mut episode.goals[index];
         let is_silent = command.reason.as_deref() == Some(NO_REPORT);
 
@@ -175,7 +207,10 @@ impl Entry {
         } else {
             let pause = (BACKOFF[0] << goal.tries.saturating_sub(1).min(16)).min(BACKOFF[1]);
             (goal.is_open, goal.retry) = (false, Some(now.ticks + pause));
-            goal.problem = command.reason.clone().filter(|_| !(is_silent && house.probably_has(&target)));
+            goal.problem = command
+                .reason
+                .clone()
+                .filter(|_| !(is_silent && house.probably_has(&target)));
         }
         true
     }
@@ -186,7 +221,9 @@ impl Entry {
     /// `run` is the serial number of the run that issued the command, or `u64::MAX` for a person's command. The
     /// commands of this episode's own run and of earlier runs are ignored.
     pub(super) fn yield_to(&mut self, house: &House, command: &Command, turns_on: Option<&String>, run: u64) -> bool {
-        let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial < run) else { return false };
+        let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial < run) else {
+            return false;
+        };
 
         let off = Value::Bool(false);
         let is_contradicted = |target: &Target| {
@@ -211,7 +248,9 @@ impl Entry {
     /// Ends the episode, and gives up all its goals. A try that is still open later gets its outcome like an ordinary
     /// command.
     pub(super) fn end_episode(&mut self, house: &House, reason: &str) {
-        let Some(episode) = self.progress.episode.take() else { return };
+        let Some(episode) = self.progress.episode.take() else {
+            return;
+        };
         self.is_dirty = true;
 
         for goal in episode.goals.iter().filter(|goal| !goal.is_open) {
@@ -226,22 +265,35 @@ impl Entry {
     /// Returns an explanation of what prevents the rule from working at present, if anything does.
     pub(super) fn trouble(&self, house: &House, now: Now) -> Option<String> {
         let explain = |Goal { target, problem, .. }: &Goal| {
-            problem.as_ref().map(|problem| format!("{}: {problem}", house.title(&target.device, &target.point)))
+            problem
+                .as_ref()
+                .map(|problem| format!("{}: {problem}", house.title(&target.device, &target.point)))
         };
         let episode = self.progress.episode.as_ref();
 
         // A rule with `above` or `below`, such as a thermostat, needs its sensor even after it has reached its goals,
         // because without the sensor nothing ends what the rule has begun.
-        let has_limit = || self.rule.tests().any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)));
+        let has_limit = || {
+            self.rule
+                .tests()
+                .any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)))
+        };
         let is_blind =
             !self.holds && episode.is_some_and(|it| !it.goals.is_empty() || (!it.reached.is_empty() && has_limit()));
         let obstacle = || is_blind.then(|| house.obstacle(self.rule.conditions(), now)).flatten();
         let astray = || {
             let Target { device, point, .. } = &episode?.reached.iter().find(|it| it.is_astray)?.target;
-            Some(format!("{} returned with another value, which stands: set it yourself", house.title(device, point)))
+            Some(format!(
+                "{} returned with another value, which stands: set it yourself",
+                house.title(device, point)
+            ))
         };
 
-        self.defect.clone().or_else(obstacle).or_else(|| self.goals().iter().find_map(explain)).or_else(astray)
+        self.defect
+            .clone()
+            .or_else(obstacle)
+            .or_else(|| self.goals().iter().find_map(explain))
+            .or_else(astray)
     }
 
     /// Reports the rule as failing once it has been in trouble for `TROUBLE_GRACE`, and clears the failure when it
@@ -277,12 +329,16 @@ impl House {
 
     /// Returns whether the lamp that a command for the target would also turn on is off.
     fn is_dark(&self, target: &Target) -> bool {
-        self.lamp_of(target).is_some_and(|lamp| self.is_off(&target.device, &lamp))
+        self.lamp_of(target)
+            .is_some_and(|lamp| self.is_off(&target.device, &lamp))
     }
 
     /// Returns whether a point's last value is the value that a command for the target would give it.
     pub(super) fn has(&self, target @ Target { device, point, value }: &Target) -> bool {
-        let present = self.find(device, point).ok().and_then(|(_, point)| point.series.value.as_ref());
+        let present = self
+            .find(device, point)
+            .ok()
+            .and_then(|(_, point)| point.series.value.as_ref());
         let both = self.encode(device, point, value).ok().zip(present);
         both.is_some_and(|(encoded, present)| encoded.is_reached_by(present)) && !self.is_dark(target)
     }
@@ -290,7 +346,10 @@ impl House {
     /// Works like `has`, but also requires that no unconfirmed command may have changed the value.
     fn probably_has(&self, target: &Target) -> bool {
         let is_undisturbed = |it: &Point| it.series.value.iter().all(|value| it.causes.awaits_only(value));
-        self.has(target) && self.find(&target.device, &target.point).is_ok_and(|(_, point)| is_undisturbed(point))
+        self.has(target)
+            && self
+                .find(&target.device, &target.point)
+                .is_ok_and(|(_, point)| is_undisturbed(point))
     }
 
     /// Works like `probably_has`, but also requires that the point has been reachable ever since its last report.

@@ -101,7 +101,9 @@ impl Points for House {
 
 impl Rules {
     fn position(&self, name: &str) -> Option<usize> {
-        self.entries.binary_search_by(|entry| entry.name.as_str().cmp(name)).ok()
+        self.entries
+            .binary_search_by(|entry| entry.name.as_str().cmp(name))
+            .ok()
     }
 
     /// Notes that the points of a device have changed.
@@ -111,7 +113,8 @@ impl Rules {
 
     /// Wakes the rules that use a point.
     pub(super) fn wake(&mut self, handle: Handle) {
-        self.awake.extend(self.users.get(handle.0).into_iter().flatten().map(|(index, _)| index));
+        self.awake
+            .extend(self.users.get(handle.0).into_iter().flatten().map(|(index, _)| index));
     }
 
     pub(super) fn wake_all(&mut self) {
@@ -133,7 +136,12 @@ impl Rules {
         self.users = vec![Vec::new(); house.points.len()];
         self.devices.clear();
 
-        for (index, entry) in self.entries.iter_mut().enumerate().filter(|(_, entry)| !entry.rule.paused) {
+        for (index, entry) in self
+            .entries
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, entry)| !entry.rule.paused)
+        {
             self.devices.extend(entry.points().map(|(device, _)| device.clone()));
             entry.inspect(house);
 
@@ -142,10 +150,21 @@ impl Rules {
                     self.users[handle.0].push((index, part));
                 }
             };
-            entry.rule.tests().for_each(|(position, it)| add(&it.device, &it.point, Part::Condition(position)));
-            for target in entry.steps.iter().filter_map(Action::target).filter(|_| entry.rule.keep) {
+            entry
+                .rule
+                .tests()
+                .for_each(|(position, it)| add(&it.device, &it.point, Part::Condition(position)));
+            for target in entry
+                .steps
+                .iter()
+                .filter_map(Action::target)
+                .filter(|_| entry.rule.keep)
+            {
                 add(&target.device, &target.point, Part::Goal);
-                house.lamp_of(target).iter().for_each(|lamp| add(&target.device, lamp, Part::Goal));
+                house
+                    .lamp_of(target)
+                    .iter()
+                    .for_each(|lamp| add(&target.device, lamp, Part::Goal));
             }
         }
 
@@ -227,14 +246,21 @@ impl House {
         let rules = settings.all_rules();
 
         for (key, json) in states {
-            let Some(name) = key.strip_prefix(STATE_PREFIX) else { continue };
+            let Some(name) = key.strip_prefix(STATE_PREFIX) else {
+                continue;
+            };
             let Some((&rule, progress)) = rules.get(&name.to_owned()).zip(serde_json::from_str(json).ok()) else {
                 self.unsaved.remove_state(key.clone());
                 continue;
             };
 
             let mut entry = Entry::new(name, rule, progress, now);
-            self.last_run = entry.progress.runs.iter().map(|it| it.serial).fold(self.last_run, u64::max);
+            self.last_run = entry
+                .progress
+                .runs
+                .iter()
+                .map(|it| it.serial)
+                .fold(self.last_run, u64::max);
             for serial in entry.progress.interrupted() {
                 entry.fail(
                     self,
@@ -270,11 +296,19 @@ impl House {
         }
 
         // Editing or deleting one rule of a stopped loop resumes all rules of that loop.
-        for entry in entries.iter_mut().filter(|it| it.progress.loop_of.iter().any(|it| !unchanged.contains(it))) {
+        for entry in entries
+            .iter_mut()
+            .filter(|it| it.progress.loop_of.iter().any(|it| !unchanged.contains(it)))
+        {
             entry.resume();
         }
 
-        self.rules = Rules { entries, is_stale: true, clock_offset: self.rules.clock_offset, ..Rules::default() };
+        self.rules = Rules {
+            entries,
+            is_stale: true,
+            clock_offset: self.rules.clock_offset,
+            ..Rules::default()
+        };
     }
 
     /// Passes a fresh report to the rules that use the point. The point must already have the new value. `source` is
@@ -282,7 +316,9 @@ impl House {
     pub(super) fn note_report(&mut self, handle: Handle, previous: Option<&Value>, source: Option<Source>) {
         self.index_rules();
         let Rules { entries, users, awake, .. } = &mut self.rules;
-        let (Some(users), Some(Some(point))) = (users.get(handle.0), self.points.get(handle.0)) else { return };
+        let (Some(users), Some(Some(point))) = (users.get(handle.0), self.points.get(handle.0)) else {
+            return;
+        };
 
         for &(index, part) in users {
             let matters = match part {
@@ -322,7 +358,12 @@ impl House {
 
         if now.ticks >= rules.due {
             let dues = rules.entries.iter().map(|entry| entry.due);
-            rules.awake.extend(dues.clone().enumerate().filter(|&(_, due)| due <= now.ticks).map(|(index, _)| index));
+            rules.awake.extend(
+                dues.clone()
+                    .enumerate()
+                    .filter(|&(_, due)| due <= now.ticks)
+                    .map(|(index, _)| index),
+            );
             rules.due = dues.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
         }
 
@@ -332,6 +373,10 @@ impl House {
     /// Returns the milliseconds until a rule has something to do.
     pub(super) fn next_timer(&self, now: Now) -> i64 {
         let is_idle = self.rules.awake.is_empty() && self.events.is_empty();
-        if is_idle { self.rules.due.saturating_sub(now.ticks) } else { 0 }
+        if is_idle {
+            self.rules.due.saturating_sub(now.ticks)
+        } else {
+            0
+        }
     }
 }

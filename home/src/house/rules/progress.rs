@@ -69,14 +69,26 @@ impl Record {
     /// Returns the run as the API shows it: as running while actions are open, unless one has failed.
     pub(super) fn view(&self) -> Run {
         let is_running = self.open > 0 && self.run.result < Outcome::Failed;
-        Run { result: if is_running { Outcome::Running } else { self.run.result }, ..self.run.clone() }
+        Run {
+            result: if is_running { Outcome::Running } else { self.run.result },
+            ..self.run.clone()
+        }
     }
 }
 
 impl Progress {
     /// Records the start of a run that has the given number of actions.
     pub(super) fn begin(&mut self, serial: u64, actions: usize, at: i64) {
-        self.add(Record { serial, open: actions, run: Run { at, result: Outcome::Running, detail: None, times: 1 } });
+        self.add(Record {
+            serial,
+            open: actions,
+            run: Run {
+                at,
+                result: Outcome::Running,
+                detail: None,
+                times: 1,
+            },
+        });
     }
 
     /// Records a trigger that led to no action. Consecutive triggers with the same result and detail share one record.
@@ -86,7 +98,11 @@ impl Progress {
             Some(Record { serial: 0, run, .. }) if (run.result, &run.detail) == (result, &detail) => {
                 (run.at, run.times) = (at, run.times.saturating_add(1));
             }
-            _ => self.add(Record { serial: 0, open: 0, run: Run { at, result, detail, times: 1 } }),
+            _ => self.add(Record {
+                serial: 0,
+                open: 0,
+                run: Run { at, result, detail, times: 1 },
+            }),
         }
     }
 
@@ -97,7 +113,9 @@ impl Progress {
 
     /// Records the outcome of one action of a run. The run keeps the most severe outcome among its actions.
     pub(super) fn conclude(&mut self, serial: u64, result: Outcome, detail: Option<String>) {
-        let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|it| it.serial == serial) else { return };
+        let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|it| it.serial == serial) else {
+            return;
+        };
         *open = open.saturating_sub(1);
         if (result, detail.is_some()) > (run.result, run.detail.is_some()) {
             (run.result, run.detail) = (result, detail);

@@ -32,7 +32,9 @@ impl Entry {
     /// Handles the changes that the points of reached goals have reported. If a point has lost its value, the source of
     /// the change decides whether the goal is tried again, marked as astray or dropped.
     pub(super) fn review_reached(&mut self, house: &House) {
-        let Some(episode) = &mut self.progress.episode else { return };
+        let Some(episode) = &mut self.progress.episode else {
+            return;
+        };
         episode.reached.retain_mut(|Reached { target, is_astray, change }| {
             let Some(source) = change.take() else { return true };
             (self.is_dirty, *is_astray) = (true, false);
@@ -43,7 +45,11 @@ impl Entry {
                 // confirmation. The goal is tried again.
                 Source::Command => {
                     episode.goals.push(Goal::new(target.clone()));
-                    self.progress.runs.iter_mut().filter(|it| it.serial == episode.serial).for_each(|it| it.open += 1);
+                    self.progress
+                        .runs
+                        .iter_mut()
+                        .filter(|it| it.serial == episode.serial)
+                        .for_each(|it| it.open += 1);
                 }
                 // Lights are not marked as astray, because a lamp behind a wall switch returns with another value every
                 // day.

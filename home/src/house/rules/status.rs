@@ -18,9 +18,15 @@ use crate::model::status::{Outcome, RuleState, RuleStatus};
 pub(super) fn loop_text(names: &[String]) -> String {
     match names {
         [first @ .., last] if !first.is_empty() => {
-            format!("the rules {:.1000} and {last} trigger each other, and were stopped: change one", first.join(", "))
+            format!(
+                "the rules {:.1000} and {last} trigger each other, and were stopped: change one",
+                first.join(", ")
+            )
         }
-        _ => format!("the rule {} triggers itself, and was stopped: change it", names.concat()),
+        _ => format!(
+            "the rule {} triggers itself, and was stopped: change it",
+            names.concat()
+        ),
     }
 }
 
@@ -36,17 +42,39 @@ fn words(class: Option<&str>) -> [&'static str; 2] {
 impl Entry {
     /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
-        let ticks = self.goals().iter().filter_map(|goal| goal.retry).chain(self.timer).filter(|&it| it > now.ticks);
-        let next = ticks.min().map(|ticks| now.wall + ticks - now.ticks).or(self.progress.next);
+        let ticks = self
+            .goals()
+            .iter()
+            .filter_map(|goal| goal.retry)
+            .chain(self.timer)
+            .filter(|&it| it > now.ticks);
+        let next = ticks
+            .min()
+            .map(|ticks| now.wall + ticks - now.ticks)
+            .or(self.progress.next);
         let (state, detail) = self.state(house, now);
-        RuleStatus { state, detail, next, runs: self.progress.runs.iter().take(runs).map(Record::view).collect() }
+        RuleStatus {
+            state,
+            detail,
+            next,
+            runs: self.progress.runs.iter().take(runs).map(Record::view).collect(),
+        }
     }
 
     /// Returns the rule's state, and an explanation for the user.
     fn state(&self, house: &House, now: Now) -> (RuleState, String) {
-        let last = self.progress.runs.iter().map(Record::view).find(|run| run.result != Outcome::Skipped);
+        let last = self
+            .progress
+            .runs
+            .iter()
+            .map(Record::view)
+            .find(|run| run.result != Outcome::Skipped);
         let (result, detail) = last.map_or((None, None), |run| (Some(run.result), run.detail));
-        let is_event = |it: &Test| house.description(&it.device, &it.point).is_ok_and(|it| it.kind == Kind::Event);
+        let is_event = |it: &Test| {
+            house
+                .description(&it.device, &it.point)
+                .is_ok_and(|it| it.kind == Kind::Event)
+        };
 
         let (state, text) = if self.rule.paused {
             (RuleState::Paused, "it is paused")
@@ -66,20 +94,35 @@ impl Entry {
             (RuleState::Waiting, "it waits for its time")
         } else if matches!(&self.rule.when, Condition::Point(test) if is_event(test)) {
             let obstacle = house.obstacle(self.rule.only_if.iter(), now);
-            return (RuleState::Idle, obstacle.unwrap_or_else(|| "it waits for its event".to_owned()));
+            return (
+                RuleState::Idle,
+                obstacle.unwrap_or_else(|| "it waits for its event".to_owned()),
+            );
         } else if let Some(obstacle) = house.obstacle(self.rule.conditions(), now) {
             return (RuleState::Idle, obstacle);
         } else if !self.rule.keep {
-            (RuleState::Idle, "its condition holds already, and it runs only when that becomes true")
+            (
+                RuleState::Idle,
+                "its condition holds already, and it runs only when that becomes true",
+            )
         } else if result == Some(Outcome::Overridden) {
             return (RuleState::Idle, detail.unwrap_or_default());
         } else if self.progress.episode.is_none() {
-            (RuleState::Waiting, "the module has just started, and waits for fresh values")
+            (
+                RuleState::Waiting,
+                "the module has just started, and waits for fresh values",
+            )
         } else if let Some(lost) = self.steps.iter().filter_map(Action::target).find(|it| !house.has(it)) {
             let title = house.title(&lost.device, &lost.point);
-            return (RuleState::Idle, format!("{title} was set otherwise after the rule had acted, which stands"));
+            return (
+                RuleState::Idle,
+                format!("{title} was set otherwise after the rule had acted, which stands"),
+            );
         } else {
-            (RuleState::Done, "it has acted, and does so again when its conditions next begin to hold")
+            (
+                RuleState::Done,
+                "it has acted, and does so again when its conditions next begin to hold",
+            )
         };
         (state, text.to_owned())
     }
@@ -88,7 +131,11 @@ impl Entry {
 impl House {
     /// Returns the status of each rule with its last run.
     pub(in crate::house) fn rule_statuses(&self, now: Now) -> BTreeMap<&String, RuleStatus> {
-        self.rules.entries.iter().map(|entry| (&entry.name, entry.status(self, 1, now))).collect()
+        self.rules
+            .entries
+            .iter()
+            .map(|entry| (&entry.name, entry.status(self, 1, now)))
+            .collect()
     }
 
     pub(in crate::house) fn rule_status(&self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
@@ -98,7 +145,11 @@ impl House {
     /// Resumes a stopped rule, and returns its status. This resumes all rules of the loop in which it was stopped, and
     /// accepts the new units of its points.
     pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
-        let members = self.rules.entries.iter_mut().filter(|it| it.progress.loop_of.iter().any(|it| it == name));
+        let members = self
+            .rules
+            .entries
+            .iter_mut()
+            .filter(|it| it.progress.loop_of.iter().any(|it| it == name));
         members.for_each(Entry::resume);
 
         if let Some(index) = self.rules.position(name) {
@@ -113,14 +164,18 @@ impl House {
 
     /// Formats a Unix time in the home's time zone, or in UTC if the home has none.
     pub(crate) fn show_time(&self, time: i64) -> String {
-        self.calendar.as_ref().map_or_else(|| Calendar::UTC.show(time) + " UTC", |calendar| calendar.show(time))
+        self.calendar
+            .as_ref()
+            .map_or_else(|| Calendar::UTC.show(time) + " UTC", |calendar| calendar.show(time))
     }
 
     /// Explains the first condition that is false or, failing that, the first that is unknown. Returns `None` if all
     /// hold.
     pub(super) fn obstacle<'a>(&self, conditions: impl Iterator<Item = &'a Condition>, now: Now) -> Option<String> {
-        let (condition, truth) =
-            conditions.map(|it| (it, self.truth(it, now))).filter(|it| it.1 != Truth::True).min_by_key(|it| it.1)?;
+        let (condition, truth) = conditions
+            .map(|it| (it, self.truth(it, now)))
+            .filter(|it| it.1 != Truth::True)
+            .min_by_key(|it| it.1)?;
 
         let Condition::Point(Test { device, point, comparison, .. }) = condition else {
             let text = match truth {

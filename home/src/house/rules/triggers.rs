@@ -41,7 +41,9 @@ impl Entry {
         }
 
         if let Some(handle) = self.cause.take() {
-            let chain = house.chain_of(handle, now).filter(|_| self.rule.duration() < Some(CYCLE_MIN));
+            let chain = house
+                .chain_of(handle, now)
+                .filter(|_| self.rule.duration() < Some(CYCLE_MIN));
             self.chain = chain.cloned().unwrap_or_default();
         }
 
@@ -77,7 +79,10 @@ impl Entry {
         }
 
         self.is_dirty |= saved != self.progress.timer;
-        self.timer.filter(|&end| end > now.ticks).into_iter().for_each(|end| self.wake_at(end));
+        self.timer
+            .filter(|&end| end > now.ticks)
+            .into_iter()
+            .for_each(|end| self.wake_at(end));
     }
 
     /// Computes the next time at which a condition on the time becomes true, and schedules a wake-up for it.
@@ -89,7 +94,10 @@ impl Entry {
 
         if has_passed || !self.is_planned {
             let next = if self.rule.keep {
-                self.rule.conditions().filter_map(|condition| house.next_time(condition, now.wall)).min()
+                self.rule
+                    .conditions()
+                    .filter_map(|condition| house.next_time(condition, now.wall))
+                    .min()
             } else {
                 let times = std::iter::successors(Some(now.wall), |&time| house.next_time(&self.rule.when, time));
                 times.skip(1).find(|time| !self.progress.served.contains(time))
@@ -98,13 +106,18 @@ impl Entry {
             self.is_planned = true;
         }
 
-        self.progress.next.into_iter().for_each(|next| self.wake_at(now.ticks + next - now.wall));
+        self.progress
+            .next
+            .into_iter()
+            .for_each(|next| self.wake_at(now.ticks + next - now.wall));
     }
 
     /// Runs a rule without `keep` at the end of its duration, or at its time of day.
     fn run_if_due(&mut self, house: &mut House, now: Now) -> Decision {
         let due = self.timer.map(|end| now.wall + end - now.ticks).or(self.progress.next);
-        let Some(due) = due.filter(|&due| due <= now.wall) else { return Ok(()) };
+        let Some(due) = due.filter(|&due| due <= now.wall) else {
+            return Ok(());
+        };
 
         // Just after a start of the module, the run waits briefly for devices that have not reconnected yet.
         let is_away = |(device, point): (&String, &String)| house.absence(device, point, now).is_some();
@@ -135,8 +148,15 @@ impl Entry {
     fn miss(&mut self, house: &mut House, due: i64, now: Now) {
         let when = &self.rule.when;
         let last = now.wall - DEFAULT_LIFETIME;
-        let others = if house.next_time(when, due).is_some_and(|it| it <= last) { " and later times" } else { "" };
-        let detail = format!("it missed {}{others}: the module was down, or its clock jumped", house.show_time(due));
+        let others = if house.next_time(when, due).is_some_and(|it| it <= last) {
+            " and later times"
+        } else {
+            ""
+        };
+        let detail = format!(
+            "it missed {}{others}: the module was down, or its clock jumped",
+            house.show_time(due)
+        );
         self.progress.next = house.next_time(when, last);
         self.report_failure(house, &detail, now);
         self.progress.pass(Outcome::Missed, detail, due);
@@ -156,7 +176,11 @@ impl Entry {
                 self.is_armed = self.rule.duration().is_some() && house.truth(&self.rule.when, now) == Truth::Unknown;
                 self.report_failure(house, &obstacle, now);
             }
-            self.progress.pass(if is_blind { Outcome::Failed } else { Outcome::Skipped }, obstacle, now.wall);
+            self.progress.pass(
+                if is_blind { Outcome::Failed } else { Outcome::Skipped },
+                obstacle,
+                now.wall,
+            );
             return Ok(());
         }
 
@@ -166,13 +190,17 @@ impl Entry {
         }
         self.check_loop(house, if is_early { 1 } else { ROUNDS_MAX }, now)?;
         if is_early {
-            self.progress.pass(Outcome::Skipped, "it runs at most once a second".to_owned(), now.wall);
+            self.progress
+                .pass(Outcome::Skipped, "it runs at most once a second".to_owned(), now.wall);
             return Ok(());
         }
 
         let serial = self.begin(house, now);
         self.last_run = Some(now.ticks);
-        self.steps.clone().into_iter().for_each(|step| self.act(house, step, serial, due, now));
+        self.steps
+            .clone()
+            .into_iter()
+            .for_each(|step| self.act(house, step, serial, due, now));
         Ok(())
     }
 
@@ -180,14 +208,25 @@ impl Entry {
     fn follow_conditions(&mut self, house: &mut House, now: Now) -> Decision {
         // A motion light brightens its own room, so conditions on illuminance are ignored once it has acted. Otherwise,
         // a person who turns the light off would darken the room, and the rule would turn it on again.
-        let has_lit = self.progress.episode.as_ref().is_some_and(|episode| episode.goals.is_empty())
+        let has_lit = self
+            .progress
+            .episode
+            .as_ref()
+            .is_some_and(|episode| episode.goals.is_empty())
             && matches!(house.class_of(&self.rule.when), Some("motion" | "occupancy"));
-        let lasting = self.rule.conditions().filter(|it| !has_lit || house.class_of(it) != Some("illuminance"));
+        let lasting = self
+            .rule
+            .conditions()
+            .filter(|it| !has_lit || house.class_of(it) != Some("illuminance"));
         let truth = lasting.map(|condition| house.truth(condition, now)).min();
         self.holds = truth == Some(Truth::True) && self.timer.is_none_or(|end| end <= now.ticks);
 
         // Just after a start of the module, the rule waits for fresh values in place of the saved ones.
-        let is_unheard = |test: &Test| house.find(&test.device, &test.point).is_ok_and(|(_, point)| !point.heard);
+        let is_unheard = |test: &Test| {
+            house
+                .find(&test.device, &test.point)
+                .is_ok_and(|(_, point)| !point.heard)
+        };
         if now.ticks < house.started + RECONNECT_WAIT && self.rule.tests().any(|(_, test)| is_unheard(test)) {
             self.holds = false;
             self.wake_at(house.started + RECONNECT_WAIT);
@@ -201,8 +240,17 @@ impl Entry {
             return Ok(());
         }
 
-        let period = self.rule.conditions().filter_map(|condition| house.period(condition, now)).max();
-        if self.progress.episode.as_ref().is_some_and(|episode| episode.period == period) {
+        let period = self
+            .rule
+            .conditions()
+            .filter_map(|condition| house.period(condition, now))
+            .max();
+        if self
+            .progress
+            .episode
+            .as_ref()
+            .is_some_and(|episode| episode.period == period)
+        {
             return Ok(());
         }
 

@@ -30,9 +30,17 @@ impl Entry {
         let mut change = None;
 
         for (device, point, number) in self.numbers() {
-            let present = house.find(device, point).ok().and_then(|(_, found)| found.description.unit.as_ref());
+            let present = house
+                .find(device, point)
+                .ok()
+                .and_then(|(_, found)| found.description.unit.as_ref());
             let is_same = |it: &&Quantity| (&it.device, &it.point, it.number) == (device, point, number);
-            let remembered = self.progress.quantities.iter().find(is_same).map(|quantity| &quantity.unit);
+            let remembered = self
+                .progress
+                .quantities
+                .iter()
+                .find(is_same)
+                .map(|quantity| &quantity.unit);
 
             let Some(unit) = remembered.or(present) else { continue };
             if let Some(present) = present.filter(|present| *present != unit) {
@@ -42,7 +50,12 @@ impl Entry {
                     house.title(device, point)
                 ));
             }
-            quantities.push(Quantity { device: device.clone(), point: point.clone(), number, unit: unit.clone() });
+            quantities.push(Quantity {
+                device: device.clone(),
+                point: point.clone(),
+                number,
+                unit: unit.clone(),
+            });
         }
 
         if change.is_none() && mem::take(&mut self.progress.is_unit_reported) {
@@ -57,7 +70,9 @@ impl Entry {
     /// Returns whether the rule must not act because a unit has changed. If so, drops its triggers, timers and goals,
     /// and reports the change once.
     pub(super) fn halt_for_unit(&mut self, house: &mut House, now: Now) -> bool {
-        let Some(change) = self.changed_unit.clone() else { return false };
+        let Some(change) = self.changed_unit.clone() else {
+            return false;
+        };
 
         self.end_episode(house, "a unit changed");
         self.holds = false;
@@ -93,10 +108,14 @@ impl Entry {
             Comparison::Is(_) => None,
         });
 
-        let set = self.steps.iter().filter_map(Action::target).filter_map(|target| match target.value {
-            Value::Number(number) => Some((&target.device, &target.point, number)),
-            _ => None,
-        });
+        let set = self
+            .steps
+            .iter()
+            .filter_map(Action::target)
+            .filter_map(|target| match target.value {
+                Value::Number(number) => Some((&target.device, &target.point, number)),
+                _ => None,
+            });
 
         compared.chain(set)
     }

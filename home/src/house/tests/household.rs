@@ -76,7 +76,10 @@ pub(super) fn set(plug: &str, value: bool) -> Json {
 
 /// Returns the JSON of a rule's condition on a sensor or plug. `fields` holds the comparison, such as `{"below": 19}`.
 pub(super) fn test(device: &str, mut fields: Json) -> Json {
-    let kind = SENSORS.iter().find(|(name, _)| *name == device).map_or("switch", |(_, kind)| kind);
+    let kind = SENSORS
+        .iter()
+        .find(|(name, _)| *name == device)
+        .map_or("switch", |(_, kind)| kind);
     (fields["device"], fields["point"]) = (json!(device), json!(format!("{kind}.p")));
     fields
 }
@@ -96,11 +99,16 @@ impl Household {
 
         let plugs = PLUGS.map(|id| (id, "switch", json!({"avty_t": format!("{id}/online")})));
         let sensors = SENSORS.map(|(id, kind)| (id, kind, json!({"dev_cla": id, "unit_of_meas": "%"})));
-        let light = ("dimmer", "light", json!({"schema": "json", "brightness": true, "brightness_scale": 100}));
+        let light = (
+            "dimmer",
+            "light",
+            json!({"schema": "json", "brightness": true, "brightness_scale": 100}),
+        );
         for (id, kind, mut json) in plugs.into_iter().chain(sensors).chain([light]) {
             (json["dev"], json["name"]) = (json!({"ids": id, "name": id}), json!(id));
             (json["stat_t"], json["cmd_t"]) = (json!(id), json!(format!("{id}/set")));
-            disk.descriptions.push((format!("homeassistant/{kind}/{id}/p/config"), json.to_string().into()));
+            disk.descriptions
+                .push((format!("homeassistant/{kind}/{id}/p/config"), json.to_string().into()));
         }
 
         let mut home = Self {
@@ -165,13 +173,18 @@ impl Household {
     /// Requests a command as the owner, and commits.
     pub(super) fn order(&mut self, order: Json) {
         let id = self.commands.len().to_string();
-        self.house.order(&id, serde_json::from_value(order).unwrap(), &owner(), None, self.now).unwrap();
+        self.house
+            .order(&id, serde_json::from_value(order).unwrap(), &owner(), None, self.now)
+            .unwrap();
         self.commit();
     }
 
     /// Adds or replaces a rule.
     pub(super) fn rule(&mut self, name: &str, rule: Json) {
-        self.disk.settings.put_rule(name, serde_json::from_value(rule).unwrap(), &self.house).unwrap();
+        self.disk
+            .settings
+            .put_rule(name, serde_json::from_value(rule).unwrap(), &self.house)
+            .unwrap();
         self.install();
     }
 
@@ -182,14 +195,24 @@ impl Household {
     }
 
     pub(super) fn status(&mut self, rule: &str) -> Json {
-        self.house.inquire(&Inquiry::Rule { name: rule.to_owned() }, self.now).unwrap()
+        self.house
+            .inquire(&Inquiry::Rule { name: rule.to_owned() }, self.now)
+            .unwrap()
     }
 
     /// Returns the state of a rule and the results of its runs, newest first, as `STATE: RESULT RESULT …`.
     pub(super) fn results(&mut self, rule: &str) -> String {
         let status = self.status(rule);
-        let results = status["runs"].as_array().unwrap().iter().map(|run| run["result"].as_str().unwrap());
-        format!("{}: {}", status["state"].as_str().unwrap(), Vec::from_iter(results).join(" "))
+        let results = status["runs"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|run| run["result"].as_str().unwrap());
+        format!(
+            "{}: {}",
+            status["state"].as_str().unwrap(),
+            Vec::from_iter(results).join(" ")
+        )
     }
 
     /// Returns the commands since the last call, as `SECOND DEVICE PAYLOAD`.
@@ -202,7 +225,10 @@ impl Household {
 
     /// Returns the notifications since the last call, as `SECOND TEXT`.
     pub(super) fn told(&mut self) -> Vec<String> {
-        self.notified.drain(..).map(|(ticks, it)| format!("{} {}", ticks / 1000, it.text)).collect()
+        self.notified
+            .drain(..)
+            .map(|(ticks, it)| format!("{} {}", ticks / 1000, it.text))
+            .collect()
     }
 
     /// Advances the time, and stops at each deadline of the house and each arrival of a report.
@@ -211,7 +237,9 @@ impl Household {
         while self.now.ticks < end {
             let next = self.reports.iter().map(|it| it.0).fold(end, i64::min) - self.now.ticks;
             let tick = self.tick - self.now.ticks % self.tick;
-            self.now = self.now.after(next.min(tick).min(self.house.next_deadline(self.now)).max(0));
+            self.now = self
+                .now
+                .after(next.min(tick).min(self.house.next_deadline(self.now)).max(0));
             self.house.advance(self.now);
             self.house.expire_points(self.now);
             self.commit();
@@ -226,7 +254,12 @@ impl Household {
     /// Copies the house's unsaved changes to the disk.
     fn write(&mut self) {
         let unsaved = self.house.unsaved();
-        self.commands.extend(unsaved.commands.iter().map(|command| (command.id.clone(), command.clone())));
+        self.commands.extend(
+            unsaved
+                .commands
+                .iter()
+                .map(|command| (command.id.clone(), command.clone())),
+        );
         for saved in unsaved.points.values() {
             self.disk.points.retain(|old| old.series.id != saved.series.id);
             self.disk.points.push(saved.clone());
@@ -251,7 +284,8 @@ impl Household {
             let payload = outgoing.message.payload;
             if let Some(plug) = self.plugs.get_mut(id).filter(|plug| !plug.is_away && !plug.is_deaf) {
                 plug.is_on = payload == "ON";
-                self.reports.push((self.now.ticks + plug.delay, id.to_owned(), payload.clone()));
+                self.reports
+                    .push((self.now.ticks + plug.delay, id.to_owned(), payload.clone()));
             }
             self.published.push((self.now, id.to_owned(), payload));
         }
@@ -265,7 +299,8 @@ impl Household {
                 200 => Ok(()),
                 status => Err(Undelivered::Status(status, (status == 429).then_some(5 * MINUTE))),
             };
-            self.notified.extend(result.is_ok().then(|| (self.now.ticks, delivery.notification.clone())));
+            self.notified
+                .extend(result.is_ok().then(|| (self.now.ticks, delivery.notification.clone())));
             self.house.channels.on_result(&delivery, result, self.now);
             self.commit();
         }

@@ -46,9 +46,15 @@ impl World {
     /// a motion sensor that turns off after 30 s.
     fn new() -> Self {
         let descriptions = [
-            ("number/d/n", json!({"stat_t": "n", "cmd_t": "n/set", "min": 0, "max": 1e9})),
+            (
+                "number/d/n",
+                json!({"stat_t": "n", "cmd_t": "n/set", "min": 0, "max": 1e9}),
+            ),
             ("sensor/d/t", json!({"stat_t": "t", "unit_of_meas": "K", "exp_aft": 60})),
-            ("device_automation/d/b", json!({"atype": "trigger", "t": "b", "type": "press", "stype": "b"})),
+            (
+                "device_automation/d/b",
+                json!({"atype": "trigger", "t": "b", "type": "press", "stype": "b"}),
+            ),
             ("button/d/siren", json!({"cmd_t": "siren"})),
             ("binary_sensor/d/m", json!({"stat_t": "m", "off_dly": 30})),
         ];
@@ -57,9 +63,20 @@ impl World {
             (format!("homeassistant/{path}/config"), json.to_string().into())
         });
 
-        let disk = Saved { descriptions: descriptions.into(), ..Saved::default() };
+        let disk = Saved {
+            descriptions: descriptions.into(),
+            ..Saved::default()
+        };
         let (commands, readings, published) = Default::default();
-        let mut world = Self { house: House::default(), now: START, disk, commands, readings, boots: 0, published };
+        let mut world = Self {
+            house: House::default(),
+            now: START,
+            disk,
+            commands,
+            readings,
+            boots: 0,
+            published,
+        };
         world.restart();
         world
     }
@@ -67,7 +84,10 @@ impl World {
     /// Replaces the house with a new one that knows only the saved state. Commands that awaited a report become
     /// unconfirmed.
     fn restart(&mut self) {
-        let open = self.commands.values_mut().filter(|command| command.state == State::Sent);
+        let open = self
+            .commands
+            .values_mut()
+            .filter(|command| command.state == State::Sent);
         open.for_each(|command| command.state = State::Unconfirmed);
 
         self.boots += 1;
@@ -89,7 +109,12 @@ impl World {
     /// Copies the unsaved commands and points to the disk, without notifying the house.
     fn write(&mut self) {
         let unsaved = self.house.unsaved();
-        self.commands.extend(unsaved.commands.iter().map(|command| (command.id.clone(), command.clone())));
+        self.commands.extend(
+            unsaved
+                .commands
+                .iter()
+                .map(|command| (command.id.clone(), command.clone())),
+        );
         for saved in unsaved.points.values() {
             self.disk.points.retain(|old| old.series.id != saved.series.id);
             self.disk.points.push(saved.clone());
@@ -100,12 +125,23 @@ impl World {
     fn commit(&mut self, milliseconds: i64) {
         self.write();
         self.now = self.now.after(milliseconds);
-        self.readings.extend(self.house.saved(self.now).readings.into_iter().map(|(_, at, value)| (at, value)));
+        self.readings.extend(
+            self.house
+                .saved(self.now)
+                .readings
+                .into_iter()
+                .map(|(_, at, value)| (at, value)),
+        );
         self.publish();
     }
 
     fn publish(&mut self) {
-        self.published.extend(self.house.take_outbox().into_iter().map(|it| (self.now.ticks, it.message.payload)));
+        self.published.extend(
+            self.house
+                .take_outbox()
+                .into_iter()
+                .map(|it| (self.now.ticks, it.message.payload)),
+        );
     }
 
     /// Advances the time by `after`, delivers a message, and commits.
@@ -133,12 +169,22 @@ impl World {
     }
 
     fn sensor(&self) -> crate::model::view::Point {
-        self.house.device("d", &owner(), self.now).unwrap().points.remove("sensor.t").unwrap()
+        self.house
+            .device("d", &owner(), self.now)
+            .unwrap()
+            .points
+            .remove("sensor.t")
+            .unwrap()
     }
 }
 
 fn owner() -> Key {
-    Key { name: "owner".to_owned(), role: Role::Owner, devices: None, expires_at: None }
+    Key {
+        name: "owner".to_owned(),
+        role: Role::Owner,
+        devices: None,
+        expires_at: None,
+    }
 }
 
 /// Runs a seeded mix of commands, commits, failures, restarts and clock steps, and asserts that no command is published
@@ -155,7 +201,11 @@ fn chaos(seed: u64) -> Vec<State> {
         match random.random_range(0..16) {
             kind @ 0..6 => {
                 // Half of the requests repeat a recent command.
-                let n = if kind < 3 || orders.is_empty() { orders.len() } else { recent };
+                let n = if kind < 3 || orders.is_empty() {
+                    orders.len()
+                } else {
+                    recent
+                };
                 if n == orders.len() {
                     orders.push((world.now.wall + random.random_range(-100..3000), i64::MIN));
                 }
@@ -178,17 +228,26 @@ fn chaos(seed: u64) -> Vec<State> {
             12 => world.now = world.now.after(random.random_range(0..1500)),
             13 => world.house.expire_commands(world.now),
             14 => world.house.set_connected(random.random_bool(0.7)),
-            _ => world.house.receive("n", recent.to_string().as_bytes(), random.random_bool(0.7), world.now),
+            _ => world
+                .house
+                .receive("n", recent.to_string().as_bytes(), random.random_bool(0.7), world.now),
         }
         world.publish();
     }
 
     world.write();
     for (n, &(_, end)) in orders.iter().enumerate() {
-        let times: Vec<_> = world.published.iter().filter(|(_, payload)| *payload == n.to_string()).collect();
+        let times: Vec<_> = world
+            .published
+            .iter()
+            .filter(|(_, payload)| *payload == n.to_string())
+            .collect();
         let state = world.commands.get(&n.to_string()).map(|command| command.state);
         assert!(times.len() <= 1, "seed {seed}: {n} was published twice");
-        assert!(times.iter().all(|(ticks, _)| *ticks < end), "seed {seed}: {n} was published late");
+        assert!(
+            times.iter().all(|(ticks, _)| *ticks < end),
+            "seed {seed}: {n} was published late"
+        );
 
         let is_consistent = match state {
             None | Some(State::Expired | State::Refused) => times.is_empty(),
@@ -196,7 +255,11 @@ fn chaos(seed: u64) -> Vec<State> {
             Some(State::Sent | State::Unconfirmed) => true,
             Some(State::Accepted | State::Unknown) => false,
         };
-        assert!(is_consistent, "seed {seed}: {n} is {state:?}, and was published {} times", times.len());
+        assert!(
+            is_consistent,
+            "seed {seed}: {n} is {state:?}, and was published {} times",
+            times.len()
+        );
     }
 
     world.commands.values().map(|command| command.state).collect()
@@ -206,8 +269,17 @@ fn chaos(seed: u64) -> Vec<State> {
 fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(test_support::size(60, 200), |seeds| seeds.parse().unwrap());
     let states: Vec<_> = (0..seeds).flat_map(chaos).collect();
-    for state in [State::Sent, State::Confirmed, State::Unconfirmed, State::Expired, State::Refused] {
-        assert!(states.iter().filter(|&&other| other == state).count() >= 10, "few commands end as {state:?}");
+    for state in [
+        State::Sent,
+        State::Confirmed,
+        State::Unconfirmed,
+        State::Expired,
+        State::Refused,
+    ] {
+        assert!(
+            states.iter().filter(|&&other| other == state).count() >= 10,
+            "few commands end as {state:?}"
+        );
     }
 }
 
@@ -242,7 +314,16 @@ fn a_commit_that_reaches_the_deadline_expires_the_command() {
 #[test]
 fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
     let mut world = World::new();
-    for (after, value) in [(0, "1"), (0, "2"), (0, "3"), (10, "3"), (899_991, "3"), (1, "3"), (5, "nan"), (5, "3")] {
+    for (after, value) in [
+        (0, "1"),
+        (0, "2"),
+        (0, "3"),
+        (10, "3"),
+        (899_991, "3"),
+        (1, "3"),
+        (5, "nan"),
+        (5, "3"),
+    ] {
         world.receive(after, "t", value, true);
     }
 
@@ -251,7 +332,10 @@ fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
 
     // Readings within the same millisecond are stored 1 ms apart. 15 minutes are 900,000 ms.
     let expected = [(0, 1.0), (1, 2.0), (2, 3.0), (900_002, 3.0), (900_012, 3.0), (-50, 4.0)];
-    assert_eq!(world.readings, expected.map(|(at, number)| (START.wall + at, Value::Number(number))));
+    assert_eq!(
+        world.readings,
+        expected.map(|(at, number)| (START.wall + at, Value::Number(number)))
+    );
 }
 
 #[test]
@@ -259,7 +343,10 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
     let mut world = World::new();
     world.receive(0, "t", "1", false);
     let sensor = world.sensor();
-    assert_eq!((sensor.value, sensor.at, sensor.available), (Some(Value::Number(1.0)), None, false));
+    assert_eq!(
+        (sensor.value, sensor.at, sensor.available),
+        (Some(Value::Number(1.0)), None, false)
+    );
     assert_eq!(world.readings, []);
 
     world.receive(0, "t", "2", true);
@@ -268,7 +355,10 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
     world.now = world.now.after(59_999);
     world.restart();
     let sensor = world.sensor();
-    assert_eq!((sensor.value, sensor.at, sensor.available), (Some(Value::Number(2.0)), Some(START.wall), true));
+    assert_eq!(
+        (sensor.value, sensor.at, sensor.available),
+        (Some(Value::Number(2.0)), Some(START.wall), true)
+    );
 
     let mut cursor = Cursor::default();
     assert_eq!(world.house.changes(&mut cursor, &owner(), world.now).len(), 1);
@@ -284,7 +374,16 @@ fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
 
     let mut world = World::new();
     world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
-    for (after, value) in [(0, "5"), (1000, "6"), (1000, "7"), (0, "1"), (0, "8"), (0, "1"), (999, "9"), (0, "1")] {
+    for (after, value) in [
+        (0, "5"),
+        (1000, "6"),
+        (1000, "7"),
+        (0, "1"),
+        (0, "8"),
+        (0, "1"),
+        (999, "9"),
+        (0, "1"),
+    ] {
         world.receive(after, "t", value, true);
     }
     world.receive(5000, "t", "9", false);
@@ -306,7 +405,10 @@ fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
     // The commit takes the whole lifetime of a command.
     world.commit(10_000);
     world.write();
-    assert_eq!(world.commands.values().map(|command| command.state).collect::<Vec<_>>(), [State::Expired]);
+    assert_eq!(
+        world.commands.values().map(|command| command.state).collect::<Vec<_>>(),
+        [State::Expired]
+    );
     assert_eq!(world.published, []);
 }
 
@@ -318,7 +420,10 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
         world.house.expire_points(world.now);
         world.commit(0);
         let motion = &world.house.device("d", &owner(), world.now).unwrap().points["binary_sensor.m"];
-        (motion.value == Some(Value::Bool(true)), motion.at.map(|at| at - START.wall))
+        (
+            motion.value == Some(Value::Bool(true)),
+            motion.at.map(|at| at - START.wall),
+        )
     };
 
     let mut world = World::new();
@@ -331,7 +436,13 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
     world.receive(20_000, "m", "ON", true);
     assert_eq!(tick(&mut world, 29_999), (true, Some(20_000)));
     assert_eq!(tick(&mut world, 1), (false, Some(20_000)));
-    assert_eq!(world.readings, [(START.wall, Value::Bool(true)), (START.wall + 50_000, Value::Bool(false))]);
+    assert_eq!(
+        world.readings,
+        [
+            (START.wall, Value::Bool(true)),
+            (START.wall + 50_000, Value::Bool(false))
+        ]
+    );
     assert_eq!(world.published, [(50_000, "PRESS".to_owned())]);
 }
 

@@ -12,7 +12,14 @@ use crate::model::status::Inquiry;
 fn an_alert_is_told_once_for_as_long_as_it_lasts() {
     let mut home = Household::new();
     // A battery is low at 15 % or less, and counts as replaced only above 30 %.
-    for (leak, level) in [("ON", "16"), ("ON", "15"), ("OFF", "22"), ("ON", "9"), ("ON", "100"), ("ON", "4")] {
+    for (leak, level) in [
+        ("ON", "16"),
+        ("ON", "15"),
+        ("OFF", "22"),
+        ("ON", "9"),
+        ("ON", "100"),
+        ("ON", "4"),
+    ] {
         home.report("moisture", leak);
         home.report("battery", level);
         home.restart(0);
@@ -20,7 +27,11 @@ fn an_alert_is_told_once_for_as_long_as_it_lasts() {
     }
 
     let [leak, low] = ["Leak: moisture", "Low battery"];
-    let told = [format!("0 {leak}"), format!("10 {low} (15 %): battery"), format!("30 {leak}")];
+    let told = [
+        format!("0 {leak}"),
+        format!("10 {low} (15 %): battery"),
+        format!("30 {leak}"),
+    ];
     assert_eq!(home.told(), [&told[..], &[format!("50 {low} (4 %): battery")]].concat());
 }
 
@@ -50,13 +61,22 @@ fn devices_that_die_together_get_one_notification_and_a_short_absence_none() {
     home.house.set_connected(false);
     home.run(HOUR);
     // An alert needs an absence of two minutes. The plugs left at second 120, and the broker at second 3720.
-    assert_eq!(home.told(), ["241 Not responding: heater, lamp, porch", "3841 Not responding: The MQTT broker"]);
+    assert_eq!(
+        home.told(),
+        [
+            "241 Not responding: heater, lamp, porch",
+            "3841 Not responding: The MQTT broker"
+        ]
+    );
 }
 
 #[test]
 fn a_flapping_sensor_is_limited_and_counted_and_delays_no_alarm() {
     let mut home = Household::new();
-    home.rule("r", json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Motion"}}));
+    home.rule(
+        "r",
+        json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Motion"}}),
+    );
 
     for _ in 0..500 {
         ["OFF", "ON"].iter().for_each(|value| home.report("motion", value));
@@ -68,7 +88,10 @@ fn a_flapping_sensor_is_limited_and_counted_and_delays_no_alarm() {
     // One subject gets 10 notifications at once, and then one every 10 minutes, into which the other 490 merge. The
     // alarm at second 500 does not wait.
     let told = home.notified.iter().map(|(ticks, it)| (ticks / 1000, it.times));
-    assert_eq!(Vec::from_iter(told), Vec::from_iter((0..10).map(|second| (second, 1)).chain([(500, 1), (600, 490)])));
+    assert_eq!(
+        Vec::from_iter(told),
+        Vec::from_iter((0..10).map(|second| (second, 1)).chain([(500, 1), (600, 490)]))
+    );
 }
 
 #[test]
@@ -78,7 +101,10 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
     home.receiver_status = 429;
     for rule in 0..6 {
         let then = Vec::from_iter((0..20).map(|n| json!({"notify": format!("{rule}.{n}")})));
-        home.rule(&rule.to_string(), json!({"when": test("motion", json!({"is": true})), "then": then}));
+        home.rule(
+            &rule.to_string(),
+            json!({"when": test("motion", json!({"is": true})), "then": then}),
+        );
     }
 
     home.report("moisture", "ON");
@@ -93,7 +119,10 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
     home.run(HOUR);
     let told = home.told();
     // After the pause, a channel sends 20 notifications at once, and then one every 10 s.
-    assert_eq!([0, 19, 20, 99].map(|index| &told[index]), ["300 Leak: moisture", "300 1.19", "310 2.0", "1100 5.19"]);
+    assert_eq!(
+        [0, 19, 20, 99].map(|index| &told[index]),
+        ["300 Leak: moisture", "300 1.19", "310 2.0", "1100 5.19"]
+    );
 }
 
 #[test]
@@ -102,11 +131,16 @@ fn a_test_that_finds_no_room_among_alarms_is_refused() {
     home.receiver_status = 429;
     // 100 alarms fill the queue.
     for n in 0..100 {
-        home.report(&format!("homeassistant/binary_sensor/{n}/config"), r#"{"stat_t": "all", "dev_cla": "smoke"}"#);
+        home.report(
+            &format!("homeassistant/binary_sensor/{n}/config"),
+            r#"{"stat_t": "all", "dev_cla": "smoke"}"#,
+        );
     }
     home.report("all", "ON");
 
-    let response = home.house.inquire(&Inquiry::Test { name: "phone".to_owned() }, home.now);
+    let response = home
+        .house
+        .inquire(&Inquiry::Test { name: "phone".to_owned() }, home.now);
     assert_eq!(response.map_err(|problem| problem.status), Err(409));
 }
 
@@ -117,7 +151,10 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
         let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}")})).unwrap();
         home.disk.settings.extended.put_channel(topic, channel).unwrap();
     }
-    home.rule("door", json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Opened"}}));
+    home.rule(
+        "door",
+        json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Opened"}}),
+    );
     home.tick = MINUTE;
 
     // The daily quota is renewed at midnight in UTC, an hour after the household's midnight.
@@ -130,11 +167,20 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
     home.run(MINUTE);
     // The two channels share ntfy.sh's 250 messages a day, of which a fifth is reserved for alarms.
     assert_eq!(home.told().len(), 200);
-    assert!(home.house.channels.statuses()["phone"].error.as_ref().unwrap().contains("kept for alarms"));
+    assert!(
+        home.house.channels.statuses()["phone"]
+            .error
+            .as_ref()
+            .unwrap()
+            .contains("kept for alarms")
+    );
 
     home.report("moisture", "ON");
     assert_eq!(home.told(), ["81660 Leak: moisture"; 2]);
     home.run(3 * HOUR);
     // The 30 remaining openings of each channel arrive as one notification when the quota is renewed.
-    assert_eq!(Vec::from_iter(home.notified.iter().map(|(ticks, it)| (ticks / HOUR, it.times))), [(25, 30); 2]);
+    assert_eq!(
+        Vec::from_iter(home.notified.iter().map(|(ticks, it)| (ticks / HOUR, it.times))),
+        [(25, 30); 2]
+    );
 }

@@ -19,7 +19,10 @@ fn take(home: &Household, id: &str, mut command: Json) -> Remote {
         "issued": home.now.ticks,
         "at": home.now.wall,
     });
-    command.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    command
+        .as_object_mut()
+        .unwrap()
+        .extend(fields.as_object().unwrap().clone());
     serde_json::from_value(command).unwrap()
 }
 
@@ -30,13 +33,22 @@ fn arrive(home: &mut Household, remote: Remote) -> String {
     home.commit();
 
     let command = &home.commands[&id];
-    format!("{} {}", command.state.name(), command.reason.as_deref().unwrap_or_default()).trim_end().to_owned()
+    format!(
+        "{} {}",
+        command.state.name(),
+        command.reason.as_deref().unwrap_or_default()
+    )
+    .trim_end()
+    .to_owned()
 }
 
 #[test]
 fn a_late_command_does_not_undo_that_of_a_person_or_a_rule() {
     let mut home = Household::new();
-    home.rule("leak", json!({"when": test("moisture", json!({"is": true})), "then": set("pump", false)}));
+    home.rule(
+        "leak",
+        json!({"when": test("moisture", json!({"is": true})), "then": set("pump", false)}),
+    );
 
     let lamp = take(&home, "lamp", set("lamp", true));
     let pump = take(&home, "pump", set("pump", true));
@@ -48,19 +60,32 @@ fn a_late_command_does_not_undo_that_of_a_person_or_a_rule() {
     home.run(1000);
 
     assert_eq!(arrive(&mut home, agreeing), "sent");
-    assert_eq!(arrive(&mut home, lamp), "refused owner has sent a later command for this point");
-    assert_eq!(arrive(&mut home, pump), "refused the rule leak has sent a later command for this point");
+    assert_eq!(
+        arrive(&mut home, lamp),
+        "refused owner has sent a later command for this point"
+    );
+    assert_eq!(
+        arrive(&mut home, pump),
+        "refused the rule leak has sent a later command for this point"
+    );
     assert_eq!(arrive(&mut home, other), "sent");
 
     let later = take(&home, "later", set("lamp", true));
     assert_eq!(arrive(&mut home, later), "sent");
-    assert_eq!(home.sent(), ["2 lamp OFF", "2 pump OFF", "3 lamp OFF", "3 porch ON", "3 lamp ON"]);
+    assert_eq!(
+        home.sent(),
+        ["2 lamp OFF", "2 pump OFF", "3 lamp OFF", "3 porch ON", "3 lamp ON"]
+    );
 }
 
 #[test]
 fn a_late_brightness_does_not_turn_on_a_lamp_that_was_turned_off_since() {
     let mut home = Household::new();
-    let dim = take(&home, "dim", json!({"device": "dimmer", "point": "light.p.brightness", "value": 30}));
+    let dim = take(
+        &home,
+        "dim",
+        json!({"device": "dimmer", "point": "light.p.brightness", "value": 30}),
+    );
 
     home.run(1000);
     home.order(json!({"device": "dimmer", "point": "light.p", "value": false}));

@@ -18,8 +18,14 @@ const NONE: [&str; 0] = [];
 fn thermostat() -> Household {
     let mut home = Household::new();
     home.report("temperature", "20");
-    for (name, limit, is_on) in [("cold", json!({"below": 19}), true), ("warm", json!({"above": 21}), false)] {
-        home.rule(name, json!({"when": test("temperature", limit), "then": set("heater", is_on), "keep": true}));
+    for (name, limit, is_on) in [
+        ("cold", json!({"below": 19}), true),
+        ("warm", json!({"above": 21}), false),
+    ] {
+        home.rule(
+            name,
+            json!({"when": test("temperature", limit), "then": set("heater", is_on), "keep": true}),
+        );
     }
     home
 }
@@ -56,7 +62,10 @@ fn tries_back_off_and_end_with_their_condition() {
     home.run(HOUR);
 
     // Each try waits 10 s for a confirmation. The pause after it doubles from 5 s to 5 minutes.
-    assert_eq!(home.sent(), [0, 15, 35, 65, 115, 205, 375, 685, 995].map(|second| format!("{second} heater ON")));
+    assert_eq!(
+        home.sent(),
+        [0, 15, 35, 65, 115, 205, 375, 685, 995].map(|second| format!("{second} heater ON"))
+    );
     assert_eq!((home.commands.len(), home.told().len()), (9, 1));
     assert_eq!(home.results("cold"), "failing: failed");
 }
@@ -90,10 +99,16 @@ fn a_change_before_the_goal_stands_too() {
     ];
 
     // The change comes either while the first command is open, or in the pause after that command.
-    for (change, after) in changes.into_iter().flat_map(|change| [(change, 5000), (change, 12_000)]) {
+    for (change, after) in changes
+        .into_iter()
+        .flat_map(|change| [(change, 5000), (change, 12_000)])
+    {
         let mut home = Household::new();
         home.report("dimmer", r#"{"state": "ON", "brightness": 10}"#);
-        home.rule("r", json!({"when": {"days": ["fri", "sat"]}, "then": brightness, "keep": true}));
+        home.rule(
+            "r",
+            json!({"when": {"days": ["fri", "sat"]}, "then": brightness, "keep": true}),
+        );
 
         home.run(after);
         change(&mut home);
@@ -112,7 +127,10 @@ fn a_device_that_reports_only_changes_is_no_failure() {
     home.report("temperature", "22");
     home.run(HOUR);
     // The heater is off already, so the rule stops after three unconfirmed tries.
-    assert_eq!((home.sent().len(), home.told().len(), &*home.results("warm")), (3, 0, "done: done"));
+    assert_eq!(
+        (home.sent().len(), home.told().len(), &*home.results("warm")),
+        (3, 0, "done: done")
+    );
 
     // After an unconfirmed ON, the heater's last report no longer proves that it is off.
     home.report("temperature", "18");
@@ -144,13 +162,19 @@ fn the_later_of_two_waiting_rules_gets_the_device() {
         let mut home = thermostat();
         home.set_away("heater", true);
         home.report("temperature", "18");
-        home.rule(name, json!({"when": {"before": "05:00"}, "then": set("heater", false), "keep": true}));
+        home.rule(
+            name,
+            json!({"when": {"before": "05:00"}, "then": set("heater", false), "keep": true}),
+        );
 
         home.set_away("heater", false);
         home.run(HOUR);
 
         assert_eq!(home.sent(), ["0 heater OFF"]);
-        assert_eq!(home.status("cold")["detail"], format!("heater: the rule {name} set it otherwise"));
+        assert_eq!(
+            home.status("cold")["detail"],
+            format!("heater: the rule {name} set it otherwise")
+        );
     }
 }
 
@@ -164,7 +188,10 @@ fn a_slow_device_gets_its_time_to_confirm() {
 
     home.report("temperature", "18");
     home.run(MINUTE);
-    let commands = home.commands.values().map(|it| (it.state.name(), it.expires_at - it.at));
+    let commands = home
+        .commands
+        .values()
+        .map(|it| (it.state.name(), it.expires_at - it.at));
     // The longer time to confirm leaves the deadline for publishing at 10 s.
     assert_eq!(Vec::from_iter(commands), [("confirmed", 10_000)]);
 
@@ -207,7 +234,10 @@ fn a_duration_restarts_with_its_condition_and_survives_a_clock_step_and_a_restar
 
 #[test]
 fn a_duration_that_ends_during_an_outage_is_missed_unless_it_is_kept() {
-    for (keep, sent, results) in [(false, &[][..], "failing: missed"), (true, &["3605 lamp OFF"], "done: done")] {
+    for (keep, sent, results) in [
+        (false, &[][..], "failing: missed"),
+        (true, &["3605 lamp OFF"], "done: done"),
+    ] {
         let mut home = motion_light(keep);
         // The machine has no battery-backed clock, so the outage shows only when NTP corrects the time.
         home.now.wall -= HOUR;
@@ -244,7 +274,10 @@ fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
 
     home.tick = HOUR;
     home.run(DAY);
-    assert_eq!((home.sent().len(), &*home.results("r")), (1, "waiting: done missed missed done"));
+    assert_eq!(
+        (home.sent().len(), &*home.results("r")),
+        (1, "waiting: done missed missed done")
+    );
 }
 
 #[test]
@@ -259,14 +292,21 @@ fn a_time_is_missed_as_soon_as_its_command_would_have_expired() {
         home.run(MINUTE);
 
         let results = home.results("r");
-        assert_eq!((home.sent().len(), results.contains("missed")), (commands, is_missed), "{results}");
+        assert_eq!(
+            (home.sent().len(), results.contains("missed")),
+            (commands, is_missed),
+            "{results}"
+        );
     }
 }
 
 #[test]
 fn a_kept_window_begins_again_even_if_it_ended_during_an_outage() {
     let mut home = Household::new();
-    home.rule("r", json!({"when": {"after": "sunset", "before": "sunrise"}, "then": set("porch", true), "keep": true}));
+    home.rule(
+        "r",
+        json!({"when": {"after": "sunset", "before": "sunrise"}, "then": set("porch", true), "keep": true}),
+    );
 
     for downtime in [HOUR, DAY, 12 * HOUR] {
         home.run(1000);
@@ -281,8 +321,14 @@ fn further_conditions_explain_a_skip_and_a_toggle_follows_its_open_command() {
     let mut home = Household::new();
     home.plug("lamp").delay = 3000;
     let then = json!([{"device": "lamp", "point": "switch.p", "toggle": true}, set("porch", true)]);
-    let only_if = [test("temperature", json!({"below": 10})), json!({"after": "22:00", "before": "06:00"})];
-    home.rule("r", json!({"when": test("motion", json!({"is": true})), "if": only_if, "then": then}));
+    let only_if = [
+        test("temperature", json!({"below": 10})),
+        json!({"after": "22:00", "before": "06:00"}),
+    ];
+    home.rule(
+        "r",
+        json!({"when": test("motion", json!({"is": true})), "if": only_if, "then": then}),
+    );
 
     for temperature in ["15", "15", "5", "5"] {
         home.report("temperature", temperature);
@@ -292,7 +338,10 @@ fn further_conditions_explain_a_skip_and_a_toggle_follows_its_open_command() {
 
     assert_eq!(home.sent(), ["4 lamp ON", "4 porch ON", "6 lamp OFF", "6 porch ON"]);
     let skip = &home.status("r")["runs"][2];
-    assert_eq!((&skip["detail"], &skip["times"]), (&json!("temperature is not below 10"), &json!(2)));
+    assert_eq!(
+        (&skip["detail"], &skip["times"]),
+        (&json!("temperature is not below 10"), &json!(2))
+    );
 }
 
 #[test]
@@ -332,7 +381,10 @@ fn lamps_that_follow_each_other_and_a_slow_cycle_are_no_loops() {
         }
         // With a `for` of 10 s or more, a cycle counts as intended.
         let when = test("pump", json!({"is": is_on, "for": 10_000}));
-        home.rule(&format!("pump-{is_on}"), json!({"when": when, "then": set("pump", !is_on), "keep": true}));
+        home.rule(
+            &format!("pump-{is_on}"),
+            json!({"when": when, "then": set("pump", !is_on), "keep": true}),
+        );
     }
 
     for round in 0..100 {
@@ -350,7 +402,10 @@ fn a_rule_whose_sensor_is_gone_fails_until_it_is_paused() {
     let mut home = motion_light(true);
     home.report("homeassistant/binary_sensor/motion/p/config", "");
     home.run(HOUR);
-    assert_eq!(home.told(), ["60 it cannot test binary_sensor.p of motion: it does not exist"]);
+    assert_eq!(
+        home.told(),
+        ["60 it cannot test binary_sensor.p of motion: it does not exist"]
+    );
 
     let mut rule = json!(home.disk.settings.extended.rules["off"]);
     rule["paused"] = json!(true);
@@ -383,27 +438,39 @@ fn a_plug_that_returns_with_another_value_and_a_broken_probe_are_reported() {
     home.plug("heater").is_on = true;
     home.restart(0);
     home.run(2 * MINUTE);
-    assert_eq!(home.told(), ["120 heater returned with another value, which stands: set it yourself"]);
+    assert_eq!(
+        home.told(),
+        ["120 heater returned with another value, which stands: set it yourself"]
+    );
 
     home.press("heater", false);
     assert_eq!(home.results("warm"), "done: done");
 
     home.report("temperature", "nan");
     home.run(HOUR);
-    assert_eq!((home.sent().len(), home.told()), (1, vec!["240 temperature has no current value".to_owned()]));
+    assert_eq!(
+        (home.sent().len(), home.told()),
+        (1, vec!["240 temperature has no current value".to_owned()])
+    );
 }
 
 #[test]
 fn a_timer_that_ends_while_its_device_is_away_fails_and_starts_again() {
     let mut home = Household::new();
-    home.rule("r", json!({"when": test("pump", json!({"is": true, "for": 15_000})), "then": set("pump", false)}));
+    home.rule(
+        "r",
+        json!({"when": test("pump", json!({"is": true, "for": 15_000})), "then": set("pump", false)}),
+    );
     home.press("pump", true);
 
     for is_away in [true, false] {
         home.set_away("pump", is_away);
         home.run(30_000);
     }
-    assert_eq!([home.told(), home.sent()], [["15 pump: the device is unavailable"], ["45 pump OFF"]]);
+    assert_eq!(
+        [home.told(), home.sent()],
+        [["15 pump: the device is unavailable"], ["45 pump OFF"]]
+    );
 }
 
 #[test]
@@ -421,10 +488,20 @@ fn a_motion_light_that_sees_its_own_light_lets_a_person_turn_it_off() {
     let mut home = Household::new();
     let when = test("motion", json!({"is": true}));
     let dark = test("illuminance", json!({"below": 20}));
-    home.rule("r", json!({"when": when, "if": [dark], "then": set("lamp", true), "keep": true}));
+    home.rule(
+        "r",
+        json!({"when": when, "if": [dark], "then": set("lamp", true), "keep": true}),
+    );
 
-    let reports =
-        ["motion ON", "illuminance 5", "illuminance 90", "lamp OFF", "illuminance 5", "motion OFF", "motion ON"];
+    let reports = [
+        "motion ON",
+        "illuminance 5",
+        "illuminance 90",
+        "lamp OFF",
+        "illuminance 5",
+        "motion OFF",
+        "motion ON",
+    ];
     for (topic, payload) in reports.iter().filter_map(|report| report.split_once(' ')) {
         home.report(topic, payload);
         home.run(10_000);

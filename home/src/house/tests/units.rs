@@ -16,14 +16,19 @@ fn describe(home: &mut Household, unit: &str) {
     let description = json!({"dev": device, "name": "temperature", "stat_t": "temperature", "unit_of_meas": unit});
 
     home.disk.descriptions.retain(|(topic, _)| topic != TOPIC);
-    home.disk.descriptions.push((TOPIC.to_owned(), description.to_string().into()));
+    home.disk
+        .descriptions
+        .push((TOPIC.to_owned(), description.to_string().into()));
     home.report(TOPIC, &description.to_string());
 }
 
 /// Adds or replaces the rule `heat`, which turns the heater on below `limit`.
 fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
     let when = test("temperature", json!({"below": limit}));
-    home.rule("heat", json!({"when": when, "then": set("heater", true), "keep": true, "paused": is_paused}));
+    home.rule(
+        "heat",
+        json!({"when": when, "then": set("heater", true), "keep": true, "paused": is_paused}),
+    );
 }
 
 /// Returns a home whose rule is in °F, and whose sensor now reports 21 °C.
@@ -49,7 +54,10 @@ fn a_changed_unit_stops_a_rule_until_its_number_is_changed() {
     home.run(5 * MINUTE);
 
     let told = home.told();
-    assert!(told.len() == 1 && told[0].contains("is now in °C, but the rule's 66 is in °F"), "{told:?}");
+    assert!(
+        told.len() == 1 && told[0].contains("is now in °C, but the rule's 66 is in °F"),
+        "{told:?}"
+    );
     assert!(home.sent().is_empty());
     assert_eq!(home.status("heat")["state"], "stopped");
 
@@ -67,7 +75,9 @@ fn a_rule_goes_on_when_its_unit_returns_or_the_owner_resumes_it() {
     assert_eq!(home.sent(), ["60 heater ON"]);
 
     let mut home = after_change();
-    home.house.inquire(&Inquiry::Resume { name: "heat".to_owned() }, home.now).unwrap();
+    home.house
+        .inquire(&Inquiry::Resume { name: "heat".to_owned() }, home.now)
+        .unwrap();
     home.run(1000);
     assert_eq!(home.sent(), ["61 heater ON"]);
 }

@@ -42,19 +42,36 @@ impl Year {
             ("cold", test("temperature", json!({"below": 19})), "heater", true),
             ("warm", test("temperature", json!({"above": 21})), "heater", false),
             ("motion", test("motion", json!({"is": true})), "lamp", true),
-            ("still", test("motion", json!({"is": false, "for": 5 * MINUTE})), "lamp", false),
+            (
+                "still",
+                test("motion", json!({"is": false, "for": 5 * MINUTE})),
+                "lamp",
+                false,
+            ),
             ("night", json!({"after": "22:00", "before": "06:00"}), "porch", true),
             ("day", json!({"after": "06:00", "before": "22:00"}), "porch", false),
         ] {
             home.rule(name, json!({"when": when, "then": set(plug, is_on), "keep": true}));
         }
         home.rule("early", json!({"when": {"at": "02:30"}, "then": set("kettle", true)}));
-        home.rule("work", json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}));
+        home.rule(
+            "work",
+            json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}),
+        );
 
         let random = Xoshiro256PlusPlus::seed_from_u64(seed);
         let summer = at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z");
         let (has_motion, is_overruled, outages, goals) = Default::default();
-        Self { home, random, summer, temperature: 20, has_motion, is_overruled, outages, goals }
+        Self {
+            home,
+            random,
+            summer,
+            temperature: 20,
+            has_motion,
+            is_overruled,
+            outages,
+            goals,
+        }
     }
 
     /// Returns whether it is between 22:00 and 06:00 in Berlin, which is UTC+1 in winter and UTC+2 in summer.
@@ -122,7 +139,9 @@ impl Year {
 
         for (id, goal) in [("heater", heater), ("lamp", Some(self.has_motion)), ("porch", porch)] {
             let plug = self.home.plug(id);
-            let Some(goal) = goal.filter(|_| !plug.is_away && !plug.is_deaf) else { continue };
+            let Some(goal) = goal.filter(|_| !plug.is_away && !plug.is_deaf) else {
+                continue;
+            };
 
             assert_eq!(plug.is_on, goal, "{id} at {now}");
             self.goals += 1;
@@ -155,13 +174,25 @@ impl Year {
                     winter
                 };
 
-                let count = sent.extract_if(.., |it| it.1 == payload && (due..due + 10_000).contains(&it.0)).count();
+                let count = sent
+                    .extract_if(.., |it| it.1 == payload && (due..due + 10_000).contains(&it.0))
+                    .count();
                 // A command that was saved but never published was lost in a crash. Its deadline is 10 s after it was
                 // due.
-                let is_saved =
-                    || self.home.commands.values().any(|it| it.device == "kettle" && it.expires_at == due + 10_000);
-                let is_down = self.outages.iter().any(|it| it.start <= due + 5000 && due + 8000 <= it.end);
-                assert!(count == 1 || (count == 0 && (is_down || is_saved())), "{count} commands for {due}");
+                let is_saved = || {
+                    self.home
+                        .commands
+                        .values()
+                        .any(|it| it.device == "kettle" && it.expires_at == due + 10_000)
+                };
+                let is_down = self
+                    .outages
+                    .iter()
+                    .any(|it| it.start <= due + 5000 && due + 8000 <= it.end);
+                assert!(
+                    count == 1 || (count == 0 && (is_down || is_saved())),
+                    "{count} commands for {due}"
+                );
                 missed += 1 - count;
             }
         }
@@ -195,10 +226,24 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
 
         let missed = year.judge_times(days);
         let Year { home, goals, .. } = year;
-        let reported = home.notified.iter().filter(|(_, it)| it.text.starts_with("it missed")).count();
-        assert!(home.published.len() <= home.commands.len(), "a command was published twice");
+        let reported = home
+            .notified
+            .iter()
+            .filter(|(_, it)| it.text.starts_with("it missed"))
+            .count();
+        assert!(
+            home.published.len() <= home.commands.len(),
+            "a command was published twice"
+        );
         // The lower bounds guard against a run with too few disturbances to mean anything.
-        assert!(home.boots > size(120, 500) && goals > size(480, 2000), "{} starts, {goals} goals", home.boots);
-        assert!((1..100).contains(&missed) && reported > 0, "{missed} missed, {reported} reported");
+        assert!(
+            home.boots > size(120, 500) && goals > size(480, 2000),
+            "{} starts, {goals} goals",
+            home.boots
+        );
+        assert!(
+            (1..100).contains(&missed) && reported > 0,
+            "{missed} missed, {reported} reported"
+        );
     }
 }

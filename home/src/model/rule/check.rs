@@ -22,7 +22,12 @@ const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
 fn within(part: &str, problem: Problem) -> Problem {
-    invalid(&problem.field.map_or_else(|| part.to_owned(), |field| format!("{part}.{field}")), problem.detail)
+    invalid(
+        &problem
+            .field
+            .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}")),
+        problem.detail,
+    )
 }
 
 /// Returns a validation error that names no field.
@@ -47,7 +52,13 @@ impl Rule {
             condition(it).map_err(|problem| within(&format!("if[{index}]"), problem))?;
         }
         for (index, it) in self.then.iter().enumerate() {
-            let part = || if self.then.len() == 1 { "then".to_owned() } else { format!("then[{index}]") };
+            let part = || {
+                if self.then.len() == 1 {
+                    "then".to_owned()
+                } else {
+                    format!("then[{index}]")
+                }
+            };
             action(it).map_err(|problem| within(&part(), problem))?;
         }
         Ok(())
@@ -60,7 +71,10 @@ impl Rule {
             return Err(invalid("if", format!("use at most {CONDITIONS_MAX} conditions")));
         }
         if !(1..=ACTIONS_MAX).contains(&self.then.len()) {
-            return Err(invalid("then", format!("use 1 to {ACTIONS_MAX} actions, and a scene for more")));
+            return Err(invalid(
+                "then",
+                format!("use 1 to {ACTIONS_MAX} actions, and a scene for more"),
+            ));
         }
 
         for (index, condition) in self.only_if.iter().enumerate() {
@@ -73,10 +87,16 @@ impl Rule {
         }
 
         if self.keep && matches!(self.when, Condition::Moment(_)) {
-            return Err(invalid("keep", "a moment does not last: use `after` and `before` in place of `at`"));
+            return Err(invalid(
+                "keep",
+                "a moment does not last: use `after` and `before` in place of `at`",
+            ));
         }
         if self.keep && self.then.iter().any(|action| matches!(action, Action::Toggle { .. })) {
-            return Err(invalid("keep", "a toggle has no goal, and a repeat would undo it: use `value`"));
+            return Err(invalid(
+                "keep",
+                "a toggle has no goal, and a repeat would undo it: use `value`",
+            ));
         }
 
         self.check_parts(Condition::check_form, |action| match action {
@@ -94,9 +114,9 @@ impl Rule {
     pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Problem> {
         let time = |is_solar: bool| match settings.place.calendar() {
             None => Err(refusal("it needs the home's time zone: set that at /api/place")),
-            Some(calendar) if is_solar && !calendar.has_sun() => {
-                Err(refusal("it needs the home's latitude and longitude: set them at /api/place"))
-            }
+            Some(calendar) if is_solar && !calendar.has_sun() => Err(refusal(
+                "it needs the home's latitude and longitude: set them at /api/place",
+            )),
             Some(_) => Ok(()),
         };
         let condition = |condition: &Condition| match condition {
@@ -112,14 +132,18 @@ impl Rule {
             Action::Notify { channel: Some(channel), .. } if !settings.channels.contains_key(channel) => {
                 Err(invalid("channel", format!("it needs the channel {channel:?}")))
             }
-            Action::Notify { .. } if settings.channels.is_empty() => {
-                Err(invalid("notify", "it needs a channel for notifications: add one at /api/channels"))
-            }
+            Action::Notify { .. } if settings.channels.is_empty() => Err(invalid(
+                "notify",
+                "it needs a channel for notifications: add one at /api/channels",
+            )),
             _ => Ok(()),
         })?;
 
         if self.steps(settings).len() > TARGETS_MAX {
-            return Err(invalid("then", format!("with its scenes it may have at most {TARGETS_MAX} actions")));
+            return Err(invalid(
+                "then",
+                format!("with its scenes it may have at most {TARGETS_MAX} actions"),
+            ));
         }
         Ok(())
     }
@@ -144,7 +168,10 @@ impl Rule {
             Action::Toggle { device, point } => {
                 let description = points.description(device, point)?;
                 if description.kind != Kind::Bool || !description.reports {
-                    return Err(invalid("toggle", "this point does not report true or false: use `value`"));
+                    return Err(invalid(
+                        "toggle",
+                        "this point does not report true or false: use `value`",
+                    ));
                 }
                 points.check_command(device, point, &Value::Bool(true))
             }
@@ -166,9 +193,14 @@ impl Rule {
 
         for step in self.steps(settings) {
             if let Action::Set(Target { device, point, .. }) = &step
-                && points.description(device, point).is_ok_and(|it| !it.reports || it.kind == Kind::Action)
+                && points
+                    .description(device, point)
+                    .is_ok_and(|it| !it.reports || it.kind == Kind::Action)
             {
-                return Err(invalid("keep", format!("{point} of {device} cannot confirm a command: omit `keep`")));
+                return Err(invalid(
+                    "keep",
+                    format!("{point} of {device} cannot confirm a command: omit `keep`"),
+                ));
             }
         }
         Ok(())
@@ -179,7 +211,11 @@ impl Rule {
     pub(crate) fn steps(&self, settings: &Extended) -> Vec<Action> {
         let mut steps = Vec::new();
         for action in &self.then {
-            let scene = if let Action::Scene(name) = action { settings.scenes.get(name) } else { None };
+            let scene = if let Action::Scene(name) = action {
+                settings.scenes.get(name)
+            } else {
+                None
+            };
             let targets = scene.map(|scene| scene.set.iter().cloned().map(Action::Set).collect());
             for step in targets.unwrap_or_else(|| vec![action.clone()]) {
                 if let (true, Action::Set(later)) = (self.keep, &step) {
@@ -207,7 +243,10 @@ impl Condition {
             Self::Moment(Moment { offset, .. })
                 if *offset != 0 && !(1000..=DAY / 2).contains(&offset.saturating_abs()) =>
             {
-                Err(invalid("offset", "use milliseconds, from 1000 (a second) to 12 hours; negative ones are earlier"))
+                Err(invalid(
+                    "offset",
+                    "use milliseconds, from 1000 (a second) to 12 hours; negative ones are earlier",
+                ))
             }
             Self::Window(window) if window.after.is_some() && window.after == window.before => {
                 Err(invalid("before", "it equals `after`: use another time"))
@@ -215,7 +254,10 @@ impl Condition {
             Self::Window(Window { after: None, before: Some(Time::Clock(time)), .. })
                 if *time == Default::default() =>
             {
-                Err(invalid("before", "nothing is before midnight without `after`: use a later time"))
+                Err(invalid(
+                    "before",
+                    "nothing is before midnight without `after`: use a later time",
+                ))
             }
             _ => Ok(()),
         }
@@ -251,7 +293,11 @@ impl Target {
 
     fn check_form(&self) -> Result<(), Problem> {
         check_ids(&self.device, &self.point)?;
-        if let Value::Text(text) = &self.value { check_text("value", text) } else { Ok(()) }
+        if let Value::Text(text) = &self.value {
+            check_text("value", text)
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -42,8 +42,24 @@ impl TryFrom<ConditionFields> for Condition {
     type Error = &'static str;
 
     fn try_from(fields: ConditionFields) -> Result<Self, Self::Error> {
-        let ConditionFields { device, point, is, above, below, duration, at, offset, after, before, days } = fields;
-        let comparisons = [is.map(Comparison::Is), above.map(Comparison::Above), below.map(Comparison::Below)];
+        let ConditionFields {
+            device,
+            point,
+            is,
+            above,
+            below,
+            duration,
+            at,
+            offset,
+            after,
+            before,
+            days,
+        } = fields;
+        let comparisons = [
+            is.map(Comparison::Is),
+            above.map(Comparison::Above),
+            below.map(Comparison::Below),
+        ];
         let mut comparisons: Vec<_> = comparisons.into_iter().flatten().collect();
         let is_window = after.is_some() || before.is_some();
 
@@ -72,7 +88,12 @@ impl From<Condition> for ConditionFields {
     fn from(condition: Condition) -> Self {
         match condition {
             Condition::Point(Test { device, point, comparison, duration }) => {
-                let fields = Self { device: Some(device), point: Some(point), duration, ..Self::default() };
+                let fields = Self {
+                    device: Some(device),
+                    point: Some(point),
+                    duration,
+                    ..Self::default()
+                };
                 match comparison {
                     Comparison::Is(value) => Self { is: Some(value), ..fields },
                     Comparison::Above(number) => Self { above: Some(number), ..fields },
@@ -80,9 +101,12 @@ impl From<Condition> for ConditionFields {
                 }
             }
             Condition::Window(Window { after, before, days }) => Self { after, before, days, ..Self::default() },
-            Condition::Moment(Moment { at, offset, days }) => {
-                Self { at: Some(at), offset: (offset != 0).then_some(offset), days, ..Self::default() }
-            }
+            Condition::Moment(Moment { at, offset, days }) => Self {
+                at: Some(at),
+                offset: (offset != 0).then_some(offset),
+                days,
+                ..Self::default()
+            },
         }
     }
 }
@@ -111,9 +135,22 @@ impl TryFrom<ActionFields> for Action {
     type Error = &'static str;
 
     fn try_from(fields: ActionFields) -> Result<Self, Self::Error> {
-        let ActionFields { device, point, value, toggle, scene, notify, channel } = fields;
+        let ActionFields {
+            device,
+            point,
+            value,
+            toggle,
+            scene,
+            notify,
+            channel,
+        } = fields;
         let has_point = device.is_some() || point.is_some();
-        let ids = || Ok((device.ok_or("missing field `device`")?, point.ok_or("missing field `point`")?));
+        let ids = || {
+            Ok((
+                device.ok_or("missing field `device`")?,
+                point.ok_or("missing field `point`")?,
+            ))
+        };
 
         match (value, toggle, scene, notify) {
             (_, _, _, None) if channel.is_some() => Err("`channel` needs `notify`"),
@@ -130,10 +167,18 @@ impl From<Action> for ActionFields {
     fn from(action: Action) -> Self {
         let none = Self::default();
         match action {
-            Action::Set(Target { device, point, value }) => {
-                Self { device: Some(device), point: Some(point), value: Some(value), ..none }
-            }
-            Action::Toggle { device, point } => Self { device: Some(device), point: Some(point), toggle: true, ..none },
+            Action::Set(Target { device, point, value }) => Self {
+                device: Some(device),
+                point: Some(point),
+                value: Some(value),
+                ..none
+            },
+            Action::Toggle { device, point } => Self {
+                device: Some(device),
+                point: Some(point),
+                toggle: true,
+                ..none
+            },
             Action::Scene(scene) => Self { scene: Some(scene), ..none },
             Action::Notify { text, channel } => Self { notify: Some(text), channel, ..none },
         }
@@ -173,6 +218,10 @@ pub(super) mod actions {
     }
 
     pub(in crate::model::rule) fn serialize<S: Serializer>(actions: &[Action], to: S) -> Result<S::Ok, S::Error> {
-        if let [action] = actions { action.serialize(to) } else { actions.serialize(to) }
+        if let [action] = actions {
+            action.serialize(to)
+        } else {
+            actions.serialize(to)
+        }
     }
 }

@@ -86,7 +86,11 @@ pub(crate) enum Action {
 
 impl Action {
     pub(crate) fn target(&self) -> Option<&Target> {
-        if let Self::Set(target) = self { Some(target) } else { None }
+        if let Self::Set(target) = self {
+            Some(target)
+        } else {
+            None
+        }
     }
 
     /// Returns the device id and point id that the action sets, if it names a point.
@@ -135,22 +139,30 @@ impl Rule {
 
     /// Returns the conditions on points, each with its position among all conditions. Position 0 is `when`.
     pub(crate) fn tests(&self) -> impl Iterator<Item = (usize, &Test)> {
-        self.conditions().enumerate().filter_map(|(position, condition)| match condition {
-            Condition::Point(test) => Some((position, test)),
-            _ => None,
-        })
+        self.conditions()
+            .enumerate()
+            .filter_map(|(position, condition)| match condition {
+                Condition::Point(test) => Some((position, test)),
+                _ => None,
+            })
     }
 
     /// Returns the milliseconds for which `when` must hold.
     pub(crate) fn duration(&self) -> Option<i64> {
-        if let Condition::Point(test) = &self.when { test.duration } else { None }
+        if let Condition::Point(test) = &self.when {
+            test.duration
+        } else {
+            None
+        }
     }
 
     /// Returns whether release 0.1.2, whose settings have level 1, supports the rule. Such a basic rule has one
     /// comparison, one command and no options.
     pub(crate) fn is_basic(&self) -> bool {
-        matches!((&self.when, &*self.then), (Condition::Point(Test { duration: None, .. }), [Action::Set(_)]))
-            && self.only_if.is_empty()
+        matches!(
+            (&self.when, &*self.then),
+            (Condition::Point(Test { duration: None, .. }), [Action::Set(_)])
+        ) && self.only_if.is_empty()
             && !(self.keep || self.paused)
     }
 }

@@ -41,8 +41,16 @@ impl Ahead {
     /// Checks for history that is far ahead, and starts, ages or ends each watch accordingly. `readings` and
     /// `summaries` are the times just after the newest reading and the newest summary.
     pub(crate) fn look(&mut self, now: i64, readings: i64, summaries: i64) {
-        for (watch, end) in [(&mut self.readings, readings), (&mut self.summaries, summaries.max(readings))] {
-            let new = Watch { range: horizon(now)..end, age: 0, seen: now, tally: None };
+        for (watch, end) in [
+            (&mut self.readings, readings),
+            (&mut self.summaries, summaries.max(readings)),
+        ] {
+            let new = Watch {
+                range: horizon(now)..end,
+                age: 0,
+                seen: now,
+                tally: None,
+            };
             let old = watch.take().map(|old| old.at(now)).filter(|old| !old.range.is_empty());
             *watch = (!new.range.is_empty()).then(|| old.unwrap_or(new));
         }
@@ -53,7 +61,12 @@ impl Watch {
     /// Returns the watch as of `now`. It ages by at most a day, so that a jump of the clock has little effect.
     fn at(self, now: i64) -> Self {
         let range = self.range.start.max(horizon(now))..self.range.end;
-        Self { range, age: self.age + (now - self.seen).clamp(0, DAY), seen: now, ..self }
+        Self {
+            range,
+            age: self.age + (now - self.seen).clamp(0, DAY),
+            seen: now,
+            ..self
+        }
     }
 }
 
@@ -64,11 +77,21 @@ fn a_wrong_clock_neither_widens_nor_ages_a_watch() {
     let last = |looks: &[(i64, i64)]| {
         let mut ahead = Ahead::default();
         looks.iter().for_each(|&(now, end)| ahead.look(now * DAY, end * DAY, 0));
-        ahead.readings.map(|it| (it.range.start / DAY..it.range.end / DAY, it.age / DAY))
+        ahead
+            .readings
+            .map(|it| (it.range.start / DAY..it.range.end / DAY, it.age / DAY))
     };
 
     assert_eq!(last(&[(500, 900), (501, 950), (502, 990)]), Some((504..900, 2)));
-    assert_eq!(last(&[(500, 900), (0, 900)]), Some((502..900, 0)), "the clock falls back");
-    assert_eq!(last(&[(0, 500), (300, 500)]), Some((302..500, 1)), "it jumps to another wrong time");
+    assert_eq!(
+        last(&[(500, 900), (0, 900)]),
+        Some((502..900, 0)),
+        "the clock falls back"
+    );
+    assert_eq!(
+        last(&[(0, 500), (300, 500)]),
+        Some((302..500, 1)),
+        "it jumps to another wrong time"
+    );
     assert_eq!(last(&[(0, 500), (500, 500)]), None, "it is corrected");
 }

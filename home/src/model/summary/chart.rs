@@ -21,7 +21,11 @@ pub(crate) struct Chart {
 impl Chart {
     pub(crate) fn new(range: Range<i64>, step: i64) -> Self {
         let count = (range.end - range.start).max(0) / step + 1;
-        Self { range, step, buckets: vec![Totals::NONE; count as usize] }
+        Self {
+            range,
+            step,
+            buckets: vec![Totals::NONE; count as usize],
+        }
     }
 
     /// Returns the days whose summaries the chart needs, or `None` if its step is shorter than an hour.
@@ -31,7 +35,9 @@ impl Chart {
 
     /// Returns the index of the bucket that contains `at`, or `None` outside the chart's range.
     fn index(&self, at: i64) -> Option<usize> {
-        self.range.contains(&at).then(|| ((at - self.range.start) / self.step) as usize)
+        self.range
+            .contains(&at)
+            .then(|| ((at - self.range.start) / self.step) as usize)
     }
 
     pub(crate) fn add(&mut self, at: i64, totals: Totals) {
@@ -50,13 +56,19 @@ impl Chart {
         };
 
         // Summaries expire by whole hours, so the oldest readings may be in none.
-        let has_expired = summaries.progress.oldest.is_none_or(|kept| oldest < kept && first.first <= kept);
+        let has_expired = summaries
+            .progress
+            .oldest
+            .is_none_or(|kept| oldest < kept && first.first <= kept);
         let start = if has_expired { first.start() + HOUR } else { i64::MIN };
 
         let mut ranges = Vec::new();
         let mut end = last.last + 1;
         join(&mut ranges, from..start.min(to));
-        for hour in summaries.hours().filter(|hour| hour.first >= start && hour.last >= from && hour.first < to) {
+        for hour in summaries
+            .hours()
+            .filter(|hour| hour.first >= start && hour.last >= from && hour.first < to)
+        {
             if ranges.len() >= RANGES_MAX {
                 end = hour.start();
                 break;
@@ -76,15 +88,26 @@ impl Chart {
 
     /// Returns whether all readings of `hour` fall into the same bucket.
     fn fits(&self, hour: &Hour) -> bool {
-        self.index(hour.first).is_some_and(|index| self.index(hour.last) == Some(index))
+        self.index(hour.first)
+            .is_some_and(|index| self.index(hour.last) == Some(index))
     }
 
     pub(crate) fn finish(self) -> History {
         let bucket = |(index, Totals { count, min, max, sum }): (usize, Totals)| {
             // The mean is clamped, because rounding can put it outside the minimum and maximum.
-            (self.range.start + index as i64 * self.step, min, (sum / count as f64).max(min).min(max), max)
+            (
+                self.range.start + index as i64 * self.step,
+                min,
+                (sum / count as f64).max(min).min(max),
+                max,
+            )
         };
-        let filled = self.buckets.iter().copied().enumerate().filter(|(_, totals)| totals.count > 0);
+        let filled = self
+            .buckets
+            .iter()
+            .copied()
+            .enumerate()
+            .filter(|(_, totals)| totals.count > 0);
         History::Buckets { buckets: filled.map(bucket).collect() }
     }
 }

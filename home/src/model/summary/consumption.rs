@@ -69,7 +69,10 @@ impl Query {
         now: i64,
     ) -> Result<Consumption, Problem> {
         if let Some(kind) = description.map(|it| it.kind).filter(|&kind| kind != Kind::Number) {
-            return Err(invalid("point", format!("it has the type {}: use a number that adds up", kind.name())));
+            return Err(invalid(
+                "point",
+                format!("it has the type {}: use a number that adds up", kind.name()),
+            ));
         }
         for (field, time) in [("from", self.from), ("to", self.to)] {
             if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
@@ -81,16 +84,30 @@ impl Query {
         }
 
         let unknown = || invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin");
-        let named = self.zone.as_ref().map(|name| TimeZone::get(name.trim()).map_err(|_| unknown()));
+        let named = self
+            .zone
+            .as_ref()
+            .map(|name| TimeZone::get(name.trim()).map_err(|_| unknown()));
         let zone = named.transpose()?.or(home_zone).unwrap_or(TimeZone::UTC);
 
-        let periods = self.periods(&zone, self.to.unwrap_or(now + 1)).map_err(|error| invalid("to", error))?;
+        let periods = self
+            .periods(&zone, self.to.unwrap_or(now + 1))
+            .map_err(|error| invalid("to", error))?;
         if periods.len() > PAGE_MAX {
-            return Err(invalid("from", format!("at most {PAGE_MAX} periods fit: use a later time")));
+            return Err(invalid(
+                "from",
+                format!("at most {PAGE_MAX} periods fit: use a later time"),
+            ));
         }
 
-        let counter = description.and_then(|it| it.traits.counter).unwrap_or(Counter::Increasing);
-        Ok(Consumption { zone: zone.iana_name().ok_or_else(unknown)?.to_owned(), periods, counter })
+        let counter = description
+            .and_then(|it| it.traits.counter)
+            .unwrap_or(Counter::Increasing);
+        Ok(Consumption {
+            zone: zone.iana_name().ok_or_else(unknown)?.to_owned(),
+            periods,
+            counter,
+        })
     }
 
     /// Returns the whole periods that overlap the query's range, which ends at `end`. Stops at one period more than
@@ -115,7 +132,12 @@ impl Query {
         while from < end && periods.len() <= PAGE_MAX {
             let next = date.checked_add(length)?;
             let to = start_of(next)?;
-            periods.push(Period { date: date.strftime(format).to_string(), from, to, amount: None });
+            periods.push(Period {
+                date: date.strftime(format).to_string(),
+                from,
+                to,
+                amount: None,
+            });
             (date, from) = (next, to);
         }
 
@@ -126,7 +148,10 @@ impl Query {
 impl Consumption {
     /// Returns the range of days whose summaries `fill` needs.
     pub(crate) fn days(&self) -> Range<i64> {
-        self.periods.first().zip(self.periods.last()).map_or(0..0, |(first, last)| day_of(first.from)..last.to)
+        self.periods
+            .first()
+            .zip(self.periods.last())
+            .map_or(0..0, |(first, last)| day_of(first.from)..last.to)
     }
 
     /// Sets the amount of each period from the quarter hours in `summaries`.
@@ -134,8 +159,11 @@ impl Consumption {
         for (start, change) in summaries.hours().flat_map(Hour::quarters) {
             let index = self.periods.partition_point(|period| period.to <= start);
             if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
-                *period.amount.get_or_insert(0.0) +=
-                    if self.counter == Counter::Net { change.net } else { change.increase };
+                *period.amount.get_or_insert(0.0) += if self.counter == Counter::Net {
+                    change.net
+                } else {
+                    change.increase
+                };
             }
         }
 

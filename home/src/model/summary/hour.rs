@@ -39,7 +39,12 @@ pub(crate) struct Totals {
 
 impl Totals {
     /// The statistics of no readings.
-    pub(super) const NONE: Self = Self { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY, sum: 0.0 };
+    pub(super) const NONE: Self = Self {
+        count: 0,
+        min: f64::INFINITY,
+        max: f64::NEG_INFINITY,
+        sum: 0.0,
+    };
 
     pub(crate) fn of(number: f64) -> Self {
         Self { count: 1, min: number, max: number, sum: number }
@@ -67,7 +72,13 @@ pub(super) struct Hour {
 
 impl Hour {
     pub(super) fn new(at: i64) -> Self {
-        Self { first: at, last: at, totals: Totals::NONE, seen: 0, changes: Default::default() }
+        Self {
+            first: at,
+            last: at,
+            totals: Totals::NONE,
+            seen: 0,
+            changes: Default::default(),
+        }
     }
 
     pub(super) fn start(&self) -> i64 {
@@ -102,13 +113,22 @@ pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
     let mut row = Vec::new();
     for Hour { first, last, totals, seen, changes } in hours {
         let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
-        let words = pair(totals.min, totals.max).into_iter().chain([totals.sum.to_bits()]).chain(changes);
+        let words = pair(totals.min, totals.max)
+            .into_iter()
+            .chain([totals.sum.to_bits()])
+            .chain(changes);
 
         row.put_u32_le((first - day) as u32);
         row.put_u32_le((last - day) as u32);
         row.put_u32_le(totals.count as u32);
         row.put_u8(*seen);
-        row.put_u16_le(words.clone().enumerate().map(|(index, word)| u16::from(word != 0) << index).sum());
+        row.put_u16_le(
+            words
+                .clone()
+                .enumerate()
+                .map(|(index, word)| u16::from(word != 0) << index)
+                .sum(),
+        );
         words.filter(|&word| word != 0).for_each(|word| row.put_u64_le(word));
     }
 
@@ -123,7 +143,11 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
 
     let is_valid =
         |hour: &Hour| day_of(hour.first) == day && hour_of(hour.last) == hour.start() && hour.first <= hour.last;
-    if hours.iter().all(is_valid) { Ok(hours) } else { Err(Damaged) }
+    if hours.iter().all(is_valid) {
+        Ok(hours)
+    } else {
+        Err(Damaged)
+    }
 }
 
 fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
@@ -143,5 +167,16 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
     let plain = |index: usize| f64::from_bits(words[index]);
     let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
     let changes = [3, 5, 7, 9].map(|index| Change { net: plain(index), increase: paired(index) });
-    Ok(Hour { first, last, totals: Totals { count, min: plain(0), max: paired(0), sum: plain(2) }, seen, changes })
+    Ok(Hour {
+        first,
+        last,
+        totals: Totals {
+            count,
+            min: plain(0),
+            max: paired(0),
+            sum: plain(2),
+        },
+        seen,
+        changes,
+    })
 }

@@ -36,11 +36,17 @@ struct Mark {
 impl Mark {
     /// Moves an increasing counter to `level`. Returns its increase, which is negative after a small fall.
     fn rise_to(&mut self, level: f64) -> f64 {
-        let Some(before) = self.level.replace(level).filter(|&before| before != level) else { return 0.0 };
+        let Some(before) = self.level.replace(level).filter(|&before| before != level) else {
+            return 0.0;
+        };
 
         if level == 0.0 {
             self.former = Some(before).filter(|&before| Some(before) != self.first_step);
-        } else if let Some(former) = self.former.take().filter(|former| (level - former).abs() <= RETURN * former) {
+        } else if let Some(former) = self
+            .former
+            .take()
+            .filter(|former| (level - former).abs() <= RETURN * former)
+        {
             return level - former;
         } else if before == 0.0 {
             self.first_step = Some(level);
@@ -65,7 +71,10 @@ impl Meter {
         let base = self.base(at, number);
         let last = self.last.insert(Mark { at, number, ..base.unwrap_or_default() });
         let increase = if number < 0.0 { 0.0 } else { last.rise_to(number) };
-        Change { net: base.map_or(0.0, |base| number - base.number), increase }
+        Change {
+            net: base.map_or(0.0, |base| number - base.number),
+            increase,
+        }
     }
 
     /// Returns the reading that a new reading continues, or `None` if counting starts afresh.
@@ -89,14 +98,45 @@ fn increases_follow_the_order_of_arrival() {
     // Each reading is a pair of its hour and its number.
     let increases = |readings: &[(i64, i32)]| {
         let mut meter = Meter::default();
-        Vec::from_iter(readings.iter().map(|&(hour, number)| meter.read(hour * HOUR, number.into()).increase as i32))
+        Vec::from_iter(
+            readings
+                .iter()
+                .map(|&(hour, number)| meter.read(hour * HOUR, number.into()).increase as i32),
+        )
     };
 
-    assert_eq!(increases(&[(1, 100), (2, 90), (3, 100), (4, 89), (5, -1), (6, 91)]), [0, -10, 10, 89, 0, 2]);
-    assert_eq!(increases(&[(1, 500), (2, 0), (3, 0), (4, 502), (5, 0), (6, 501)]), [0, 0, 0, 2, 0, -1], "false zeros");
-    assert_eq!(increases(&[(1, 10), (2, 0), (3, 4), (4, 10), (5, 0), (6, 12)]), [0, 0, 4, 6, 0, 12], "true zeros");
-    assert_eq!(increases(&[(1, 0), (2, 1), (3, 1), (4, 0), (5, 1)]), [0, 1, 0, 0, 1], "one step between resets");
-    assert_eq!(increases(&[(8, 1), (9, 2), (3, 4), (10, 8)]), [0, 1, 2, 4], "a step of the clock");
-    assert_eq!(increases(&[(9, 500), (8, 0), (9, 2), (10, 3)]), [0, 0, 2, 1], "a step together with a reset");
-    assert_eq!(increases(&[(9, 500), (1, 100), (2, 101), (10, 502)]), [0, 0, 1, 2], "old history");
+    assert_eq!(
+        increases(&[(1, 100), (2, 90), (3, 100), (4, 89), (5, -1), (6, 91)]),
+        [0, -10, 10, 89, 0, 2]
+    );
+    assert_eq!(
+        increases(&[(1, 500), (2, 0), (3, 0), (4, 502), (5, 0), (6, 501)]),
+        [0, 0, 0, 2, 0, -1],
+        "false zeros"
+    );
+    assert_eq!(
+        increases(&[(1, 10), (2, 0), (3, 4), (4, 10), (5, 0), (6, 12)]),
+        [0, 0, 4, 6, 0, 12],
+        "true zeros"
+    );
+    assert_eq!(
+        increases(&[(1, 0), (2, 1), (3, 1), (4, 0), (5, 1)]),
+        [0, 1, 0, 0, 1],
+        "one step between resets"
+    );
+    assert_eq!(
+        increases(&[(8, 1), (9, 2), (3, 4), (10, 8)]),
+        [0, 1, 2, 4],
+        "a step of the clock"
+    );
+    assert_eq!(
+        increases(&[(9, 500), (8, 0), (9, 2), (10, 3)]),
+        [0, 0, 2, 1],
+        "a step together with a reset"
+    );
+    assert_eq!(
+        increases(&[(9, 500), (1, 100), (2, 101), (10, 502)]),
+        [0, 0, 1, 2],
+        "old history"
+    );
 }

@@ -43,7 +43,10 @@ pub(crate) fn hour_of(at: i64) -> i64 {
 pub(crate) fn spans(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64>> {
     let mut starts: Vec<_> = times.into_iter().map(|at| at - at.rem_euclid(length)).collect();
     starts.sort_unstable();
-    starts.chunk_by(|one, next| next - one <= length).map(|run| run[0]..run[run.len() - 1] + length).collect()
+    starts
+        .chunk_by(|one, next| next - one <= length)
+        .map(|run| run[0]..run[run.len() - 1] + length)
+        .collect()
 }
 
 /// The state from which the summaries of a point continue. It is stored as JSON.
@@ -140,7 +143,10 @@ impl Summaries {
 
     /// Returns the summary of the hour that contains `at`, if there is one among the loaded days.
     fn hour(&self, at: i64) -> Option<&Hour> {
-        self.days.get(&day_of(at))?.iter().rfind(|hour| hour.start() == hour_of(at))
+        self.days
+            .get(&day_of(at))?
+            .iter()
+            .rfind(|hour| hour.start() == hour_of(at))
     }
 
     /// Adds a reading. Each reading must be added once, in the order in which the device reported them.
@@ -186,7 +192,9 @@ impl Summaries {
         let before = |time| stored.partition_point(|&it| it < time);
         let is_pruned = |hour: &Hour| ((before(hour.last + 1) - before(hour.first)) as u64) < hour.totals.count;
         stored.binary_search(&at).is_ok()
-            || self.hour(at).is_some_and(|hour| (hour.first..=hour.last).contains(&at) && is_pruned(hour))
+            || self
+                .hour(at)
+                .is_some_and(|hour| (hour.first..=hour.last).contains(&at) && is_pruned(hour))
     }
 
     /// Deletes the hours that have a reading earlier than `before`.
@@ -194,7 +202,9 @@ impl Summaries {
     /// The caller must have loaded the first two stored days from the day of `before` on, and must delete the earlier
     /// days from the store itself.
     pub(crate) fn expire(&mut self, before: i64) {
-        self.days.values_mut().for_each(|hours| hours.retain(|hour| hour.first >= before));
+        self.days
+            .values_mut()
+            .for_each(|hours| hours.retain(|hour| hour.first >= before));
 
         let oldest = self.hours().next().map(|hour| hour.first);
         (self.progress.oldest, self.progress.is_cut) = (oldest, oldest.is_some());
@@ -209,7 +219,9 @@ impl Summaries {
     /// Deletes the hours within `range`, which must begin at the start of a day. The first [`DAYS_MAX`] stored days of
     /// the range must be loaded. Returns false if the range may have further days, which need another call.
     pub(crate) fn discard(&mut self, range: &Range<i64>) -> bool {
-        self.days.values_mut().for_each(|hours| hours.retain(|hour| !range.contains(&hour.last)));
+        self.days
+            .values_mut()
+            .for_each(|hours| hours.retain(|hour| !range.contains(&hour.last)));
         if self.days.len() >= DAYS_MAX {
             return false;
         }

@@ -75,7 +75,9 @@ fn the_total_is_right_whichever_readings_were_missing() {
     for present in 0..64 {
         let mut summaries = Summaries::default();
         let has = |at: i64| present & (1 << at) != 0;
-        (0..6).filter(|&at| has(at)).for_each(|at| summaries.add(at, 100.0 + at as f64));
+        (0..6)
+            .filter(|&at| has(at))
+            .for_each(|at| summaries.add(at, 100.0 + at as f64));
 
         summaries.progress.expect_replay();
         (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, has(at)));
@@ -83,6 +85,10 @@ fn the_total_is_right_whichever_readings_were_missing() {
         summaries.add(6, 106.0);
 
         let hour = summaries.hour(0).unwrap();
-        assert_eq!((hour.totals.count, hour.quarters().map(|it| it.1.increase).sum()), (7, 6.0), "{present:b}");
+        assert_eq!(
+            (hour.totals.count, hour.quarters().map(|it| it.1.increase).sum()),
+            (7, 6.0),
+            "{present:b}"
+        );
     }
 }

@@ -44,7 +44,11 @@ pub(super) struct Activity {
 impl Activity {
     pub(super) fn new(has_nats: bool) -> Self {
         let started = clock::now().wall;
-        let bus = if has_nats { "nats".to_owned() } else { format!("{}@{started}", std::process::id()) };
+        let bus = if has_nats {
+            "nats".to_owned()
+        } else {
+            format!("{}@{started}", std::process::id())
+        };
         Self { bus, started, tallies: Mutex::default() }
     }
 
@@ -73,7 +77,16 @@ impl Activity {
         let row = |((name, id), tally): (&(String, String), &mut Tally)| {
             let Report { at, program, backlog, rate, held } = tally.report(now)?;
             let [program, held] = [program, held].map(Cell::Text);
-            Some(cells![name, id, at, &self.bus, program, Cell::Int(backlog), Cell::Float(rate), held])
+            Some(cells![
+                name,
+                id,
+                at,
+                &self.bus,
+                program,
+                Cell::Int(backlog),
+                Cell::Float(rate),
+                held
+            ])
         };
         tallies.iter_mut().filter_map(row).collect()
     }
@@ -103,10 +116,17 @@ pub(super) async fn record(context: Arc<Context>) {
     let mut working_since = clock::now().ticks;
     for round in 1.. {
         sleep(Duration::from_secs(1)).await;
-        let mut result = context.database.0.write(vec![Statement::Many(save, context.activity.due_rows())]).await.err();
+        let mut result = context
+            .database
+            .0
+            .write(vec![Statement::Many(save, context.activity.due_rows())])
+            .await
+            .err();
         if round % SEARCH_ROUNDS == 0 && result.is_none() {
             let _ = check_bus(&context).await;
-            result = log_changes(&context.database, clock::now().ticks - working_since > LOST_AFTER).await.err();
+            result = log_changes(&context.database, clock::now().ticks - working_since > LOST_AFTER)
+                .await
+                .err();
         }
 
         if result.is_some() {
@@ -122,12 +142,19 @@ pub(super) async fn record(context: Arc<Context>) {
 async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
     let update = "UPDATE home_activity SET lost = CASE WHEN lost = 0 THEN at ELSE 0 END
         WHERE (lost = 0 AND at < ?1) OR (lost > 0 AND at <> lost) RETURNING home, lost";
-    let before = if trusts_silence { clock::now().wall - LOST_AFTER } else { 0 };
+    let before = if trusts_silence {
+        clock::now().wall - LOST_AFTER
+    } else {
+        0
+    };
 
     for row in database.0.write(vec![Statement::One(update, cells![before])]).await? {
         match row.int(1) {
             0 => info!("the module of the home {} is back", row.text(0)),
-            _ => warn!("lost the module of the home {}: it has been silent for over 30 s", row.text(0)),
+            _ => warn!(
+                "lost the module of the home {}: it has been silent for over 30 s",
+                row.text(0)
+            ),
         }
     }
     Ok(())
@@ -151,11 +178,20 @@ pub(super) async fn check_contact(Context { database, activity, .. }: &Context, 
     let select = "SELECT bus FROM home_activity WHERE home = ?1 AND at > ?2";
     // The period is shortened, because a module's last readings can arrive one heartbeat (10 s) later than the last
     // sign of life that the commander has.
-    let rows = database.0.read(select, cells![home, activity.recent(SILENCE_MAX - 12_000)]).await?;
-    let Some(bus) = rows.first().map(|row| row.text(0)) else { return Ok(()) };
+    let rows = database
+        .0
+        .read(select, cells![home, activity.recent(SILENCE_MAX - 12_000)])
+        .await?;
+    let Some(bus) = rows.first().map(|row| row.text(0)) else {
+        return Ok(());
+    };
 
     let pending = "the module is connected, but the provider has not taken its state yet: try again";
-    Err(Problem::new(503, "part unavailable", if bus == activity.bus { pending } else { OTHER_BUS }))
+    Err(Problem::new(
+        503,
+        "part unavailable",
+        if bus == activity.bus { pending } else { OTHER_BUS },
+    ))
 }
 
 /// Returns the last report of each home, by name.
@@ -165,8 +201,15 @@ pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Repor
     let read = |row: &Row| {
         let at = row.int(1);
         let [program, held] = [2, 5].map(|column| row.maybe_text(column).map(str::to_owned));
-        let (rate, held) = if now - at < SILENCE_MAX { (row.maybe_float(4), held) } else { (Some(0.0), None) };
-        (row.text(0), Report { at, program, backlog: row.maybe_int(3), rate, held })
+        let (rate, held) = if now - at < SILENCE_MAX {
+            (row.maybe_float(4), held)
+        } else {
+            (Some(0.0), None)
+        };
+        (
+            row.text(0),
+            Report { at, program, backlog: row.maybe_int(3), rate, held },
+        )
     };
 
     Ok(database.0.read(select, cells![]).await?.iter().map(read).collect())

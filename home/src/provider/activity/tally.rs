@@ -95,7 +95,9 @@ impl Tally {
             self.report.rate = Some(std::mem::take(&mut self.count) as f64 * 1000.0 / (now - reported) as f64);
         }
 
-        self.report.held.take_if(|_| self.begun.is_none() && now - self.held_at > HELD_LIFETIME);
+        self.report
+            .held
+            .take_if(|_| self.begun.is_none() && now - self.held_at > HELD_LIFETIME);
         if self.begun.is_some_and(|begun| now - begun > HELD_LIFETIME) {
             self.report.held = Some("its history store does not respond".to_owned());
         }
@@ -111,18 +113,33 @@ fn the_rate_includes_other_collectors_and_a_reason_fades() {
     let at = |ticks| Now { wall: ticks + 7, ticks };
     tally.hear(at(0));
     tally.describe(Some("\u{1b}[2J".to_owned()), Some(100));
-    assert_eq!(tally.report(1000), Some(Report { at: 7, backlog: Some(100), ..Report::default() }));
+    assert_eq!(
+        tally.report(1000),
+        Some(Report { at: 7, backlog: Some(100), ..Report::default() })
+    );
 
     tally.hear(at(2000));
     tally.store(500, 510, 10);
     tally.store(540, 550, 10);
     tally.hold(Some("slow\0".to_owned()));
     assert_eq!(tally.report(5999), None);
-    let report = Report { at: 2007, program: None, backlog: Some(80), rate: Some(10.0), held: Some("slow".to_owned()) };
-    assert_eq!([6000, 12_000].map(|now| tally.report(now)), [Some(report.clone()), None]);
+    let report = Report {
+        at: 2007,
+        program: None,
+        backlog: Some(80),
+        rate: Some(10.0),
+        held: Some("slow".to_owned()),
+    };
+    assert_eq!(
+        [6000, 12_000].map(|now| tally.report(now)),
+        [Some(report.clone()), None]
+    );
 
     tally.hear(at(20_000));
-    assert_eq!(tally.report(20_000), Some(Report { at: 20_007, rate: Some(0.0), held: None, ..report }));
+    assert_eq!(
+        tally.report(20_000),
+        Some(Report { at: 20_007, rate: Some(0.0), held: None, ..report })
+    );
 
     tally.begin();
     tally.hear(at(40_000));

@@ -33,24 +33,39 @@ impl Dialler {
     pub(super) async fn dial(&self, server: &str) -> Result<Link, String> {
         let mut login = RedisConnectionInfo::default().set_db(self.database.into());
         if let Some((user, password)) = &self.login {
-            login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
+            login = if user.is_empty() {
+                login
+            } else {
+                login.set_username(user)
+            }
+            .set_password(password);
         }
 
-        let stream = tls::connect(server, self.tls.as_ref()).await.map_err(|error| error.to_string())?;
+        let stream = tls::connect(server, self.tls.as_ref())
+            .await
+            .map_err(|error| error.to_string())?;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let greeted = MultiplexedConnection::new_with_config(&login, stream, config).await;
         let (connection, driver) = greeted.map_err(|error| error.to_string())?;
-        Ok(Link { connection, _driver: Arc::new(JoinSet::from_iter([driver])) })
+        Ok(Link {
+            connection,
+            _driver: Arc::new(JoinSet::from_iter([driver])),
+        })
     }
 }
 
 impl Link {
     pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, String> {
-        commands.query_async(&mut self.connection).await.map_err(|error| error.to_string())
+        commands
+            .query_async(&mut self.connection)
+            .await
+            .map_err(|error| error.to_string())
     }
 }
 
 /// Runs `work`, and fails if it takes longer than `TIMEOUT`.
 pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
+    timeout(TIMEOUT, work)
+        .await
+        .unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
 }

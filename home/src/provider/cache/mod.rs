@@ -78,7 +78,11 @@ impl Cache {
 
     /// Fails if the cache cannot take writes.
     pub(super) async fn check(&self) -> Result<(), Problem> {
-        if let Self::Valkey(valkey) = self { valkey.check().await } else { Ok(()) }
+        if let Self::Valkey(valkey) = self {
+            valkey.check().await
+        } else {
+            Ok(())
+        }
     }
 
     /// Applies a live message. Returns false if the module must send everything again, because earlier messages are
@@ -102,9 +106,11 @@ impl Cache {
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
         match self {
-            Self::Memory(homes) => {
-                Ok(lock(homes).get(home).iter().flat_map(|it| it.values.values().cloned()).collect())
-            }
+            Self::Memory(homes) => Ok(lock(homes)
+                .get(home)
+                .iter()
+                .flat_map(|it| it.values.values().cloned())
+                .collect()),
             Self::Valkey(valkey) => valkey.values(home).await,
         }
     }
@@ -130,17 +136,39 @@ fn apply(homes: &mut HashMap<String, Entry>, home: &str, live: &Live) -> bool {
         Place::Past | Place::Next => {}
     }
 
-    let mut values = homes.remove(home).filter(|_| !live.full).map(|entry| entry.values).unwrap_or_default();
+    let mut values = homes
+        .remove(home)
+        .filter(|_| !live.full)
+        .map(|entry| entry.values)
+        .unwrap_or_default();
     for point in &live.removed {
         values.remove(point);
     }
-    values.extend(live.values.iter().map(|sample| ((sample.0.clone(), sample.1.clone()), sample.clone())));
+    values.extend(
+        live.values
+            .iter()
+            .map(|sample| ((sample.0.clone(), sample.1.clone()), sample.clone())),
+    );
     if values.len() > VALUES_MAX {
         return false;
     }
 
     let &Live { ticks, connected, writable, .. } = live;
-    let presence = Presence { boot: live.boot.clone(), ticks, silence: 0, connected, writable };
-    homes.insert(home.to_owned(), Entry { marker: Marker::of(live), presence, arrival: clock::now().ticks, values });
+    let presence = Presence {
+        boot: live.boot.clone(),
+        ticks,
+        silence: 0,
+        connected,
+        writable,
+    };
+    homes.insert(
+        home.to_owned(),
+        Entry {
+            marker: Marker::of(live),
+            presence,
+            arrival: clock::now().ticks,
+            values,
+        },
+    );
     true
 }

@@ -42,7 +42,15 @@ impl Route {
 
         let location = format!("{}/{database}", server.to_lowercase());
         let way = Way::Direct(server.clone());
-        Ok(Self { location, dialler: Dialler { tls: tls::config(&address)?, login: address.login, database }, way })
+        Ok(Self {
+            location,
+            dialler: Dialler {
+                tls: tls::config(&address)?,
+                login: address.login,
+                database,
+            },
+            way,
+        })
     }
 
     /// Parses a URL, or a list of URLs, whose scheme ends with `+sentinel`.
@@ -72,9 +80,21 @@ impl Route {
         let location = format!("{}/{service}/{database}", servers.join(","));
         let tls = tls::config(&address)?;
 
-        let dialler = Dialler { tls: tls.clone(), login: address.login.clone(), database };
-        let question = Question { service, dialler: Dialler { tls, login, database: 0 }, spare_login: address.login };
-        Ok(Self { location, dialler, way: Way::Sentinels(Box::new(Sentinels::new(servers, question))) })
+        let dialler = Dialler {
+            tls: tls.clone(),
+            login: address.login.clone(),
+            database,
+        };
+        let question = Question {
+            service,
+            dialler: Dialler { tls, login, database: 0 },
+            spare_login: address.login,
+        };
+        Ok(Self {
+            location,
+            dialler,
+            way: Way::Sentinels(Box::new(Sentinels::new(servers, question))),
+        })
     }
 
     pub(super) async fn primary(&self) -> Result<Primary, String> {
@@ -90,15 +110,24 @@ fn urls_give_a_location_or_a_remedy() {
     for (url, expected) in [
         ("redis://:secret@A", Ok("a:6379/0")),
         ("redis+sentinel://u:secret@b,A:7/home", Ok("a:7,b:26379/home/0")),
-        ("valkey+sentinel://a:7,valkey+sentinel://b/home/2?sentinel_password=secret", Ok("a:7,b:26379/home/2")),
+        (
+            "valkey+sentinel://a:7,valkey+sentinel://b/home/2?sentinel_password=secret",
+            Ok("a:7,b:26379/home/2"),
+        ),
         ("redis://:secret@a,b", Err("use redis+sentinel://")),
         ("redis+sentinel://:secret@a", Err("/SERVICE")),
         ("redis+sentinel://a/home?ca=x", Err("rediss+sentinel://")),
-        ("redis+sentinel://a/home?sentinel_username=u", Err("needs sentinel_password")),
+        (
+            "redis+sentinel://a/home?sentinel_username=u",
+            Err("needs sentinel_password"),
+        ),
     ] {
         match Route::parse(url) {
             Ok(route) => assert_eq!(Ok(&*route.location), expected),
-            Err(error) => assert!(error.contains(expected.unwrap_err()) && !error.contains("secret"), "{error}"),
+            Err(error) => assert!(
+                error.contains(expected.unwrap_err()) && !error.contains("secret"),
+                "{error}"
+            ),
         }
     }
 }

@@ -45,7 +45,9 @@ impl Reports {
         self.all[index] = Some(report);
 
         let named = || self.all.iter().flatten().flatten();
-        let Some(newest) = named().max_by_key(|it| (it.epoch, it.replicas)) else { return };
+        let Some(newest) = named().max_by_key(|it| (it.epoch, it.replicas)) else {
+            return;
+        };
         if named().count() * 2 > self.all.len() || self.primary.as_ref().is_none_or(|it| it.epoch <= newest.epoch) {
             self.primary = Some(newest.clone());
         }
@@ -79,14 +81,26 @@ impl Sentinels {
     pub(super) async fn primary(&self) -> Result<Primary, String> {
         let poll =
             |(index, server): (usize, &String)| self.question.clone().poll(server.clone(), index, self.reports.clone());
-        self.tasks.get_or_init(|| self.servers.iter().enumerate().map(poll).collect());
+        self.tasks
+            .get_or_init(|| self.servers.iter().enumerate().map(poll).collect());
 
         let mut changes = self.reports.subscribe();
-        let reports = changes.wait_for(|it| it.primary.is_some() || it.all.iter().all(Option::is_some)).await;
+        let reports = changes
+            .wait_for(|it| it.primary.is_some() || it.all.iter().all(Option::is_some))
+            .await;
         let reports = reports.map_err(|error| error.to_string())?;
         reports.primary.clone().ok_or_else(|| {
-            let reasons: Vec<_> = reports.all.iter().flatten().filter_map(|report| report.clone().err()).collect();
-            format!("no Sentinel names a primary of {:?}: {}", self.question.service, reasons.join("; "))
+            let reasons: Vec<_> = reports
+                .all
+                .iter()
+                .flatten()
+                .filter_map(|report| report.clone().err())
+                .collect();
+            format!(
+                "no Sentinel names a primary of {:?}: {}",
+                self.question.service,
+                reasons.join("; ")
+            )
         })
     }
 }
@@ -113,8 +127,14 @@ impl Question {
 
         match self.ask(self.dialler.dial(server).await?).await {
             Err(reason) if reason.contains("NOAUTH") && self.spare_login.is_some() => {
-                let link = Dialler { login: self.spare_login.clone(), ..self.dialler.clone() }.dial(server).await;
-                self.ask(link.map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?).await
+                let link = Dialler {
+                    login: self.spare_login.clone(),
+                    ..self.dialler.clone()
+                }
+                .dial(server)
+                .await;
+                self.ask(link.map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?)
+                    .await
             }
             result => result,
         }
@@ -132,14 +152,27 @@ impl Question {
         // A replica can be promoted unless it is down, has the priority 0, or has just become the primary.
         let is_candidate = |replica: &&Fields| {
             let is = |name: &str, value: &str| replica.get(name).is_some_and(|it| it == value);
-            let is_down = replica.get("flags").is_some_and(|it| it.contains("_down") || it.contains("disconnected"));
+            let is_down = replica
+                .get("flags")
+                .is_some_and(|it| it.contains("_down") || it.contains("disconnected"));
             !(is_down || is("slave-priority", "0") || (is("ip", &host) && is("port", &port)))
         };
         let replicas = replicas.iter().filter(is_candidate).count();
         let epoch = state.get("config-epoch");
 
-        let server = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        Ok((link, Primary { server, epoch: epoch.and_then(|epoch| epoch.parse().ok()), replicas }))
+        let server = if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        };
+        Ok((
+            link,
+            Primary {
+                server,
+                epoch: epoch.and_then(|epoch| epoch.parse().ok()),
+                replicas,
+            },
+        ))
     }
 }
 
@@ -157,7 +190,11 @@ fn the_latest_failover_wins_and_outlasts_the_sentinels() {
         (0, Some(("c", 0)), "b"),
         (2, Some(("c", 0)), "c"),
     ] {
-        let report = report.map(|(server, epoch)| Primary { server: server.into(), epoch: Some(epoch), replicas: 1 });
+        let report = report.map(|(server, epoch)| Primary {
+            server: server.into(),
+            epoch: Some(epoch),
+            replicas: 1,
+        });
         reports.take(index, report.ok_or_else(String::new));
         assert_eq!(reports.primary.as_ref().unwrap().server, expected);
     }

@@ -43,7 +43,12 @@ pub(in crate::provider) struct Valkey {
 
 impl Valkey {
     pub(in crate::provider) fn new(url: &str, limits: Limits) -> Result<Self, String> {
-        Ok(Self { provider: OnceLock::new(), route: Route::parse(url)?, connection: Mutex::default(), limits })
+        Ok(Self {
+            provider: OnceLock::new(),
+            route: Route::parse(url)?,
+            connection: Mutex::default(),
+            limits,
+        })
     }
 
     pub(in crate::provider) fn location(&self) -> String {
@@ -52,7 +57,11 @@ impl Valkey {
 
     /// Fails unless Valkey accepts writes. The test uses the empty name, which no home has.
     pub(super) async fn check(&self) -> Result<(), Problem> {
-        self.query(&self.primary().await?, self.call(script!(include_str!("check.lua")), "").ignore()).await
+        self.query(
+            &self.primary().await?,
+            self.call(script!(include_str!("check.lua")), "").ignore(),
+        )
+        .await
     }
 
     /// Applies a module's message with `apply.lua`. Returns false if the module must send everything again.
@@ -62,12 +71,16 @@ impl Valkey {
         let mut script = self.call(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));
         script.arg((&live.boot, live.n, live.full));
-        script.arg(&status[..]).arg((VALUES_MAX, primary.epoch.unwrap_or(-1), live.removed.len()));
+        script
+            .arg(&status[..])
+            .arg((VALUES_MAX, primary.epoch.unwrap_or(-1), live.removed.len()));
         for point in &live.removed {
             script.arg(&encode(point)[..]);
         }
         for sample in &live.values {
-            script.arg(&encode(&(&sample.0, &sample.1))[..]).arg(&encode(sample)[..]);
+            script
+                .arg(&encode(&(&sample.0, &sample.1))[..])
+                .arg(&encode(sample)[..]);
         }
 
         self.query(&primary, &script).await.map(|(is_in_order,)| is_in_order)
@@ -88,10 +101,13 @@ impl Valkey {
         }
 
         let status = status.and_then(|status| decode(&status).ok());
-        Ok(boot.zip(status).zip(arrival).map(|((boot, (ticks, connected, writable)), arrival)| {
-            let silence = (seconds * 1000 + micros / 1000 - arrival).max(0);
-            Presence { boot, ticks, silence, connected, writable }
-        }))
+        Ok(boot
+            .zip(status)
+            .zip(arrival)
+            .map(|((boot, (ticks, connected, writable)), arrival)| {
+                let silence = (seconds * 1000 + micros / 1000 - arrival).max(0);
+                Presence { boot, ticks, silence, connected, writable }
+            }))
     }
 
     pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
@@ -111,7 +127,9 @@ impl Valkey {
         if primary.replicas == 0 {
             return Ok(());
         }
-        in_time(self.await_replicas(&primary)).await.map_err(|reason| self.failure(&reason))
+        in_time(self.await_replicas(&primary))
+            .await
+            .map_err(|reason| self.failure(&reason))
     }
 
     /// Waits until the replicas have confirmed a deletion, so that a failover cannot bring the values back.
@@ -120,7 +138,14 @@ impl Valkey {
         // connection, so the check script writes first.
         let mut commands = self.call(script!(include_str!("check.lua")), "");
         commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_MAX));
-        match self.route.dialler.dial(server).await?.query::<(usize,)>(&commands).await? {
+        match self
+            .route
+            .dialler
+            .dial(server)
+            .await?
+            .query::<(usize,)>(&commands)
+            .await?
+        {
             (count,) if count < *replicas => Err(format!("only {count} of {replicas} replicas confirm a deletion")),
             _ => Ok(()),
         }
@@ -161,7 +186,10 @@ impl Valkey {
         if let Some((_, link)) = shared.as_ref().filter(|(its, _)| its == server) {
             return Ok(link.clone());
         }
-        Ok(shared.insert((server.to_owned(), self.route.dialler.dial(server).await?)).1.clone())
+        Ok(shared
+            .insert((server.to_owned(), self.route.dialler.dial(server).await?))
+            .1
+            .clone())
     }
 
     async fn primary(&self) -> Result<Primary, Problem> {

@@ -69,16 +69,27 @@ pub(in crate::provider) async fn run(
     mut down: BoxStream<'static, Message>,
 ) {
     let allows_plain = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
-    let server =
-        Arc::new(Server { collector, tls, allows_plain, sessions: Mutex::default(), recent: Recent::default() });
+    let server = Arc::new(Server {
+        collector,
+        tls,
+        allows_plain,
+        sessions: Mutex::default(),
+        recent: Recent::default(),
+    });
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let limits = &server.collector.context.limits;
 
     let forward = async {
         while let Some(Message { home, payload, .. }) = down.next().await {
             server.recent.add(&home, &payload);
-            if lock(&server.sessions).get(&home).is_some_and(|out| out.try_send(Out::Forward(payload)).is_err()) {
-                limits.exceed("subscriber_queue", format_args!("dropped a message: the home {home} reads too slowly"));
+            if lock(&server.sessions)
+                .get(&home)
+                .is_some_and(|out| out.try_send(Out::Forward(payload)).is_err())
+            {
+                limits.exceed(
+                    "subscriber_queue",
+                    format_args!("dropped a message: the home {home} reads too slowly"),
+                );
             }
         }
     };
@@ -105,7 +116,11 @@ pub(in crate::provider) async fn run(
 
     drop(listener);
     let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
-    for out in sessions.iter().filter(|out| out.try_send(Out::Close).is_ok()).collect::<Vec<_>>() {
+    for out in sessions
+        .iter()
+        .filter(|out| out.try_send(Out::Close).is_ok())
+        .collect::<Vec<_>>()
+    {
         out.closed().await;
     }
 }
@@ -119,7 +134,10 @@ impl Server {
         let context = &self.collector.context;
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
-            context.limits.exceed("client_id", format_args!("the home {home} replaced its connection: {remedy}"));
+            context.limits.exceed(
+                "client_id",
+                format_args!("the home {home} replaced its connection: {remedy}"),
+            );
             let notice = Down::error(format!("another connection replaced this one: {remedy}"));
             let _ = earlier.try_send(Out::Send(home.clone(), encode(&notice)));
             let _ = earlier.try_send(Out::Close);
@@ -128,12 +146,23 @@ impl Server {
         context.totals.modules.fetch_add(1, Ordering::Relaxed);
         wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
         let Self { collector, recent, .. } = self;
-        let mut session = Session { collector, recent, wire, home, login, out, is_subscribed: false };
+        let mut session = Session {
+            collector,
+            recent,
+            wire,
+            home,
+            login,
+            out,
+            is_subscribed: false,
+        };
         let result = session.run(queue).await;
 
         context.totals.modules.fetch_sub(1, Ordering::Relaxed);
         let mut sessions = lock(&self.sessions);
-        if sessions.get(&session.home).is_some_and(|latest| latest.same_channel(&session.out)) {
+        if sessions
+            .get(&session.home)
+            .is_some_and(|latest| latest.same_channel(&session.out))
+        {
             sessions.remove(&session.home);
         }
         result
@@ -147,7 +176,10 @@ impl Server {
         let mut first = [0];
         let limits = &self.collector.context.limits;
         let refuse = |reason: &str| {
-            limits.exceed("mqtt_login", format_args!("refused the MQTT client at {from}: {reason}"));
+            limits.exceed(
+                "mqtt_login",
+                format_args!("refused the MQTT client at {from}: {reason}"),
+            );
             io::Error::other("refused")
         };
 
@@ -158,22 +190,32 @@ impl Server {
             _ => return Err(refuse("it does not use TLS. --uplink must start with mqtts://")),
         };
 
-        let mut wire = Wire { stream, codec: Codec::new(SMALL as u32), input: BytesMut::new() };
+        let mut wire = Wire {
+            stream,
+            codec: Codec::new(SMALL as u32),
+            input: BytesMut::new(),
+        };
         let Ok(Packet::Connect(connect)) = wire.read().await else {
             return Err(refuse("it does not speak MQTT 3.1.1"));
         };
 
         let password = String::from_utf8_lossy(connect.password.as_deref().unwrap_or_default());
         // A module appends its own id to the password, after a colon.
-        let (password, module) = password.split_once(':').map_or((&*password, None), |(it, id)| (it, Some(id)));
+        let (password, module) = password
+            .split_once(':')
+            .map_or((&*password, None), |(it, id)| (it, Some(id)));
         let name = connect.username.as_deref().unwrap_or_default();
         let login = secret::hash(password);
         let refusal = self.admit(&connect, name, &login, module).await.err();
 
         let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
-        wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false })).await?;
+        wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false }))
+            .await?;
         if let Some((_, reason)) = refusal {
-            return Err(refuse(&format!("the home {:.64}: {reason}", name.escape_debug().to_string())));
+            return Err(refuse(&format!(
+                "the home {:.64}: {reason}",
+                name.escape_debug().to_string()
+            )));
         }
 
         Ok((wire, name.to_owned(), login.into()))
@@ -184,7 +226,10 @@ impl Server {
     async fn admit(&self, connect: &Connect, name: &str, login: &str, module: Option<&str>) -> Result<(), Refusal> {
         let unavailable = |_| (ConnectAckReason::ServiceUnavailable, "the database is not available");
         let Some(home) = self.collector.home(name, Some(login)).await.map_err(unavailable)? else {
-            return Err((ConnectAckReason::BadUserNameOrPassword, "it does not exist, or has another token"));
+            return Err((
+                ConnectAckReason::BadUserNameOrPassword,
+                "it does not exist, or has another token",
+            ));
         };
 
         if *connect.client_id != *name {
@@ -197,9 +242,18 @@ impl Server {
         // A token belongs to the first module that uses it. In the wrong household, it would replace the settings of
         // both.
         if let Some(module) = module
-            && !self.collector.context.database.claim(&home, module).await.map_err(unavailable)?
+            && !self
+                .collector
+                .context
+                .database
+                .claim(&home, module)
+                .await
+                .map_err(unavailable)?
         {
-            return Err((ConnectAckReason::IdentifierRejected, "another module has used its token"));
+            return Err((
+                ConnectAckReason::IdentifierRejected,
+                "another module has used its token",
+            ));
         }
 
         Ok(())
@@ -246,12 +300,18 @@ impl Session<'_> {
         if !self.is_subscribed {
             return Ok(());
         }
-        self.wire.write(Packet::Publish(packet(&down_topic(&self.home), payload, false))).await
+        self.wire
+            .write(Packet::Publish(packet(&down_topic(&self.home), payload, false)))
+            .await
     }
 
     /// Sends the commands that arrived while the module was between two connections.
     async fn repeat_commands(&mut self) -> io::Result<()> {
-        let missed = self.recent.missed(&self.collector.context.database, &self.home).await.unwrap_or_default();
+        let missed = self
+            .recent
+            .missed(&self.collector.context.database, &self.home)
+            .await
+            .unwrap_or_default();
         if !missed.is_empty() && matches!(self.collector.home(&self.home, Some(&self.login)).await, Ok(Some(_))) {
             for payload in missed {
                 self.publish(payload).await?;
@@ -270,16 +330,28 @@ impl Session<'_> {
                     return Err(io::Error::other(detail));
                 };
 
-                let job = Job { payload: publish.payload, login: Some(Arc::clone(&self.login)), out: self.out.clone() };
+                let job = Job {
+                    payload: publish.payload,
+                    login: Some(Arc::clone(&self.login)),
+                    out: self.out.clone(),
+                };
                 self.collector.receive(&self.home, topic, job);
-                let Some(packet_id) = publish.packet_id else { return Ok(()) };
+                let Some(packet_id) = publish.packet_id else {
+                    return Ok(());
+                };
                 self.wire.write(Packet::PublishAck { packet_id }).await
             }
 
             Packet::Subscribe { packet_id, topic_filters } => {
                 let own = down_topic(&self.home);
                 let granted = SubscribeReturnCode::Success(QoS::AtMostOnce);
-                let judge = |filter: &str| if filter == own { granted } else { SubscribeReturnCode::Failure };
+                let judge = |filter: &str| {
+                    if filter == own {
+                        granted
+                    } else {
+                        SubscribeReturnCode::Failure
+                    }
+                };
                 let status: Vec<_> = topic_filters.iter().map(|(filter, _)| judge(filter)).collect();
                 let is_first = status.contains(&granted) && !std::mem::replace(&mut self.is_subscribed, true);
                 self.wire.write(Packet::SubscribeAck { packet_id, status }).await?;

@@ -38,7 +38,9 @@ pub(in crate::provider) async fn run(
     group: String,
     down: BoxStream<'static, Message>,
 ) {
-    let filters = [Topic::Live, Topic::Readings].map(|topic| format!("$share/{group}/{}", topic.of("+"))).into();
+    let filters = [Topic::Live, Topic::Readings]
+        .map(|topic| format!("$share/{group}/{}", topic.of("+")))
+        .into();
     let target = Target { filters, ..Target::new(&url, &client_id) };
 
     let mut down = down.fuse();

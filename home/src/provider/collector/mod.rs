@@ -57,7 +57,11 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) fn new(context: Arc<Context>, shares: Shares) -> Arc<Self> {
-        Arc::new(Self { quotas: Quotas::new(shares, context.limits.clone()), context, busy: Mutex::default() })
+        Arc::new(Self {
+            quotas: Quotas::new(shares, context.limits.clone()),
+            context,
+            busy: Mutex::default(),
+        })
     }
 
     /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
@@ -98,19 +102,28 @@ impl Collector {
     async fn home(&self, name: &str, login: Option<&str>) -> Result<Option<Home>, Problem> {
         // A home that is being deleted has an empty hash.
         let is_valid = |hash: &str| !hash.is_empty() && login.is_none_or(|login| login == hash);
-        Ok(self.context.database.home(name).await?.filter(|home| is_valid(&home.password_hash)))
+        Ok(self
+            .context
+            .database
+            .home(name)
+            .await?
+            .filter(|home| is_valid(&home.password_hash)))
     }
 
     /// Handles a message, and returns the response for the module. `None` means that the home or the login is not
     /// valid.
     async fn respond(&self, name: &str, topic: Topic, job: &Job) -> Result<Option<Down>, Problem> {
-        let Some(home) = self.home(name, job.login.as_deref()).await? else { return Ok(None) };
+        let Some(home) = self.home(name, job.login.as_deref()).await? else {
+            return Ok(None);
+        };
         match topic {
             Topic::Live => self.live(home, &job.payload).await.map(Some),
             Topic::Readings => {
                 self.context.activity.note(&home, Tally::begin);
                 let hold = |problem: &Problem| {
-                    self.context.activity.conclude(&home, |it| it.hold(Some(problem.detail.clone())));
+                    self.context
+                        .activity
+                        .conclude(&home, |it| it.hold(Some(problem.detail.clone())));
                 };
                 self.readings(&home, &job.payload).await.inspect_err(hold).map(Some)
             }
@@ -120,7 +133,10 @@ impl Collector {
     /// Counts and logs a message that is not valid, and returns the error for the module.
     fn malformed(&self, home: &Home, reason: &str) -> Problem {
         let reason = reason.escape_debug();
-        self.context.limits.exceed("malformed", format_args!("dropped a message of the home {}: {reason}", home.name));
+        self.context.limits.exceed(
+            "malformed",
+            format_args!("dropped a message of the home {}: {reason}", home.name),
+        );
         Problem::new(400, "not valid", format!("it cannot use a message: {reason}"))
     }
 
@@ -166,11 +182,17 @@ impl Collector {
 
         context.activity.conclude(home, |tally| tally.hold(slowed.clone()));
         if stored.last > after {
-            context.activity.conclude(home, |tally| tally.store(after, stored.last, count as i64));
+            context
+                .activity
+                .conclude(home, |tally| tally.store(after, stored.last, count as i64));
             context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
         }
 
-        Ok(Down { stored: Some(stored), error: error.or(slowed), ..Down::default() })
+        Ok(Down {
+            stored: Some(stored),
+            error: error.or(slowed),
+            ..Down::default()
+        })
     }
 
     /// Passes a live message to the registry and the commander, and returns the response for the module.
@@ -180,7 +202,9 @@ impl Collector {
         let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
         live.check().map_err(|reason| self.malformed(&home, reason))?;
 
-        self.context.activity.note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
+        self.context
+            .activity
+            .note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
         home.check_active()?;
         if mem::replace(&mut home.level, live.level) != live.level {
             database.set_level(&home).await?;
@@ -192,14 +216,23 @@ impl Collector {
             let values = mem::take(&mut live.values);
             let commands = mem::take(&mut live.commands);
             down.error = bus.request(Subject::Devices, &home.name, &live).await?;
-            live = Live { values, commands, points: Vec::new(), settings: None, ..live };
+            live = Live {
+                values,
+                commands,
+                points: Vec::new(),
+                settings: None,
+                ..live
+            };
             home = database.home(&home.name).await?.unwrap_or(home);
         }
         bus.request(Subject::Live, &home.name, &live).await?;
 
         down.resend = home.marker.place(&live, live.catalog) == Place::Gap;
         if home.version > live.version {
-            down.settings = database.settings(&home.name).await?.map(|settings| settings.for_level(live.level));
+            down.settings = database
+                .settings(&home.name)
+                .await?
+                .map(|settings| settings.for_level(live.level));
         }
         // A module of release 0.1.2 would adopt unedited settings merely because their version is later. They are
         // withheld, and reporting version 0 makes the module offer its own settings first.
@@ -207,8 +240,13 @@ impl Collector {
             home.version = 0;
         }
 
-        let seen =
-            Seen { boot: live.boot, n: live.n, version: home.version, now: Some(clock::now().wall), level: LEVEL };
+        let seen = Seen {
+            boot: live.boot,
+            n: live.n,
+            version: home.version,
+            now: Some(clock::now().wall),
+            level: LEVEL,
+        };
         Ok(Down { seen: Some(seen), ..down })
     }
 }

@@ -34,20 +34,35 @@ pub(super) struct Recent(Mutex<VecDeque<Entry>>);
 impl Recent {
     /// Remembers a message for the module of `home`, if it is a command.
     pub(super) fn add(&self, home: &str, payload: &[u8]) {
-        let down = Some(payload).filter(|it| it.len() <= SIZE_MAX).and_then(|it| decode::<Down>(it).ok());
+        let down = Some(payload)
+            .filter(|it| it.len() <= SIZE_MAX)
+            .and_then(|it| decode::<Down>(it).ok());
         // A command with the deadline 0 only asks for that command's state.
-        let Some(command) = down.and_then(|down| down.command).filter(|command| command.deadline > 0) else { return };
+        let Some(command) = down
+            .and_then(|down| down.command)
+            .filter(|command| command.deadline > 0)
+        else {
+            return;
+        };
 
         let mut entries = lock(&self.0);
         let arrival = clock::now().ticks;
-        while entries.len() >= COMMANDS_MAX || entries.front().is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
+        while entries.len() >= COMMANDS_MAX
+            || entries
+                .front()
+                .is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
         {
             entries.pop_front();
         }
 
         // The payload is copied, because a slice of the bus's message would keep its whole buffer alive.
         let payload = Bytes::copy_from_slice(payload);
-        entries.push_back(Entry { arrival, home: home.to_owned(), id: command.id, payload });
+        entries.push_back(Entry {
+            arrival,
+            home: home.to_owned(),
+            id: command.id,
+            payload,
+        });
     }
 
     /// Returns the messages of the commands that follow the last one that the module is known to have, oldest first.
@@ -59,7 +74,11 @@ impl Recent {
         let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
 
         for Entry { id, payload, .. } in entries {
-            if database.command(home, &id, now.wall).await?.is_none_or(|command| command.state != State::Accepted) {
+            if database
+                .command(home, &id, now.wall)
+                .await?
+                .is_none_or(|command| command.state != State::Accepted)
+            {
                 break;
             }
             missed.push_front(payload);

@@ -38,7 +38,8 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
     let outcome = async |caller: Caller, hub: Shared, Segment(id): Segment| json(hub.outcome(caller, id).await);
     // A request that a gateway in another process has forwarded has no `Protocol` extension.
     let watch = async |caller: Caller, hub: Shared, protocol: Option<Extension<Protocol>>| {
-        hub.watch(caller, protocol.map_or(Protocol::Http, |it| it.0)).map(web::events)
+        hub.watch(caller, protocol.map_or(Protocol::Http, |it| it.0))
+            .map(web::events)
     };
 
     Router::new()
@@ -97,7 +98,11 @@ impl Caller {
     }
 
     async fn command(&self, id: &str) -> Result<Command, Problem> {
-        let command = self.context.database.command(&self.home.name, id, clock::now().wall).await?;
+        let command = self
+            .context
+            .database
+            .command(&self.home.name, id, clock::now().wall)
+            .await?;
         command
             .filter(|command| self.key.sees(&command.device))
             .map(|it| self.settings.timed(it))
@@ -119,9 +124,16 @@ impl Caller {
         }
 
         order.check_expiry(clock::now().wall)?;
-        database.catalog(home).await?.1.check_command(&order.device, &order.point, &order.value)?;
+        database
+            .catalog(home)
+            .await?
+            .1
+            .check_command(&order.device, &order.point, &order.value)?;
         if database.count_open(home, clock::now().wall).await? >= OPEN_MAX {
-            limits.exceed("open_commands", format_args!("the home {home} has {OPEN_MAX} open commands"));
+            limits.exceed(
+                "open_commands",
+                format_args!("the home {home} has {OPEN_MAX} open commands"),
+            );
             return Err(too_many());
         }
 
@@ -130,7 +142,11 @@ impl Caller {
         let presence = self.require_presence().await?;
 
         let now = clock::now().wall;
-        let command = self.settings.timed(order.clone().into_command(id, State::Accepted, self.key.name.clone(), now));
+        let command = self.settings.timed(
+            order
+                .clone()
+                .into_command(id, State::Accepted, self.key.name.clone(), now),
+        );
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
         let down = Down::command(command.clone(), presence.boot, issued, deadline);
@@ -147,7 +163,15 @@ impl Caller {
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
-        bus.publish(Subject::Changed, home, &Changed { commands: vec![command.clone()], ..Changed::default() }).await;
+        bus.publish(
+            Subject::Changed,
+            home,
+            &Changed {
+                commands: vec![command.clone()],
+                ..Changed::default()
+            },
+        )
+        .await;
         bus.publish(Subject::Down, home, &down).await;
         totals.commands.fetch_add(1, Ordering::Relaxed);
         Ok((command, true))
@@ -163,31 +187,61 @@ async fn session(caller: Caller) -> Reply {
     let connected = presence.is_some_and(|it| it.connected);
     let name = caller.key.name;
     let role = caller.key.role;
-    json(Ok(Session { name, role, now, connected, writable, server: "provider", uplink, outdated }))
+    json(Ok(Session {
+        name,
+        role,
+        now,
+        connected,
+        writable,
+        server: "provider",
+        uplink,
+        outdated,
+    }))
 }
 
 async fn devices(caller: Caller) -> Reply {
     let connected = caller.presence().await?.is_some_and(|presence| presence.connected);
     let devices = caller.devices().await?;
-    json(Ok(DeviceList { now: clock::now().wall, connected, devices, skipped: Vec::new() }))
+    json(Ok(DeviceList {
+        now: clock::now().wall,
+        connected,
+        devices,
+        skipped: Vec::new(),
+    }))
 }
 
 async fn device(caller: Caller, Segment(id): Segment) -> Reply {
-    json(caller.devices().await?.into_iter().find(|device| device.id == id).ok_or_else(|| no_device(&id)))
+    json(
+        caller
+            .devices()
+            .await?
+            .into_iter()
+            .find(|device| device.id == id)
+            .ok_or_else(|| no_device(&id)),
+    )
 }
 
 async fn commands(Caller { context, home, key, .. }: Caller) -> Reply {
     // A guest sees only the commands of some devices, so more commands are searched.
     let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
-    let recent = context.database.recent(&home.name, searched, clock::now().wall).await?.into_iter();
-    json(Ok(recent.filter(|command| key.sees(&command.device)).take(RECENT).collect::<Vec<_>>()))
+    let recent = context
+        .database
+        .recent(&home.name, searched, clock::now().wall)
+        .await?
+        .into_iter();
+    json(Ok(recent
+        .filter(|command| key.sees(&command.device))
+        .take(RECENT)
+        .collect::<Vec<_>>()))
 }
 
 async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
     // A separate task finishes the work even if the caller disconnects, so that no command is left saved but not
     // forwarded.
     let ordered = tokio::spawn(caller.order(id, order)).await;
-    ordered.map_err(|error| Problem::new(500, "internal error", error))?.map(created)
+    ordered
+        .map_err(|error| Problem::new(500, "internal error", error))?
+        .map(created)
 }
 
 /// Handles the values and the states of commands in a module's live message, which a collector has passed on. The
@@ -209,14 +263,20 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
 
     let commands = database.report(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
-        bus.publish(Subject::Changed, &home, &Changed { commands, deleted: false, answers: live.answers }).await;
+        bus.publish(
+            Subject::Changed,
+            &home,
+            &Changed { commands, deleted: false, answers: live.answers },
+        )
+        .await;
     }
 
     // Ask the module for the states of overdue commands, by sending them with the deadline 0. This is skipped if the
     // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue(&home, now).await? {
-            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0, 0)).await;
+            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0, 0))
+                .await;
         }
     }
 

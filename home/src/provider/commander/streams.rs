@@ -56,7 +56,10 @@ pub(in crate::provider) struct Hub {
 
 impl Default for Hub {
     fn default() -> Self {
-        Self { topics: Mutex::default(), checks: Semaphore::new(CHECKS_MAX) }
+        Self {
+            topics: Mutex::default(),
+            checks: Semaphore::new(CHECKS_MAX),
+        }
     }
 }
 
@@ -86,14 +89,19 @@ impl Hub {
         mut notices: BoxStream<'static, Message>,
     ) {
         while let Some(Message { home, payload, .. }) = notices.next().await {
-            let Ok(changed) = decode::<Changed>(&payload) else { continue };
+            let Ok(changed) = decode::<Changed>(&payload) else {
+                continue;
+            };
             if changed.deleted {
                 let _ = context.cache.erase(&home).await;
             }
 
             let mut topics = lock(&self.topics);
             // Sending fails when the home has no subscribers left.
-            if topics.get(&home).is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err()) {
+            if topics
+                .get(&home)
+                .is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err())
+            {
                 topics.remove(&home);
             }
         }
@@ -145,15 +153,26 @@ impl Hub {
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let id = random_text()?;
         let end = Instant::now() + ANSWER_TIMEOUT;
-        let down = Down { question: Some(Question { id: id.clone(), inquiry }), ..Down::default() };
-        caller.context.bus.publish(Subject::Down, &caller.home.name, &down).await;
+        let down = Down {
+            question: Some(Question { id: id.clone(), inquiry }),
+            ..Down::default()
+        };
+        caller
+            .context
+            .bus
+            .publish(Subject::Down, &caller.home.name, &down)
+            .await;
 
         while let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await {
             if let Some(answer) = changed.answers.iter().find(|answer| answer.id == id) {
                 return answer.result();
             }
         }
-        Err(Problem::new(503, "module not connected", "the module does not respond: check its internet connection"))
+        Err(Problem::new(
+            503,
+            "module not connected",
+            "the module does not respond: check its internet connection",
+        ))
     }
 
     /// Returns the command with `id` as soon as it has a result, or in its open state after a second.
@@ -211,7 +230,8 @@ impl Watcher {
         } else {
             self.open.remove(&command.id);
         }
-        self.ready.push_back(Update::Command(self.caller.settings.timed(command.clone())));
+        self.ready
+            .push_back(Update::Command(self.caller.settings.timed(command.clone())));
     }
 
     /// Checks the key again, and shows the open commands whose state has changed without a notice. A command becomes
@@ -243,7 +263,10 @@ impl Watcher {
             }
             self.shown.insert(device.id.clone(), device);
         }
-        self.ready.extend(gone.keys().map(|id| Update::Device(Device::new(id, None, &self.caller.settings))));
+        self.ready.extend(
+            gone.keys()
+                .map(|id| Update::Device(Device::new(id, None, &self.caller.settings))),
+        );
 
         // The pause grows with the time that the read took, so a large home is read less often.
         (self.not_before, self.refresh_due) = (start + COALESCE.max(5 * start.elapsed()), start + REFRESH_INTERVAL);

@@ -19,7 +19,11 @@ const GRACE: i64 = 2000;
 /// Expands to an SQL statement that lists the columns of a command between `$before` and `$after`.
 macro_rules! with_columns {
     ($before:literal, $after:literal) => {
-        concat!($before, " id, device, point, value, at, expires_at, state, issuer, reason, due ", $after)
+        concat!(
+            $before,
+            " id, device, point, value, at, expires_at, state, issuer, reason, due ",
+            $after
+        )
     };
 }
 
@@ -41,7 +45,10 @@ impl Database {
         count: usize,
         now: i64,
     ) -> Result<Vec<Command>, Problem> {
-        let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 ORDER BY at DESC, id DESC LIMIT ?2");
+        let sql = with_columns!(
+            "SELECT",
+            "FROM home_commands WHERE home = ?1 ORDER BY at DESC, id DESC LIMIT ?2"
+        );
         self.commands(&self.0.read(sql, cells![home, count as i64]).await?, now)
     }
 
@@ -57,13 +64,22 @@ impl Database {
     /// Returns the number of the home's commands that await their result and are not yet overdue.
     pub(in crate::provider) async fn count_open(&self, home: &str, now: i64) -> Result<usize, Problem> {
         let sql = "SELECT count(*) FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due > ?2";
-        Ok(self.0.read(sql, cells![home, now]).await?.first().map_or(0, |row| row.int(0) as usize))
+        Ok(self
+            .0
+            .read(sql, cells![home, now])
+            .await?
+            .first()
+            .map_or(0, |row| row.int(0) as usize))
     }
 
     /// Saves a new command. Returns false if its id is taken.
     pub(in crate::provider) async fn accept(&self, home: &str, command: &Command) -> Result<bool, Problem> {
         let sql = "INSERT INTO home_commands {rows} ON CONFLICT DO NOTHING RETURNING id";
-        Ok(!self.0.write(vec![Statement::Many(sql, vec![row(home, command, command.at)])]).await?.is_empty())
+        Ok(!self
+            .0
+            .write(vec![Statement::Many(sql, vec![row(home, command, command.at)])])
+            .await?
+            .is_empty())
     }
 
     /// Saves the states that a module reports. Returns the commands that changed.
@@ -98,7 +114,10 @@ impl Database {
     /// Deletes the home's commands that were due more than `ID_LIFETIME` ago.
     pub(in crate::provider) async fn prune_commands(&self, home: &str, now: i64) -> Result<(), Problem> {
         let sql = "DELETE FROM home_commands WHERE home = ?1 AND due < ?2";
-        self.0.write(vec![Statement::One(sql, cells![home, now - ID_LIFETIME])]).await.map(drop)
+        self.0
+            .write(vec![Statement::One(sql, cells![home, now - ID_LIFETIME])])
+            .await
+            .map(drop)
     }
 
     /// Returns a page of up to 1,000 commands whose ids follow `id`, in the order of their ids.
@@ -108,7 +127,10 @@ impl Database {
         id: &str,
         now: i64,
     ) -> Result<Vec<Command>, Problem> {
-        let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 AND id > ?2 ORDER BY id LIMIT 1000");
+        let sql = with_columns!(
+            "SELECT",
+            "FROM home_commands WHERE home = ?1 AND id > ?2 ORDER BY id LIMIT 1000"
+        );
         self.commands(&self.0.read(sql, cells![home, id]).await?, now)
     }
 
@@ -118,8 +140,10 @@ impl Database {
             let mut state = State::parse(&row.text(6)).unwrap_or(State::Unknown);
             let mut reason = row.maybe_text(8);
             if state.is_open() && row.int(9) <= now {
-                (state, reason) =
-                    (State::Unknown, Some("the module has sent no result, but the device may have acted"));
+                (state, reason) = (
+                    State::Unknown,
+                    Some("the module has sent no result, but the device may have acted"),
+                );
             }
 
             let id = row.text(0);
@@ -130,7 +154,18 @@ impl Database {
             let reason = reason.map(str::to_owned);
             let at = row.int(4);
             let expires_at = row.int(5);
-            Ok(Command { id, device, point, value, at, expires_at, confirm_by: None, state, by, reason })
+            Ok(Command {
+                id,
+                device,
+                point,
+                value,
+                at,
+                expires_at,
+                confirm_by: None,
+                state,
+                by,
+                reason,
+            })
         };
         rows.iter().map(read).collect()
     }
@@ -139,9 +174,32 @@ impl Database {
 /// Returns the cells of a command's row. Its due time counts from `now`, since the command's own times may be on a
 /// module's clock.
 fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
-    let Command { id, device, point, value, at, expires_at, confirm_by, state, by, reason } = command;
+    let Command {
+        id,
+        device,
+        point,
+        value,
+        at,
+        expires_at,
+        confirm_by,
+        state,
+        by,
+        reason,
+    } = command;
     let (end, longest) = confirm_by.map_or((*expires_at, MAX_LIFETIME), |end| (end, CONFIRM_MAX));
     let due = now + end.saturating_sub(*at).clamp(0, longest) + GRACE;
     let value = serde_json::json!(value).to_string();
-    cells![home, id, device, point, &value, *at, *expires_at, state.name(), by, Cell::Text(reason.clone()), due]
+    cells![
+        home,
+        id,
+        device,
+        point,
+        &value,
+        *at,
+        *expires_at,
+        state.name(),
+        by,
+        Cell::Text(reason.clone()),
+        due
+    ]
 }

@@ -33,7 +33,10 @@ impl Database {
         let is_open = |row: &Row| {
             row.maybe_text(2).is_none() || self.parse::<Move>(row, 2).is_ok_and(|it| it.phase == Phase::Clean)
         };
-        Ok(rows.iter().map(|row| (row.text(0), is_open(row).then(|| row.text(1)))).collect())
+        Ok(rows
+            .iter()
+            .map(|row| (row.text(0), is_open(row).then(|| row.text(1))))
+            .collect())
     }
 
     /// Deletes a home and its notes, and leaves the mark of an unfinished deletion. Fails if the home has been given a
@@ -43,14 +46,22 @@ impl Database {
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
         let [replaced, level] = [replaced_of(home), level_of(home)].map(|name| remove(&name));
         let mut statements = vec![delete, replaced, level, note(&unfinished(&home.name), "")];
-        statements.extend(KINDS.iter().chain(&["suspended"]).map(|kind| remove(&format!("{kind}/{}", home.id))));
+        statements.extend(
+            KINDS
+                .iter()
+                .chain(&["suspended"])
+                .map(|kind| remove(&format!("{kind}/{}", home.id))),
+        );
         self.commit(statements).await
     }
 
     /// Returns whether `finish_deletion` has work left for the deleted home `name`. Remaining fragments count only if
     /// `rewrite` forces the file to be rewritten.
     pub(in crate::provider) async fn is_unfinished(&self, name: &str, rewrite: Rewrite) -> Result<bool, Problem> {
-        Ok(self.secret(&unfinished(name)).await?.is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
+        Ok(self
+            .secret(&unfinished(name))
+            .await?
+            .is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
     }
 
     /// Removes the remains of a deleted home from SQLite's files. The mark of the unfinished deletion is removed too,
@@ -67,11 +78,20 @@ impl Database {
 
     pub(in crate::provider) async fn places(&self) -> Result<Vec<Place>, Problem> {
         let sql = "SELECT substr(name, 7), secret FROM home_secrets WHERE name LIKE 'place/%' ORDER BY name";
-        Ok(self.0.read(sql, cells![]).await?.iter().map(|row| Place::named(row.text(0), row.text(1))).collect())
+        Ok(self
+            .0
+            .read(sql, cells![])
+            .await?
+            .iter()
+            .map(|row| Place::named(row.text(0), row.text(1)))
+            .collect())
     }
 
     pub(in crate::provider) async fn add_place(&self, place: &Place) -> Result<(), Problem> {
-        self.0.write(vec![note(&format!("place/{}", place.name), &place.address)]).await.map(drop)
+        self.0
+            .write(vec![note(&format!("place/{}", place.name), &place.address)])
+            .await
+            .map(drop)
     }
 
     /// Removes a place from the list, so that deletions no longer wait for it.

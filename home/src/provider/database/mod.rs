@@ -40,7 +40,11 @@ impl Home {
     /// Fails while the home is suspended.
     pub(super) fn check_active(&self) -> Result<(), Problem> {
         let detail = "the operator has suspended this home. Its module still works at home, and keeps its readings";
-        if self.is_suspended { Err(Problem::new(403, "home suspended", detail)) } else { Ok(()) }
+        if self.is_suspended {
+            Err(Problem::new(403, "home suspended", detail))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -68,12 +72,18 @@ impl Database {
 
     /// Returns whether a PostgreSQL database already has the provider's tables.
     pub(super) async fn exists_in_postgres(&self) -> Result<bool, Problem> {
-        let rows = self.0.read("SELECT to_regclass('home_secrets')::text", cells![]).await?;
+        let rows = self
+            .0
+            .read("SELECT to_regclass('home_secrets')::text", cells![])
+            .await?;
         Ok(rows.iter().any(|row| row.maybe_text(0).is_some()))
     }
 
     pub(super) async fn secret(&self, name: &str) -> Result<Option<String>, Problem> {
-        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![name]).await?;
+        let rows = self
+            .0
+            .read("SELECT secret FROM home_secrets WHERE name = ?1", cells![name])
+            .await?;
         Ok(rows.first().map(|row| row.text(0)))
     }
 
@@ -82,41 +92,78 @@ impl Database {
     pub(super) async fn save_secret(&self, name: &str, secret: &str, replaces: bool) -> Result<String, Problem> {
         let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name)
             DO UPDATE SET secret = CASE WHEN ?3 = 1 THEN ?2 ELSE home_secrets.secret END RETURNING secret";
-        let rows = self.0.write(vec![Statement::Required(sql, cells![name, secret, i64::from(replaces)])]).await?;
+        let rows = self
+            .0
+            .write(vec![Statement::Required(
+                sql,
+                cells![name, secret, i64::from(replaces)],
+            )])
+            .await?;
         Ok(rows.iter().map(|row| row.text(0)).collect())
     }
 
     pub(super) async fn home(&self, name: &str) -> Result<Option<Home>, Problem> {
-        Ok(self.0.read(homes!(" FROM home_homes WHERE name = ?1"), cells![name]).await?.first().map(home))
+        Ok(self
+            .0
+            .read(homes!(" FROM home_homes WHERE name = ?1"), cells![name])
+            .await?
+            .first()
+            .map(home))
     }
 
     pub(super) async fn homes(&self) -> Result<Vec<Home>, Problem> {
-        Ok(self.0.read(homes!(" FROM home_homes ORDER BY name"), cells![]).await?.iter().map(home).collect())
+        Ok(self
+            .0
+            .read(homes!(" FROM home_homes ORDER BY name"), cells![])
+            .await?
+            .iter()
+            .map(home)
+            .collect())
     }
 
     /// Returns the home that has a key with this hash, and its settings.
     pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
-        self.0.read(sql, cells![hash]).await?.first().map(|row| Ok((home(row), self.parse(row, 9)?))).transpose()
+        self.0
+            .read(sql, cells![hash])
+            .await?
+            .first()
+            .map(|row| Ok((home(row), self.parse(row, 9)?)))
+            .transpose()
     }
 
     pub(super) async fn settings(&self, name: &str) -> Result<Option<Settings>, Problem> {
-        let rows = self.0.read("SELECT settings FROM home_homes WHERE name = ?1", cells![name]).await?;
+        let rows = self
+            .0
+            .read("SELECT settings FROM home_homes WHERE name = ?1", cells![name])
+            .await?;
         rows.first().map(|row| self.parse(row, 0)).transpose()
     }
 
     /// Returns the descriptions of a home's points, and the marker of the last message applied to them. Both are empty
     /// for an unknown home.
     pub(super) async fn catalog(&self, name: &str) -> Result<(Marker, Catalog), Problem> {
-        let rows = self.0.read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name]).await?;
-        rows.first().map_or_else(|| Ok(Default::default()), |row| Ok((home(row).marker, self.parse(row, 9)?)))
+        let rows = self
+            .0
+            .read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name])
+            .await?;
+        rows.first().map_or_else(
+            || Ok(Default::default()),
+            |row| Ok((home(row).marker, self.parse(row, 9)?)),
+        )
     }
 
     /// Creates a home. Returns false if its name is taken.
     pub(super) async fn add_home(&self, home: &Home) -> Result<bool, Problem> {
         let sql =
             "INSERT INTO home_homes VALUES (?1, ?2, ?3, ?4, 0, '', 0, ?5, '{}') ON CONFLICT DO NOTHING RETURNING name";
-        let cells = cells![&home.name, &home.id, &home.region, &home.password_hash, &Settings::default().json()?];
+        let cells = cells![
+            &home.name,
+            &home.id,
+            &home.region,
+            &home.password_hash,
+            &Settings::default().json()?
+        ];
         Ok(!self.0.write(vec![Statement::One(sql, cells)]).await?.is_empty())
     }
 
@@ -131,7 +178,10 @@ impl Database {
     }
 
     pub(super) async fn set_level(&self, home: &Home) -> Result<(), Problem> {
-        self.0.write(vec![note(&level_of(home), &home.level.to_string())]).await.map(drop)
+        self.0
+            .write(vec![note(&level_of(home), &home.level.to_string())])
+            .await
+            .map(drop)
     }
 
     pub(super) async fn set_suspended(&self, home: &Home, is_suspended: bool) -> Result<(), Problem> {
@@ -140,7 +190,10 @@ impl Database {
         let name = format!("suspended/{}", home.id);
         let resume = || Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&name]);
         let change = if is_suspended { note(&name, "") } else { resume() };
-        self.0.write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change]).await.map(drop)
+        self.0
+            .write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change])
+            .await
+            .map(drop)
     }
 
     /// Tests for the health check that the database commits writes, using the locks and rights that a command needs.
@@ -150,14 +203,23 @@ impl Database {
             "INSERT INTO home_commands SELECT * FROM home_commands WHERE home = ''",
         ];
         let statements = nothing.into_iter().map(|sql| Statement::One(sql, cells![]));
-        self.0.write(statements.chain([note("health/tested", &now.to_string())]).collect()).await.map(drop)
+        self.0
+            .write(statements.chain([note("health/tested", &now.to_string())]).collect())
+            .await
+            .map(drop)
     }
 
     /// Replaces the password hash of a home's token, and releases the old token's binding to a module.
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
         let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
-        self.0.write(vec![Statement::Required(sql, cells![&home.name, &home.id, hash]), release]).await.map(drop)
+        self.0
+            .write(vec![
+                Statement::Required(sql, cells![&home.name, &home.id, hash]),
+                release,
+            ])
+            .await
+            .map(drop)
     }
 
     /// Replaces the settings of a home, and records the entries in `lost` as replaced. Fails if the settings have
@@ -173,13 +235,19 @@ impl Database {
             WHERE name = ?1 AND id = ?2 AND version = ?3 RETURNING name";
         let keys = settings.keys.keys().map(|hash| cells![hash, &home.name]).collect();
         let mut statements = vec![
-            Statement::Required(update, cells![&home.name, &home.id, home.version, settings.version, json]),
+            Statement::Required(
+                update,
+                cells![&home.name, &home.id, home.version, settings.version, json],
+            ),
             Statement::One("DELETE FROM home_keys WHERE home = ?1", cells![&home.name]),
             Statement::Many("INSERT INTO home_keys {rows}", keys),
         ];
 
         if let Some(lost) = lost {
-            let earlier = self.replaced(home).await.map_err(|problem| Failure::Other(problem.detail))?;
+            let earlier = self
+                .replaced(home)
+                .await
+                .map_err(|problem| Failure::Other(problem.detail))?;
             let all: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
             statements.push(note(&replaced_of(home), &serde_json::json!(all).to_string()));
         }
@@ -189,7 +257,13 @@ impl Database {
 
     /// Returns the entries that the provider lost when a module's settings replaced its own, newest first.
     pub(super) async fn replaced(&self, home: &Home) -> Result<Vec<Replaced>, Problem> {
-        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![&replaced_of(home)]).await?;
+        let rows = self
+            .0
+            .read(
+                "SELECT secret FROM home_secrets WHERE name = ?1",
+                cells![&replaced_of(home)],
+            )
+            .await?;
         rows.first().map_or_else(|| Ok(Vec::new()), |row| self.parse(row, 0))
     }
 
@@ -235,7 +309,10 @@ fn home(row: &Row) -> Home {
     let id = row.text(1);
     let region = row.text(2);
     let password_hash = row.text(3);
-    let level = row.maybe_text(7).and_then(|level| level.parse().ok()).unwrap_or_else(first_level);
+    let level = row
+        .maybe_text(7)
+        .and_then(|level| level.parse().ok())
+        .unwrap_or_else(first_level);
     let marker = Marker { boot: row.text(5), n: row.int(6) };
 
     Home {

@@ -26,7 +26,14 @@ macro_rules! kinds {
         $(impl Note for $note { const KIND: &str = $kind; })*
     };
 }
-kinds!(Move = "move", Left = "left", Size = "size", Resync = "resync", Watches = "ahead", SetAside = "damaged");
+kinds!(
+    Move = "move",
+    Left = "left",
+    Size = "size",
+    Resync = "resync",
+    Watches = "ahead",
+    SetAside = "damaged"
+);
 
 /// An unfinished move of a home's history between two regions.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -87,7 +94,15 @@ pub(in crate::provider) fn put<T: Note>(home: &Home, note: &T) -> Statement {
     let sql =
         "INSERT INTO home_secrets SELECT ?1, ?2 FROM home_homes WHERE name = ?3 AND id = ?4 AND password_hash <> ''
         ON CONFLICT (name) DO UPDATE SET secret = excluded.secret";
-    Statement::One(sql, cells![&name::<T>(home), &serde_json::json!(note).to_string(), &home.name, &home.id])
+    Statement::One(
+        sql,
+        cells![
+            &name::<T>(home),
+            &serde_json::json!(note).to_string(),
+            &home.name,
+            &home.id
+        ],
+    )
 }
 
 /// Returns the statement that deletes the home's note of type `T`.
@@ -108,7 +123,13 @@ fn name<T: Note>(home: &Home) -> String {
 
 impl Database {
     pub(in crate::provider) async fn note<T: Note>(&self, home: &Home) -> Result<Option<T>, Problem> {
-        let rows = self.0.read("SELECT secret FROM home_secrets WHERE name = ?1", cells![&name::<T>(home)]).await?;
+        let rows = self
+            .0
+            .read(
+                "SELECT secret FROM home_secrets WHERE name = ?1",
+                cells![&name::<T>(home)],
+            )
+            .await?;
         rows.first().map(|row| self.parse(row, 0)).transpose()
     }
 
@@ -116,7 +137,10 @@ impl Database {
     pub(in crate::provider) async fn notes<T: Note>(&self) -> Result<HashMap<String, T>, Problem> {
         let sql = "SELECT substr(name, length(?1) + 2), secret FROM home_secrets WHERE name LIKE ?1 || '/%'";
         let rows = self.0.read(sql, cells![T::KIND]).await?;
-        Ok(rows.iter().filter_map(|row| Some((row.text(0), self.parse(row, 1).ok()?))).collect())
+        Ok(rows
+            .iter()
+            .filter_map(|row| Some((row.text(0), self.parse(row, 1).ok()?)))
+            .collect())
     }
 
     pub(in crate::provider) async fn commit(&self, statements: Vec<Statement>) -> Result<(), Problem> {
@@ -147,8 +171,12 @@ impl Database {
 
 #[test]
 fn stored_notes_open_whole() {
-    let sample: serde_json::Value = include_str!("../../../tests/samples/provider-notes-1.json").parse().unwrap();
-    let stored = serde_json::json!(Vec::from_iter(KINDS.iter().chain(&["phases"]).map(|kind| &sample[kind])));
+    let sample: serde_json::Value = include_str!("../../../tests/samples/provider-notes-1.json")
+        .parse()
+        .unwrap();
+    let stored = serde_json::json!(Vec::from_iter(
+        KINDS.iter().chain(&["phases"]).map(|kind| &sample[kind])
+    ));
     let read = <(Vec<Move>, Left, Size, Resync, Watches, SetAside, Vec<Phase>)>::deserialize(&stored).unwrap();
     assert_eq!(serde_json::json!(read), stored);
 }

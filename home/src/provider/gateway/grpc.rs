@@ -28,13 +28,26 @@ const OUTAGE_MAX: Duration = Duration::from_secs(10);
 
 /// Returns a GET call for `role`, with the caller's `authorization` header.
 fn get(role: Role, authorization: &str, path: String) -> Call {
-    let headers: HeaderMap = authorization.parse().map(|value| (header::AUTHORIZATION, value)).into_iter().collect();
-    Call { role, protocol: Protocol::Grpc, method: Method::GET, path, headers, body: Bytes::new() }
+    let headers: HeaderMap = authorization
+        .parse()
+        .map(|value| (header::AUTHORIZATION, value))
+        .into_iter()
+        .collect();
+    Call {
+        role,
+        protocol: Protocol::Grpc,
+        method: Method::GET,
+        path,
+        headers,
+        body: Bytes::new(),
+    }
 }
 
 async fn parse<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
     let unreadable = |error: &dyn std::fmt::Display| Problem::new(502, "no response", error);
-    let body = to_bytes(response.into_body(), usize::MAX).await.map_err(|error| unreadable(&error))?;
+    let body = to_bytes(response.into_body(), usize::MAX)
+        .await
+        .map_err(|error| unreadable(&error))?;
     serde_json::from_slice(&body).map_err(|error| unreadable(&error))
 }
 
@@ -97,22 +110,38 @@ impl Events {
         }
 
         // The stream ends without giving a reason. Another request reveals it, such as a revoked key.
-        self.gateway.open(&get(Role::Commander, &self.authorization, "/api/session".to_owned())).await?;
-        Err(Problem::new(503, "stream ended", "the stream was interrupted: open it again"))
+        self.gateway
+            .open(&get(Role::Commander, &self.authorization, "/api/session".to_owned()))
+            .await?;
+        Err(Problem::new(
+            503,
+            "stream ended",
+            "the stream was interrupted: open it again",
+        ))
     }
 }
 
 #[tonic::async_trait]
 impl Backend for Gateway {
     async fn devices(&self, authorization: String) -> Result<DeviceList, Problem> {
-        self.fetch(&get(Role::Commander, &authorization, "/api/devices".to_owned())).await
+        self.fetch(&get(Role::Commander, &authorization, "/api/devices".to_owned()))
+            .await
     }
 
     async fn watch(&self, authorization: String) -> Result<Changes<Device>, Problem> {
-        let body = self.open(&get(Role::Commander, &authorization, "/api/stream".to_owned())).await?.into_body();
-        let events =
-            Events { body: body.into_data_stream(), input: BytesMut::new(), gateway: self.clone(), authorization };
-        Ok(Box::pin(stream::try_unfold(events, async |mut events| Ok(Some((events.next_device().await?, events))))))
+        let body = self
+            .open(&get(Role::Commander, &authorization, "/api/stream".to_owned()))
+            .await?
+            .into_body();
+        let events = Events {
+            body: body.into_data_stream(),
+            input: BytesMut::new(),
+            gateway: self.clone(),
+            authorization,
+        };
+        Ok(Box::pin(stream::try_unfold(events, async |mut events| {
+            Ok(Some((events.next_device().await?, events)))
+        })))
     }
 
     async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
@@ -120,7 +149,13 @@ impl Backend for Gateway {
 
         let call = get(Role::Commander, &authorization, format!("/api/commands/{id}"));
         let body = serde_json::json!(order);
-        let command: Command = self.fetch(&Call { method: Method::PUT, body: body.to_string().into(), ..call }).await?;
+        let command: Command = self
+            .fetch(&Call {
+                method: Method::PUT,
+                body: body.to_string().into(),
+                ..call
+            })
+            .await?;
 
         let call = get(Role::Commander, &authorization, format!("/internal/outcomes/{id}"));
         let outcome = stream::iter(command.state.is_open().then(|| self.clone().outcome(call))).then(|outcome| outcome);

@@ -65,10 +65,13 @@ impl Call {
 
     /// Builds the HTTP request. `origin` is the scheme and address of a replica, or empty for this process.
     fn request(&self, origin: &str) -> Result<Request, Problem> {
-        let request =
-            Request::builder().extension(self.protocol).method(&self.method).uri(format!("{origin}{}", self.path));
-        let mut request =
-            request.body(Body::from(self.body.clone())).map_err(|error| Problem::new(400, "not valid", error))?;
+        let request = Request::builder()
+            .extension(self.protocol)
+            .method(&self.method)
+            .uri(format!("{origin}{}", self.path));
+        let mut request = request
+            .body(Body::from(self.body.clone()))
+            .map_err(|error| Problem::new(400, "not valid", error))?;
         *request.headers_mut() = self.headers.clone();
         Ok(request)
     }
@@ -95,7 +98,10 @@ impl Gateway {
         let permit = self.context.streams.admit(call.protocol, &self.context.limits)?;
         let end = self.context.drain.reached(Phase::Closing);
         let end = async move { (end.await, permit) };
-        Ok(self.send_to_replica(call).await?.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
+        Ok(self
+            .send_to_replica(call)
+            .await?
+            .map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
     }
 
     /// Tries the replicas of the call's role until one responds with a status other than 503.
@@ -103,7 +109,13 @@ impl Gateway {
     /// A POST or DELETE is not sent again once a replica may have received it without responding. If a request may have
     /// changed something without a response, the error is 502.
     async fn send_to_replica(&self, call: &Call) -> Result<Response, Problem> {
-        let mut peers: Vec<_> = self.peers.borrow().iter().filter(|peer| peer.has(call.role)).cloned().collect();
+        let mut peers: Vec<_> = self
+            .peers
+            .borrow()
+            .iter()
+            .filter(|peer| peer.has(call.role))
+            .cloned()
+            .collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(turn);
         peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
@@ -115,10 +127,16 @@ impl Gateway {
         for peer in peers.iter().take(ATTEMPTS_MAX) {
             // After a 503, only a commander at another site is worth trying. The replicas of a site share their
             // database, bus and cache, but another site has a cache of its own.
-            if refusal.as_ref().is_some_and(|(site, _)| *site == peer.site || call.role != Role::Commander) {
+            if refusal
+                .as_ref()
+                .is_some_and(|(site, _)| *site == peer.site || call.role != Role::Commander)
+            {
                 continue;
             }
-            match self.attempt(call, call.request(&format!("https://{}", peer.address))?).await {
+            match self
+                .attempt(call, call.request(&format!("https://{}", peer.address))?)
+                .await
+            {
                 Ok(response) if response.status() != StatusCode::SERVICE_UNAVAILABLE => return Ok(response),
                 Ok(response) => refusal = Some((&peer.site, response)),
                 Err(failure) => {
@@ -135,8 +153,12 @@ impl Gateway {
             return Ok(response);
         }
 
-        let problem =
-            super::unavailable(&self.context.limits, "replicas", &format!("the {} role", call.role.name()), reason);
+        let problem = super::unavailable(
+            &self.context.limits,
+            "replicas",
+            &format!("the {} role", call.role.name()),
+            reason,
+        );
         if may_have_acted {
             return Err(Problem::new(
                 502,
@@ -179,11 +201,25 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         _ => return Err(crate::api::web::no_route()),
     };
 
-    let passed = parts.headers.iter().filter(|(name, _)| [header::AUTHORIZATION, header::CONTENT_TYPE].contains(name));
+    let passed = parts
+        .headers
+        .iter()
+        .filter(|(name, _)| [header::AUTHORIZATION, header::CONTENT_TYPE].contains(name));
     let headers = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
     // No limit is needed here, because the listener has already read the body and limited its size.
-    let body = to_bytes(body, usize::MAX).await.map_err(|error| Problem::new(400, "not valid", error))?;
+    let body = to_bytes(body, usize::MAX)
+        .await
+        .map_err(|error| Problem::new(400, "not valid", error))?;
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
 
-    gateway.send(&Call { role, protocol: Protocol::Http, method: parts.method, path, headers, body }).await
+    gateway
+        .send(&Call {
+            role,
+            protocol: Protocol::Http,
+            method: parts.method,
+            path,
+            headers,
+            body,
+        })
+        .await
 }

@@ -48,7 +48,9 @@ impl Cluster {
 
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let (peers, known) = watch::channel(Vec::new());
-        let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway]).await.unwrap();
+        let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway])
+            .await
+            .unwrap();
         tokio::spawn(cluster::follow(agent.clone(), events, peers));
 
         let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
@@ -57,7 +59,14 @@ impl Cluster {
         let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
         let roles = [Role::Gateway].into();
         let local = Router::new();
-        let gateway = Gateway { context, roles, local, peers: known, http, turn: Arc::default() };
+        let gateway = Gateway {
+            context,
+            roles,
+            local,
+            peers: known,
+            http,
+            turn: Arc::default(),
+        };
 
         Self { folder, certificate, gateway, agents: vec![agent] }
     }
@@ -71,10 +80,15 @@ impl Cluster {
         for _ in 0..10 {
             let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let address = socket.local_addr().unwrap();
-            let Ok((agent, _)) = cluster::join(address, &seeds, &keyring, site, &[role]).await else { continue };
+            let Ok((agent, _)) = cluster::join(address, &seeds, &keyring, site, &[role]).await else {
+                continue;
+            };
 
             self.agents.push(agent);
-            let known = self.gateway.peers.wait_for(|peers| peers.iter().any(|peer| peer.address == address));
+            let known = self
+                .gateway
+                .peers
+                .wait_for(|peers| peers.iter().any(|peer| peer.address == address));
             drop(timeout(SOON, known).await.unwrap().unwrap());
             return socket;
         }
@@ -85,19 +99,33 @@ impl Cluster {
     async fn add(&mut self, site: &'static str, role: Role, status: StatusCode) {
         let socket = self.announce(site, role).await;
         let routes = Router::new().fallback(async move || (status, site));
-        tokio::spawn(listener::serve(socket, Some(watch::channel(self.certificate.clone()).1), routes));
+        tokio::spawn(listener::serve(
+            socket,
+            Some(watch::channel(self.certificate.clone()).1),
+            routes,
+        ));
     }
 
     /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
         let protocol = super::Protocol::Http;
         let path = "/api/x".to_owned();
-        let call = Call { role, protocol, method, path, headers: HeaderMap::new(), body: "".into() };
+        let call = Call {
+            role,
+            protocol,
+            method,
+            path,
+            headers: HeaderMap::new(),
+            body: "".into(),
+        };
 
         match self.gateway.send(&call).await {
             Ok(response) => {
                 let (parts, body) = response.into_parts();
-                (parts.status.as_u16(), String::from_utf8(to_bytes(body, 100).await.unwrap().into()).unwrap())
+                (
+                    parts.status.as_u16(),
+                    String::from_utf8(to_bytes(body, 100).await.unwrap().into()).unwrap(),
+                )
             }
             Err(problem) => (problem.status, problem.detail),
         }
@@ -110,11 +138,17 @@ async fn the_own_site_comes_first_and_a_missing_role_is_named() {
     cluster.add("far", Role::Registry, StatusCode::OK).await;
     // This replica at the gateway's own site refuses connections, because its listener is dropped.
     drop(cluster.announce("default", Role::Registry).await);
-    assert_eq!(cluster.call(Role::Registry, Method::POST).await, (200, "far".to_owned()));
+    assert_eq!(
+        cluster.call(Role::Registry, Method::POST).await,
+        (200, "far".to_owned())
+    );
 
     cluster.add("default", Role::Registry, StatusCode::OK).await;
     for _ in 0..3 {
-        assert_eq!(cluster.call(Role::Registry, Method::GET).await, (200, "default".to_owned()));
+        assert_eq!(
+            cluster.call(Role::Registry, Method::GET).await,
+            (200, "default".to_owned())
+        );
     }
 
     let missing = "the telemetry role is not available: no replica is alive".to_owned();
@@ -129,8 +163,14 @@ async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
         cluster.add("far", role, StatusCode::OK).await;
     }
 
-    assert_eq!(cluster.call(Role::Commander, Method::PUT).await, (200, "far".to_owned()));
-    assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (503, "default".to_owned()));
+    assert_eq!(
+        cluster.call(Role::Commander, Method::PUT).await,
+        (200, "far".to_owned())
+    );
+    assert_eq!(
+        cluster.call(Role::Registry, Method::PUT).await,
+        (503, "default".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -149,5 +189,8 @@ async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
 
     assert_eq!(cluster.call(Role::Registry, Method::PUT).await, (200, "far".to_owned()));
     let (status, detail) = cluster.call(Role::Registry, Method::POST).await;
-    assert!(status == 502 && detail.contains("may have been carried out"), "{status}: {detail}");
+    assert!(
+        status == 502 && detail.contains("may have been carried out"),
+        "{status}: {detail}"
+    );
 }

@@ -49,14 +49,28 @@ pub(super) struct Request {
 
 impl Move {
     fn new(from: &str, to: &str, phase: Phase) -> Self {
-        Self { from: from.to_owned(), to: to.to_owned(), phase, position: Position::default(), error: None }
+        Self {
+            from: from.to_owned(),
+            to: to.to_owned(),
+            phase,
+            position: Position::default(),
+            error: None,
+        }
     }
 
     /// Returns the error for a request that must wait until this move has finished.
     pub(super) fn conflict(&self) -> Problem {
         let Self { from, to, .. } = self;
-        let or = if self.phase == Phase::Clean { String::new() } else { format!(", or move it to {from} to cancel") };
-        Problem::new(409, "moving", format!("the home is moving to {to}: wait for the end{or}"))
+        let or = if self.phase == Phase::Clean {
+            String::new()
+        } else {
+            format!(", or move it to {from} to cancel")
+        };
+        Problem::new(
+            409,
+            "moving",
+            format!("the home is moving to {to}: wait for the end{or}"),
+        )
     }
 }
 
@@ -66,7 +80,11 @@ pub(super) async fn between_steps<T>(
     home: &Home,
     work: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
-    context.shard(DEFAULT_REGION)?.keeper.locking(&format!("move/{}", home.id), work).await
+    context
+        .shard(DEFAULT_REGION)?
+        .keeper
+        .locking(&format!("move/{}", home.id), work)
+        .await
 }
 
 /// Starts a move, unless the same move is already done or under way. A move to the home's present region cancels an
@@ -130,7 +148,10 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
     let target = &*context.shard(&request.region)?.store;
     if target.names(&home.id).await?.is_empty()
         || request.overwrite
-        || source.keeper.change(home, is_same(&home.id, target, &*source.store)).await?
+        || source
+            .keeper
+            .change(home, is_same(&home.id, target, &*source.store))
+            .await?
     {
         return Ok(());
     }
@@ -141,7 +162,11 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
 /// Returns the error for a target region that already has history of the home.
 fn occupied(region: &str) -> Problem {
     let remedy = "return to it with without_history, or delete and replace it with overwrite";
-    Problem::new(409, "history exists", format!("the region {region} has earlier history of the home: {remedy}"))
+    Problem::new(
+        409,
+        "history exists",
+        format!("the region {region} has earlier history of the home: {remedy}"),
+    )
 }
 
 /// Finds unfinished moves and carries them out, for as long as the process runs. `started` signals a new move.
@@ -155,7 +180,9 @@ pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
             // A home's id is its name, a dot and a random suffix.
             let name = id.split('.').next().unwrap_or_default().to_owned();
-            tasks.entry(id).or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&room))));
+            tasks
+                .entry(id)
+                .or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&room))));
         }
 
         let _ = timeout(INTERVAL, started.notified()).await;
@@ -164,7 +191,9 @@ pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
 
 /// Takes steps of one home's move until the move ends or a step fails. Failures are logged where they occur.
 async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
-    let Ok(Some(home)) = context.database.home(&name).await else { return };
+    let Ok(Some(home)) = context.database.home(&name).await else {
+        return;
+    };
     loop {
         let _permit = room.acquire().await;
         if between_steps(&context, &home, Box::pin(step(&context, &home))).await != Ok(true) {
@@ -177,9 +206,14 @@ async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
 async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
     let database = &context.database;
     // An empty password hash marks a home that is being deleted.
-    let home = database.home(&home.name).await?.filter(|it| it.id == home.id && !it.password_hash.is_empty());
+    let home = database
+        .home(&home.name)
+        .await?
+        .filter(|it| it.id == home.id && !it.password_hash.is_empty());
     let Some(home) = &home else { return Ok(false) };
-    let Some(before) = database.note::<Move>(home).await? else { return Ok(false) };
+    let Some(before) = database.note::<Move>(home).await? else {
+        return Ok(false);
+    };
 
     let state = Move { error: None, ..before.clone() };
     let result = match &before.phase {
@@ -199,7 +233,10 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
         Err(Problem { detail, .. }) if before.error.as_ref() == Some(&detail) => Ok(false),
         Err(Problem { detail, .. }) => {
             warn!("the move of the home {} to {} waits: {detail}", home.name, before.to);
-            database.commit(vec![put(home, &Move { error: Some(detail), ..before })]).await.map(|()| false)
+            database
+                .commit(vec![put(home, &Move { error: Some(detail), ..before })])
+                .await
+                .map(|()| false)
         }
     }
 }
@@ -244,14 +281,20 @@ async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) 
     }
 
     if !state.position.is_in(&home.id, &*target.store).await? {
-        let error = format!("the region {} lacks a part of the copy, so the move starts again", state.to);
+        let error = format!(
+            "the region {} lacks a part of the copy, so the move starts again",
+            state.to
+        );
         let again = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
         warn!(home = home.name, "{error}");
         return Ok(vec![put(home, &Move { error: Some(error), ..again })]);
     }
 
     target.store.set_cursor(&home.id, cursor).await?;
-    Ok(vec![set_region(home, &state.to), put(home, &Move { phase: Phase::Clean, ..state })])
+    Ok(vec![
+        set_region(home, &state.to),
+        put(home, &Move { phase: Phase::Clean, ..state }),
+    ])
 }
 
 /// Takes the last step, which deletes the home's history from the former store.
@@ -281,5 +324,10 @@ async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) ->
     }
 
     info!("the home {} is in the region {to}", home.name);
-    Ok(vec![set_region(home, to), put(home, &Left(left)), clear::<Move>(home), clear::<Size>(home)])
+    Ok(vec![
+        set_region(home, to),
+        put(home, &Left(left)),
+        clear::<Move>(home),
+        clear::<Size>(home),
+    ])
 }

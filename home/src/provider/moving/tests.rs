@@ -41,8 +41,15 @@ impl Scene {
         context.database.prepare().await.unwrap();
 
         for region in ["eu", "alias"] {
-            let store = SqlStore::new(&Sql::sqlite(&folder.path().join("eu.db"), region, context.limits.clone()));
-            context.shards.insert(region.to_owned(), Shard::start(Arc::new(store), None, &context.database));
+            let store = SqlStore::new(&Sql::sqlite(
+                &folder.path().join("eu.db"),
+                region,
+                context.limits.clone(),
+            ));
+            context.shards.insert(
+                region.to_owned(),
+                Shard::start(Arc::new(store), None, &context.database),
+            );
         }
 
         let add = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
@@ -53,7 +60,12 @@ impl Scene {
             scene.save(scene.home().await, after, last).await.unwrap();
         }
 
-        let pass = Pass { store: "", now: COUNT * DAY, readings: 0, summaries: 0 };
+        let pass = Pass {
+            store: "",
+            now: COUNT * DAY,
+            readings: 0,
+            summaries: 0,
+        };
         scene.context.shards["default"].keeper.pass(pass).await.unwrap();
         scene
     }
@@ -66,13 +78,23 @@ impl Scene {
     /// that the store acknowledges.
     async fn save(&self, home: Home, after: i64, last: i64) -> Result<i64, Problem> {
         let readings = (after..last).map(|n| ("d".to_owned(), "p".to_owned(), n * DAY / 10, Value::Number(n as f64)));
-        let batch = Readings { journal: "1".to_owned(), after, last, readings: readings.collect() };
+        let batch = Readings {
+            journal: "1".to_owned(),
+            after,
+            last,
+            readings: readings.collect(),
+        };
         Ok(self.context.shards[&home.region].save(home, batch).await?.last)
     }
 
     /// Requests a move to `region`, without running any of its steps.
     async fn request(&self, region: &str, without_history: bool, overwrite: bool) -> Result<(), Problem> {
-        let request = Request { region: region.to_owned(), without_history, overwrite, partial: false };
+        let request = Request {
+            region: region.to_owned(),
+            without_history,
+            overwrite,
+            partial: false,
+        };
         start(&self.context, &self.home().await, &request).await
     }
 
@@ -113,7 +135,10 @@ async fn a_history_moves_whole_also_within_a_store_and_back() {
         // enough to finish a move.
         for steps in [0, 9] {
             scene.go(region, steps).await;
-            assert_eq!(scene.save(outdated.clone(), COUNT, COUNT + 1).await.unwrap_err().title, "moving");
+            assert_eq!(
+                scene.save(outdated.clone(), COUNT, COUNT + 1).await.unwrap_err().title,
+                "moving"
+            );
         }
         scene.assert_only_in(region, &content).await;
     }
@@ -151,7 +176,10 @@ async fn earlier_history_is_replaced_only_on_request() {
 
     scene.request("eu", true, false).await.unwrap();
     scene.save(scene.home().await, 0, 2).await.unwrap();
-    assert_eq!(scene.request("default", false, false).await.unwrap_err().title, "history exists");
+    assert_eq!(
+        scene.request("default", false, false).await.unwrap_err().title,
+        "history exists"
+    );
     assert!(scene.content("default").await == earlier);
 
     scene.request("default", false, true).await.unwrap();

@@ -41,7 +41,10 @@ pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>
     let names = context.shard(&home.region)?.store.names(&home.id).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
-        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{}.jsonl\"", home.name)),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{}.jsonl\"", home.name),
+        ),
     ];
 
     let (lines, mut queue) = mpsc::channel(2);
@@ -57,13 +60,20 @@ pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>
         }
     });
 
-    Ok((headers, Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task)))).into_response())
+    Ok((
+        headers,
+        Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task))),
+    )
+        .into_response())
 }
 
 impl Export {
     /// Sends one line to the client, and waits if the client is slow.
     async fn line(&self, line: Value) -> Result<(), Problem> {
-        self.lines.send(Ok(format!("{line}\n"))).await.map_err(|_| Problem::new(503, "closed", "the client has left"))
+        self.lines
+            .send(Ok(format!("{line}\n")))
+            .await
+            .map_err(|_| Problem::new(503, "closed", "the client has left"))
     }
 
     /// Runs a query while no other export runs one.
@@ -77,8 +87,10 @@ impl Export {
         let database = &self.context.database;
         let Home { name, region, .. } = &self.home;
         let now = clock::now().wall;
-        self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now })).await?;
-        self.line(without_secrets(database.settings(name).await?.unwrap_or_default())).await?;
+        self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now }))
+            .await?;
+        self.line(without_secrets(database.settings(name).await?.unwrap_or_default()))
+            .await?;
         let (_, catalog) = database.catalog(name).await?;
         self.line(json!({ "type": "descriptions", "devices": catalog })).await?;
 
@@ -99,7 +111,8 @@ impl Export {
         }
 
         self.check().await?;
-        self.line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours })).await
+        self.line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours }))
+            .await
     }
 
     /// Fails if the home has been moved or is being deleted, because its store may then have been emptied during the
@@ -118,10 +131,13 @@ impl Export {
         let mut from = 0;
         let mut count = 0;
         loop {
-            let page = self.in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX)).await?;
+            let page = self
+                .in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX))
+                .await?;
             let Some((last, _)) = page.last() else { return Ok(count) };
             (from, count) = (last + 1, count + page.len());
-            self.line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page })).await?;
+            self.line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page }))
+                .await?;
         }
     }
 
@@ -132,9 +148,12 @@ impl Export {
         let mut count = 0;
         loop {
             let summaries = self.in_turn(reader.summaries(from, DAYS)).await?;
-            let (Some(last), hours) = (summaries.last_day(), summaries.export()) else { return Ok(count) };
+            let (Some(last), hours) = (summaries.last_day(), summaries.export()) else {
+                return Ok(count);
+            };
             (from, count) = (last + 1, count + hours.len());
-            self.line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours })).await?;
+            self.line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours }))
+                .await?;
         }
     }
 }
@@ -144,7 +163,10 @@ impl Export {
 fn without_secrets(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
     rules.extend(extended.rules);
     let channels = extended.channels.into_iter().map(|(name, channel)| {
-        (name, json!({ "kind": if channel.ntfy.is_some() { "ntfy" } else { "webhook" }, "alerts": channel.alerts }))
+        (
+            name,
+            json!({ "kind": if channel.ntfy.is_some() { "ntfy" } else { "webhook" }, "alerts": channel.alerts }),
+        )
     });
     json!({
         "type": "settings", "labels": labels, "devices": extended.devices, "rules": rules, "scenes": extended.scenes,

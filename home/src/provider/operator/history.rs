@@ -68,13 +68,19 @@ impl Operator {
     /// Looks up a home, and fails if it is being deleted. An empty password hash marks such a home.
     async fn living(&self, name: &str) -> Result<Home, Problem> {
         let deleting = || Problem::new(409, "being deleted", "the home is being deleted: repeat its deletion");
-        Some(self.home(name).await?).filter(|home| !home.password_hash.is_empty()).ok_or_else(deleting)
+        Some(self.home(name).await?)
+            .filter(|home| !home.password_hash.is_empty())
+            .ok_or_else(deleting)
     }
 
     /// Looks up a home, and fails if it is being deleted or moved.
     async fn settled(&self, name: &str) -> Result<Home, Problem> {
         let home = self.living(name).await?;
-        self.context.database.note::<Move>(&home).await?.map_or(Ok(home), |current| Err(current.conflict()))
+        self.context
+            .database
+            .note::<Move>(&home)
+            .await?
+            .map_or(Ok(home), |current| Err(current.conflict()))
     }
 }
 
@@ -99,7 +105,10 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
     let end = Instant::now() + MOVE_WAIT;
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
-        return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them"));
+        return Err(invalid(
+            "overwrite",
+            "nothing is copied with without_history: omit one of them",
+        ));
     }
 
     Box::pin(moving::start(context, &home, &request)).await?;
@@ -109,7 +118,12 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
         context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     }
 
-    while let Some(current) = context.database.note::<Move>(&home).await?.filter(|it| it.to == request.region) {
+    while let Some(current) = context
+        .database
+        .note::<Move>(&home)
+        .await?
+        .filter(|it| it.to == request.region)
+    {
         if Instant::now() >= end {
             if let Some(error) = current.error {
                 return Err(Problem::new(
@@ -158,13 +172,18 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
         // The first call deletes most of the history without the home's lock, for which incoming batches would have to
         // wait. The second call deletes the rest under the lock.
         keeper.store.erase_device(&home.id, device).await?;
-        keeper.change(&home, keeper.store.erase_device(&home.id, device)).await?;
+        keeper
+            .change(&home, keeper.store.erase_device(&home.id, device))
+            .await?;
     }
 
     // Damaged summaries that were set aside in the database are history of the device too.
     let SetAside(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
     damaged.retain(|((its, _), ..)| its != device);
-    context.database.commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)]).await?;
+    context
+        .database
+        .commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)])
+        .await?;
     context.database.0.scrub(Rewrite::IfSmall).await?;
 
     if !is_found {

@@ -21,7 +21,11 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
     let moves = context.database.notes::<Move>().await?;
 
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
-    let found: Vec<_> = stream::iter(lookups).buffered(LOOKUPS_MAX).try_collect().await.unwrap_or_default();
+    let found: Vec<_> = stream::iter(lookups)
+        .buffered(LOOKUPS_MAX)
+        .try_collect()
+        .await
+        .unwrap_or_default();
 
     let show = |(index, home): (usize, &Home)| {
         let Report { at, program, backlog, rate, held } = reports.remove(&home.name).unwrap_or_default();

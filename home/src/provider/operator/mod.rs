@@ -99,13 +99,24 @@ impl Operator {
         if shards.contains_key(region) {
             return Ok(());
         }
-        Err(invalid("region", format!("use one of {:?}, or add it with --series", Vec::from_iter(shards.keys()))))
+        Err(invalid(
+            "region",
+            format!(
+                "use one of {:?}, or add it with --series",
+                Vec::from_iter(shards.keys())
+            ),
+        ))
     }
 
     /// Returns the JSON response with a home's token, and with the parts that the token contains.
     fn credentials(self, Home { name, region, .. }: Home, password: &str) -> Value {
         let Self { uplinks, certificate, .. } = self;
-        let token = Token { home: name, password: password.to_owned(), uplinks, certificate };
+        let token = Token {
+            home: name,
+            password: password.to_owned(),
+            uplinks,
+            certificate,
+        };
         let text = token.to_string();
         let name = token.home;
         let uplinks = token.uplinks;
@@ -127,15 +138,27 @@ async fn regions(operator: Operator) -> Reply {
 }
 
 async fn suspend(operator: Operator, Segment(name): Segment) -> Reply {
-    operator.context.database.set_suspended(&operator.home(&name).await?, true).await?;
+    operator
+        .context
+        .database
+        .set_suspended(&operator.home(&name).await?, true)
+        .await?;
     info!("suspended the home {name}");
     Ok(deleted(()))
 }
 
 async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
-    operator.context.database.set_suspended(&operator.home(&name).await?, false).await?;
+    operator
+        .context
+        .database
+        .set_suspended(&operator.home(&name).await?, false)
+        .await?;
     // Without this message, the module would wait until its next retry.
-    operator.context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    operator
+        .context
+        .bus
+        .publish(Subject::Down, &name, &Down::resend())
+        .await;
     info!("resumed the home {name}");
     Ok(deleted(()))
 }
@@ -149,8 +172,16 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     let id = format!("{name}.{:.12}", random_text()?);
     let password = random_text()?;
     let password_hash = secret::hash(&password);
-    let home =
-        Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1, is_suspended: false };
+    let home = Home {
+        name,
+        id,
+        region,
+        password_hash,
+        version: 0,
+        marker: Marker::default(),
+        level: 1,
+        is_suspended: false,
+    };
     if !operator.context.database.add_home(&home).await? {
         return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
     }
@@ -173,10 +204,18 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
     let context = &*operator.context;
     if query.device.is_some() {
         let remedy = "omit the parameter, or use DELETE /api/homes/NAME/history?device=ID";
-        return Err(Problem::new(400, "not valid", format!("this route always deletes the whole home: {remedy}")));
+        return Err(Problem::new(
+            400,
+            "not valid",
+            format!("this route always deletes the whole home: {remedy}"),
+        ));
     }
 
-    let rewrite = if query.rewrite { Rewrite::Always } else { Rewrite::IfSmall };
+    let rewrite = if query.rewrite {
+        Rewrite::Always
+    } else {
+        Rewrite::IfSmall
+    };
     let result = match operator.home(&name).await {
         Ok(home) => {
             if let Some(places) = query.retire {
@@ -195,8 +234,10 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
     };
 
     result.map_err(|problem| {
-        let detail =
-            format!("the home's token is void, but some data remain until you repeat this: {}", problem.detail);
+        let detail = format!(
+            "the home's token is void, but some data remain until you repeat this: {}",
+            problem.detail
+        );
         Problem::new(503, problem.title, detail)
     })?;
 

@@ -44,7 +44,11 @@ impl Position {
                 break;
             }
 
-            let progress = from.progress(home, Some(&name)).await?.remove(&name).unwrap_or_default();
+            let progress = from
+                .progress(home, Some(&name))
+                .await?
+                .remove(&name)
+                .unwrap_or_default();
             let readings = from.readings(home, &name, self.next_reading..i64::MAX, room.0).await?;
             let days = from.days(home, &name, self.next_day..i64::MAX, room.1).await?;
 
@@ -59,7 +63,13 @@ impl Position {
                 names.pop_first();
             }
             if !readings.is_empty() || !days.is_empty() {
-                updates.push(Update { name, progress, days, readings, ..Update::default() });
+                updates.push(Update {
+                    name,
+                    progress,
+                    days,
+                    readings,
+                    ..Update::default()
+                });
             }
         }
 
@@ -84,8 +94,14 @@ pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dy
     let seen = other.cursor(home).await?;
     let kept = one.cursor(home).await?;
     if kept != Some(mark) {
-        return Err(Problem::new(503, "busy", "another task changed the history at the same time"));
+        return Err(Problem::new(
+            503,
+            "busy",
+            "another task changed the history at the same time",
+        ));
     }
 
-    one.set_cursor(home, &cursor.unwrap_or_else(no_cursor)).await.map(|()| seen == kept)
+    one.set_cursor(home, &cursor.unwrap_or_else(no_cursor))
+        .await
+        .map(|()| seen == kept)
 }

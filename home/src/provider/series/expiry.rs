@@ -68,17 +68,31 @@ impl Keeper {
         }
 
         if let Some((home, Problem { detail, .. })) = failures.first() {
-            warn!("old history of {} homes stays until the next pass, such as of {home}: {detail}", failures.len());
+            warn!(
+                "old history of {} homes stays until the next pass, such as of {home}: {detail}",
+                failures.len()
+            );
         }
 
         // A module that is catching up may meanwhile have sent more readings that are already due but not summarised.
         // Its home is therefore ready only if its cursor has not moved.
         for group in behind.chunks(GROUP_BATCHES) {
-            let cursors = self.store.cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id))).await?;
-            ready.extend(group.iter().zip(cursors).filter(|(old, new)| old.1 == *new).map(|(old, _)| old.0.to_owned()));
+            let cursors = self
+                .store
+                .cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id)))
+                .await?;
+            ready.extend(
+                group
+                    .iter()
+                    .zip(cursors)
+                    .filter(|(old, new)| old.1 == *new)
+                    .map(|(old, _)| old.0.to_owned()),
+            );
         }
 
-        self.store.prune(pass.readings, &(&self.store.homes().await? - &ready)).await
+        self.store
+            .prune(pass.readings, &(&self.store.homes().await? - &ready))
+            .await
     }
 
     /// Repairs the summaries of points whose progress is damaged, then deletes one home's old summaries and its expired
@@ -87,7 +101,8 @@ impl Keeper {
         let all = self.store.progress(&home.id, None).await?;
         for (name, base) in all.iter().filter(|(_, it)| it.damaged.is_some()) {
             let summaries = self.reader(home, name).load(base.clone(), Vec::new(), 0).await?;
-            self.commit(home, &[Update::new(name, base.clone(), summaries, Vec::new())]).await?;
+            self.commit(home, &[Update::new(name, base.clone(), summaries, Vec::new())])
+                .await?;
         }
 
         let summarised = all.values().map(|it| it.until).max().unwrap_or(0);
@@ -96,16 +111,29 @@ impl Keeper {
         let mut watches: Watches = self.database.note(home).await?.unwrap_or_default();
         let ahead = watches.0.entry(pass.store.to_owned()).or_default();
         let before = ahead.clone();
-        ahead.look(pass.now, self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0), summarised);
+        ahead.look(
+            pass.now,
+            self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0),
+            summarised,
+        );
         self.expire_ahead(home, ahead, pass).await?;
 
-        if *ahead == before { Ok(()) } else { self.database.commit(vec![put(home, &watches)]).await }
+        if *ahead == before {
+            Ok(())
+        } else {
+            self.database.commit(vec![put(home, &watches)]).await
+        }
     }
 
     /// Deletes the summaries before a time. One call deletes at most the oldest day, in case the clock has jumped
     /// ahead.
     async fn expire_summaries(&self, home: &Home, all: BTreeMap<Name, Progress>, before: i64) -> Result<(), Problem> {
-        let Some(oldest) = all.values().filter_map(|it| it.oldest).min().filter(|&oldest| oldest < before) else {
+        let Some(oldest) = all
+            .values()
+            .filter_map(|it| it.oldest)
+            .min()
+            .filter(|&oldest| oldest < before)
+        else {
             return Ok(());
         };
 
@@ -114,7 +142,10 @@ impl Keeper {
             self.store.delete_days(&home.id, day_of(before)).await?;
         }
 
-        let due = Vec::from_iter(all.into_iter().filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)));
+        let due = Vec::from_iter(
+            all.into_iter()
+                .filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)),
+        );
         for group in due.chunks(POINTS_MAX) {
             let mut updates = Vec::new();
             for (name, base) in group {
@@ -143,11 +174,17 @@ impl Keeper {
                 ends.retain(|_, end| *end > watch.range.start);
                 self.summarise(home, &ends, watch.range.end).await?;
                 self.store.delete_readings(&home.id, watch.range).await?;
-                info!("deleted {count} readings of the home {} that were dated far ahead", home.name);
+                info!(
+                    "deleted {count} readings of the home {} that were dated far ahead",
+                    home.name
+                );
             }
         }
 
-        if let Some(watch) = ahead.summaries.as_ref().filter(|it| it.age >= pass.now - pass.summaries)
+        if let Some(watch) = ahead
+            .summaries
+            .as_ref()
+            .filter(|it| it.age >= pass.now - pass.summaries)
             && self.store.count(&home.id, watch.range.clone()).await?.readings == 0
         {
             self.discard(home, &watch.range).await?;
@@ -161,9 +198,13 @@ impl Keeper {
         for (name, base) in self.store.progress(&home.id, None).await? {
             let mut is_done = base.until <= range.start;
             while !is_done {
-                let mut summaries = self.reader(home, &name).load(base.clone(), vec![range.clone()], DAYS_MAX).await?;
+                let mut summaries = self
+                    .reader(home, &name)
+                    .load(base.clone(), vec![range.clone()], DAYS_MAX)
+                    .await?;
                 is_done = summaries.discard(range);
-                self.commit(home, &[Update::new(&name, base.clone(), summaries, Vec::new())]).await?;
+                self.commit(home, &[Update::new(&name, base.clone(), summaries, Vec::new())])
+                    .await?;
             }
         }
         Ok(())

@@ -85,22 +85,36 @@ impl Influx {
     pub(in crate::provider) fn new(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
         let address = Address::parse(url, "http", [8086; 2], &["ca"])?;
         let database = address.path.trim_start_matches('/').to_owned();
-        let ([server], false) =
-            (&address.servers[..], database.is_empty() || encode(&database).to_string() != database)
-        else {
+        let ([server], false) = (
+            &address.servers[..],
+            database.is_empty() || encode(&database).to_string() != database,
+        ) else {
             return Err("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -".to_owned());
         };
 
         let http = Http::new(tls::config(&address)?.map(Connector));
         let origin = format!("{}://{server}", if address.is_tls { "https" } else { "http" });
-        let login = address.login.map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
+        let login = address
+            .login
+            .map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
         let authorization = login.map(|login| format!("Basic {login}"));
-        Ok(Self { http, origin, database, authorization, name: format!("{name} (InfluxDB)"), limits })
+        Ok(Self {
+            http,
+            origin,
+            database,
+            authorization,
+            name: format!("{name} (InfluxDB)"),
+            limits,
+        })
     }
 
     /// Returns `HOST:PORT/DATABASE`, by which the provider recognises this store.
     pub(in crate::provider) fn location(&self) -> String {
-        format!("{}/{}", self.origin.rsplit('/').next().unwrap_or_default().to_lowercase(), self.database)
+        format!(
+            "{}/{}",
+            self.origin.rsplit('/').next().unwrap_or_default().to_lowercase(),
+            self.database
+        )
     }
 
     /// Sends a request, and returns the body of the response or the reason for a failure. `path` must end with a query
@@ -115,7 +129,11 @@ impl Influx {
         }
         let request = request.body(Body::from(body)).map_err(|error| error.to_string())?;
 
-        let response = self.http.fetch(request, TIMEOUT).await.map_err(|failure| failure.reason)?;
+        let response = self
+            .http
+            .fetch(request, TIMEOUT)
+            .await
+            .map_err(|failure| failure.reason)?;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
@@ -134,7 +152,11 @@ impl Influx {
 
     async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
         // Without chunks, `max-row-limit` would cut the result short.
-        rows(&self.post("query?epoch=ms&chunked=true", format!("q={}", encode(query))).await?)
+        rows(
+            &self
+                .post("query?epoch=ms&chunked=true", format!("q={}", encode(query)))
+                .await?,
+        )
     }
 
     /// Runs a query, and returns its rows, each with the tag values of its group appended. Creates the database if it
@@ -156,13 +178,21 @@ impl Influx {
         if lines.is_empty() {
             return Ok(());
         }
-        self.post("write?precision=ms", lines).await.map(drop).map_err(|reason| self.problem(reason))
+        self.post("write?precision=ms", lines)
+            .await
+            .map(drop)
+            .map_err(|reason| self.problem(reason))
     }
 
     /// Returns the ids of the homes that have rows in some measurements, whose names are separated by commas.
     async fn homes_in(&self, measurements: &str) -> Result<BTreeSet<String>, Problem> {
-        let rows = self.query(&format!("SHOW TAG VALUES FROM {measurements} WITH KEY = home")).await?;
-        Ok(rows.iter().filter_map(|row| Some(row.get(1)?.as_str()?.to_owned())).collect())
+        let rows = self
+            .query(&format!("SHOW TAG VALUES FROM {measurements} WITH KEY = home"))
+            .await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| Some(row.get(1)?.as_str()?.to_owned()))
+            .collect())
     }
 
     /// Counts a failure, and returns the error that says that this store is unavailable.
@@ -181,7 +211,12 @@ fn decode(text: &Json) -> Option<String> {
 
 /// Returns the `WHERE` condition for the rows of one point within a range of time.
 fn within(home: &str, (device, point): &Name, range: Range<i64>) -> String {
-    format!("{} AND device = '{}' AND point = '{}'", during(home, range), encode(device), encode(point))
+    format!(
+        "{} AND device = '{}' AND point = '{}'",
+        during(home, range),
+        encode(device),
+        encode(point)
+    )
 }
 
 /// Returns the `WHERE` condition for the rows of one home within a range of time.
@@ -195,16 +230,28 @@ fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
     let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
     let mut rows = Vec::new();
     let mut is_partial = false;
-    for chunk in chunks.ok().filter(|chunks| !chunks.is_empty()).ok_or("it is not InfluxDB 1")? {
+    for chunk in chunks
+        .ok()
+        .filter(|chunks| !chunks.is_empty())
+        .ok_or("it is not InfluxDB 1")?
+    {
         let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
         is_partial = outcome.partial;
         for Series { tags, values, partial } in outcome.error.map_or(Ok(outcome.series), Err)? {
             is_partial |= partial;
-            rows.extend(values.into_iter().map(|row| row.into_iter().chain(tags.values().cloned()).collect()));
+            rows.extend(
+                values
+                    .into_iter()
+                    .map(|row| row.into_iter().chain(tags.values().cloned()).collect()),
+            );
         }
     }
 
-    if is_partial { Err("it sent only a part of a result: set its max-row-limit to 0".to_owned()) } else { Ok(rows) }
+    if is_partial {
+        Err("it sent only a part of a result: set its max-row-limit to 0".to_owned())
+    } else {
+        Ok(rows)
+    }
 }
 
 /// Returns the device and the point of a row with the columns time, one field, device and point.
@@ -217,7 +264,13 @@ fn cursor_line(home: &str, journal: &str, last: i64) -> String {
 }
 
 fn write_reading(lines: &mut String, [home, device, point]: [&str; 3], at: i64, value: &Value) {
-    let _ = write!(lines, "readings,device={},home={},point={} ", encode(device), encode(home), encode(point));
+    let _ = write!(
+        lines,
+        "readings,device={},home={},point={} ",
+        encode(device),
+        encode(home),
+        encode(point)
+    );
     let _ = match value {
         Value::Bool(flag) => writeln!(lines, "flag={flag},number={} {at}", u8::from(*flag)),
         Value::Number(number) => writeln!(lines, "number={number:e} {at}"),
@@ -229,7 +282,11 @@ fn write_reading(lines: &mut String, [home, device, point]: [&str; 3], at: i64, 
 fn reading(row: &[Json]) -> Option<(i64, Value)> {
     let [at, flag, number, text] = row else { return None };
     let text = || decode(text).map(Value::Text);
-    let value = flag.as_bool().map(Value::Bool).or_else(|| number.as_f64().map(Value::Number)).or_else(text);
+    let value = flag
+        .as_bool()
+        .map(Value::Bool)
+        .or_else(|| number.as_f64().map(Value::Number))
+        .or_else(text);
     at.as_i64().zip(value)
 }
 
@@ -237,11 +294,20 @@ fn reading(row: &[Json]) -> Option<(i64, Value)> {
 impl Store for Influx {
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
         let any: Vec<_> = homes.iter().map(|home| format!("home = '{}'", encode(home))).collect();
-        let rows =
-            self.query(&format!("SELECT home, journal, \"last\" FROM cursors WHERE {}", any.join(" OR "))).await?;
+        let rows = self
+            .query(&format!(
+                "SELECT home, journal, \"last\" FROM cursors WHERE {}",
+                any.join(" OR ")
+            ))
+            .await?;
         let found: HashMap<_, _> = rows
             .iter()
-            .filter_map(|row| Some((row.get(1)?.as_str()?, (row.get(2)?.as_str()?.to_owned(), row.get(3)?.as_i64()?))))
+            .filter_map(|row| {
+                Some((
+                    row.get(1)?.as_str()?,
+                    (row.get(2)?.as_str()?.to_owned(), row.get(3)?.as_i64()?),
+                ))
+            })
             .collect();
         Ok(homes.iter().map(|home| found.get(home).cloned()).collect())
     }
@@ -266,8 +332,16 @@ impl Store for Influx {
     }
 
     async fn readings(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<Value> {
-        let query = format!("SELECT flag, number, text FROM readings WHERE {} LIMIT {most}", within(home, name, range));
-        Ok(self.query(&query).await?.iter().filter_map(|row| reading(row)).collect())
+        let query = format!(
+            "SELECT flag, number, text FROM readings WHERE {} LIMIT {most}",
+            within(home, name, range)
+        );
+        Ok(self
+            .query(&query)
+            .await?
+            .iter()
+            .filter_map(|row| reading(row))
+            .collect())
     }
 
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals> {
@@ -281,43 +355,90 @@ impl Store for Influx {
         );
 
         let bucket = |row: &Vec<Json>| {
-            let [start, count, min, max, sum] = &row[..] else { return None };
-            let totals = Totals { count: count.as_u64()?, min: min.as_f64()?, max: max.as_f64()?, sum: sum.as_f64()? };
+            let [start, count, min, max, sum] = &row[..] else {
+                return None;
+            };
+            let totals = Totals {
+                count: count.as_u64()?,
+                min: min.as_f64()?,
+                max: max.as_f64()?,
+                sum: sum.as_f64()?,
+            };
             Some((start.as_i64()?, totals))
         };
         Ok(self.query(&query).await?.iter().filter_map(bucket).collect())
     }
 
     async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem> {
-        let rows = self.query(&format!("SHOW SERIES FROM readings, summaries WHERE home = '{}'", encode(home))).await?;
+        let rows = self
+            .query(&format!(
+                "SHOW SERIES FROM readings, summaries WHERE home = '{}'",
+                encode(home)
+            ))
+            .await?;
         let tag = |key: &Json, tag: &str| decode(&key.as_str()?.split(',').find_map(|it| it.strip_prefix(tag))?.into());
-        Ok(rows.iter().filter_map(|row| tag(row.first()?, "device=").zip(tag(row.first()?, "point="))).collect())
+        Ok(rows
+            .iter()
+            .filter_map(|row| tag(row.first()?, "device=").zip(tag(row.first()?, "point=")))
+            .collect())
     }
 
     async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
-        let query = format!("SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point", encode(home));
-        Ok(self.query(&query).await?.iter().filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1))).collect())
+        let query = format!(
+            "SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point",
+            encode(home)
+        );
+        Ok(self
+            .query(&query)
+            .await?
+            .iter()
+            .filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1)))
+            .collect())
     }
 
     async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
         let later = during(home, from..TIME_MAX);
-        let rows =
-            self.query(&format!("SELECT number, text FROM readings WHERE {later} ORDER BY time DESC LIMIT 1")).await?;
+        let rows = self
+            .query(&format!(
+                "SELECT number, text FROM readings WHERE {later} ORDER BY time DESC LIMIT 1"
+            ))
+            .await?;
         Ok(rows.first().and_then(|row| Some(row.first()?.as_i64()? + 1)))
     }
 
     async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
         let rows = during(home, range);
-        let readings = self.query(&format!("SELECT count(number), count(text) FROM readings WHERE {rows}")).await?;
-        let days = self.query(&format!("SELECT count(hours) FROM summaries WHERE {rows} AND hours != ''")).await?;
-        let sum = |rows: Vec<Vec<Json>>| rows.iter().flat_map(|row| row.iter().skip(1)).filter_map(Json::as_i64).sum();
-        Ok(Count { readings: sum(readings), days: sum(days), bytes: None })
+        let readings = self
+            .query(&format!("SELECT count(number), count(text) FROM readings WHERE {rows}"))
+            .await?;
+        let days = self
+            .query(&format!(
+                "SELECT count(hours) FROM summaries WHERE {rows} AND hours != ''"
+            ))
+            .await?;
+        let sum = |rows: Vec<Vec<Json>>| {
+            rows.iter()
+                .flat_map(|row| row.iter().skip(1))
+                .filter_map(Json::as_i64)
+                .sum()
+        };
+        Ok(Count {
+            readings: sum(readings),
+            days: sum(days),
+            bytes: None,
+        })
     }
 
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
-        let points =
-            only.map_or_else(|| format!("home = '{}' AND time = 0", encode(home)), |it| within(home, it, 0..1));
-        let rows = self.query(&format!("SELECT progress FROM summaries WHERE {points} GROUP BY device, point")).await?;
+        let points = only.map_or_else(
+            || format!("home = '{}' AND time = 0", encode(home)),
+            |it| within(home, it, 0..1),
+        );
+        let rows = self
+            .query(&format!(
+                "SELECT progress FROM summaries WHERE {points} GROUP BY device, point"
+            ))
+            .await?;
         let read = |row: &Vec<Json>| Some((name(row)?, Progress::parse(&decode(&row[1]).unwrap_or_default())));
         Ok(rows.iter().filter_map(read).collect())
     }
@@ -325,8 +446,11 @@ impl Store for Influx {
     async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String> {
         // The row of a day is stored 1 ms after the day's start.
         let days = within(home, name, range.start + 1..range.end.saturating_add(1));
-        let rows =
-            self.query(&format!("SELECT hours FROM summaries WHERE {days} AND hours != '' LIMIT {most}")).await?;
+        let rows = self
+            .query(&format!(
+                "SELECT hours FROM summaries WHERE {days} AND hours != '' LIMIT {most}"
+            ))
+            .await?;
         let read = |row: &Vec<Json>| Some((row.first()?.as_i64()? - 1, row.get(1)?.as_str()?.to_owned()));
         Ok(rows.iter().filter_map(read).collect())
     }
@@ -336,9 +460,19 @@ impl Store for Influx {
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
         let mut lines = String::new();
         let mut marks = String::new();
-        for Update { name: (device, point), progress, days, readings, .. } in updates {
-            let series = format!("summaries,device={},home={},point={}", encode(device), encode(home), encode(point));
-            readings.iter().for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
+        for Update {
+            name: (device, point), progress, days, readings, ..
+        } in updates
+        {
+            let series = format!(
+                "summaries,device={},home={},point={}",
+                encode(device),
+                encode(home),
+                encode(point)
+            );
+            readings
+                .iter()
+                .for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
             for (day, hours) in days {
                 // A damaged row that is copied from another store can contain any character.
                 let hours = hours.replace(['"', '\\', '\n'], "?");
@@ -353,23 +487,32 @@ impl Store for Influx {
 
     async fn delete_days(&self, home: &str, before: i64) -> Result<(), Problem> {
         // The rows at the time 0 hold the progress, and must stay.
-        let delete =
-            format!("DELETE FROM summaries WHERE home = '{}' AND time > 0 AND time < {before}ms", encode(home));
+        let delete = format!(
+            "DELETE FROM summaries WHERE home = '{}' AND time > 0 AND time < {before}ms",
+            encode(home)
+        );
         self.query(&delete).await.map(drop)
     }
 
     async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem> {
-        self.query(&format!("DELETE FROM readings WHERE {}", during(home, range))).await.map(drop)
+        self.query(&format!("DELETE FROM readings WHERE {}", during(home, range)))
+            .await
+            .map(drop)
     }
 
     async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
         let rows = format!("home = '{}' AND device = '{}'", encode(home), encode(device));
-        self.query(&format!("DELETE FROM readings, summaries WHERE {rows}")).await.map(drop)
+        self.query(&format!("DELETE FROM readings, summaries WHERE {rows}"))
+            .await
+            .map(drop)
     }
 
     /// Uses `DELETE`, because InfluxDB 2 has no `DROP SERIES`. A series leaves the index when its last row is deleted.
     async fn erase(&self, home: &str) -> Result<(), Problem> {
-        let erase = format!("DELETE FROM cursors, readings, summaries WHERE home = '{}'", encode(home));
+        let erase = format!(
+            "DELETE FROM cursors, readings, summaries WHERE home = '{}'",
+            encode(home)
+        );
         self.query(&erase).await.map(drop)
     }
 
@@ -380,7 +523,8 @@ impl Store for Influx {
     /// Deletes the summaries that release 0.1.2 leaves behind when it erases a home.
     async fn sweep(&self) -> Result<(), Problem> {
         for home in &self.homes_in("summaries").await? - &self.homes_in("cursors, readings").await? {
-            self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home))).await?;
+            self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home)))
+                .await?;
         }
         Ok(())
     }
@@ -389,8 +533,16 @@ impl Store for Influx {
     /// measurement `pruned` records. A home whose clock is far behind therefore does not delay the deletion for its
     /// whole region.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
-        let ours = spared.iter().map(|home| format!(" AND home != '{}'", encode(home))).collect::<Vec<_>>().concat();
-        let earlier = self.query("SELECT until FROM pruned").await?.first().and_then(|row| row.get(1)?.as_i64());
+        let ours = spared
+            .iter()
+            .map(|home| format!(" AND home != '{}'", encode(home)))
+            .collect::<Vec<_>>()
+            .concat();
+        let earlier = self
+            .query("SELECT until FROM pruned")
+            .await?
+            .first()
+            .and_then(|row| row.get(1)?.as_i64());
         let earlier = earlier.unwrap_or(0);
         let before = before.max(0);
 
@@ -399,7 +551,8 @@ impl Store for Influx {
         let oldest = self.query(&due).await?.first().and_then(|row| row.first()?.as_i64());
         let until = before.min(oldest.map_or(earlier, |oldest| oldest + DAY));
 
-        self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}")).await?;
+        self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}"))
+            .await?;
         self.write(format!("pruned until={until}i 0")).await
     }
 }
@@ -407,6 +560,15 @@ impl Store for Influx {
 #[test]
 fn a_result_that_ends_with_a_partial_chunk_is_an_error() {
     let chunk = |partial| serde_json::json!({ "results": [{ "series": [{ "values": [[1]], "partial": partial }] }] });
-    assert_eq!(rows(format!("{}\n{}", chunk(true), chunk(false)).as_bytes()).unwrap().len(), 2);
-    assert!(rows(chunk(true).to_string().as_bytes()).unwrap_err().contains("max-row-limit"));
+    assert_eq!(
+        rows(format!("{}\n{}", chunk(true), chunk(false)).as_bytes())
+            .unwrap()
+            .len(),
+        2
+    );
+    assert!(
+        rows(chunk(true).to_string().as_bytes())
+            .unwrap_err()
+            .contains("max-row-limit")
+    );
 }

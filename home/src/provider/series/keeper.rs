@@ -49,7 +49,14 @@ pub(in crate::provider) struct Update {
 impl Update {
     pub(super) fn new(name: &Name, base: Progress, summaries: Summaries, readings: Vec<(i64, Value)>) -> Self {
         let days = summaries.rows().map(|(day, row)| (day, STANDARD.encode(row))).collect();
-        Self { name: name.clone(), base, progress: summaries.progress, days, readings, damaged: summaries.damaged }
+        Self {
+            name: name.clone(),
+            base,
+            progress: summaries.progress,
+            days,
+            readings,
+            damaged: summaries.damaged,
+        }
     }
 }
 
@@ -68,7 +75,12 @@ pub(in crate::provider) struct Keeper {
 
 impl Keeper {
     pub(in crate::provider) fn new(store: Arc<dyn Store>, database: &Database) -> Self {
-        Self { store, database: database.clone(), locks: Arc::default(), turn: Arc::default() }
+        Self {
+            store,
+            database: database.clone(),
+            locks: Arc::default(),
+            turn: Arc::default(),
+        }
     }
 
     pub(in crate::provider) fn reader<'a>(&'a self, home: &'a Home, name: &'a Name) -> Reader<'a> {
@@ -95,7 +107,9 @@ impl Keeper {
                 let numbers = reader.numbers(&mut rest).await?;
                 let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
                 let mut summaries = reader.load(base.clone(), days, ALL_DAYS).await?;
-                numbers.into_iter().for_each(|(at, number)| summaries.append(at, number));
+                numbers
+                    .into_iter()
+                    .for_each(|(at, number)| summaries.append(at, number));
                 summaries.progress.until = rest.start;
 
                 updates.push(Update::new(name, base, summaries, Vec::new()));
@@ -116,17 +130,25 @@ impl Keeper {
     pub(super) async fn commit(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
         let commit = async {
             let mut progress = self.store.progress(&home.id, None).await?;
-            let mut is_stale = updates.iter().any(|it| progress.remove(&it.name).unwrap_or_default() != it.base);
+            let mut is_stale = updates
+                .iter()
+                .any(|it| progress.remove(&it.name).unwrap_or_default() != it.base);
 
             // The progress cannot reveal that a device was deleted meanwhile if it was still empty. In that case, check
             // that the point still exists.
             let is_first = |it: &Update| it.base == Progress::default() && it.readings.is_empty();
             if updates.iter().any(is_first) {
                 let names = self.store.names(&home.id).await?;
-                is_stale |= updates.iter().any(|it| is_first(it) && !it.days.is_empty() && !names.contains(&it.name));
+                is_stale |= updates
+                    .iter()
+                    .any(|it| is_first(it) && !it.days.is_empty() && !names.contains(&it.name));
             }
             if is_stale {
-                return Err(Problem::new(503, "busy", "another task changed the hourly summaries at the same time"));
+                return Err(Problem::new(
+                    503,
+                    "busy",
+                    "another task changed the hourly summaries at the same time",
+                ));
             }
 
             self.set_aside(home, updates).await?;
@@ -140,20 +162,32 @@ impl Keeper {
     pub(in crate::provider) async fn rewind(&self, home: &Home) -> Result<(), Problem> {
         let Self { store, database, .. } = self;
         let rewind = async {
-            let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else { return Ok(()) };
+            let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else {
+                return Ok(());
+            };
 
             // The note `Resync` records up to which cursor the readings are resent. An earlier resynchronisation may
             // still be under way, so a note that reaches further is kept.
-            if database.note(home).await?.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
+            if database
+                .note(home)
+                .await?
+                .is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1)
+            {
                 database.commit(vec![put(home, &Resync(cursor))]).await?;
             }
 
-            let mut points: BTreeMap<_, _> =
-                store.ends(&home.id).await?.into_keys().map(|name| (name, Progress::default())).collect();
+            let mut points: BTreeMap<_, _> = store
+                .ends(&home.id)
+                .await?
+                .into_keys()
+                .map(|name| (name, Progress::default()))
+                .collect();
             points.extend(store.progress(&home.id, None).await?);
             points.retain(|_, progress| progress.damaged.is_none());
             points.values_mut().for_each(Progress::expect_replay);
-            let updates = points.into_iter().map(|(name, progress)| Update { name, progress, ..Update::default() });
+            let updates = points
+                .into_iter()
+                .map(|(name, progress)| Update { name, progress, ..Update::default() });
             store.update(&home.id, &Vec::from_iter(updates)).await?;
 
             store.set_cursor(&home.id, &no_cursor()).await
@@ -166,10 +200,16 @@ impl Keeper {
     async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
         for Update { name, damaged, .. } in updates.iter().filter(|it| !it.damaged.is_empty()) {
             let SetAside(earlier) = self.database.note(home).await?.unwrap_or_default();
-            let rows = damaged.iter().map(|(day, row)| (name.clone(), *day, row.clone())).chain(earlier);
+            let rows = damaged
+                .iter()
+                .map(|(day, row)| (name.clone(), *day, row.clone()))
+                .chain(earlier);
             let note = put(home, &SetAside(rows.take(DAMAGED_MAX).collect()));
             self.database.commit(vec![note]).await?;
-            warn!("set a damaged hourly summary of {name:?} aside, as damaged/{} in the table home_secrets", home.id);
+            warn!(
+                "set a damaged hourly summary of {name:?} aside, as damaged/{} in the table home_secrets",
+                home.id
+            );
         }
         Ok(())
     }

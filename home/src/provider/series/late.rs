@@ -60,7 +60,12 @@ impl Detector {
             Some(ends) => (ends.times, ends.loaded),
             None => {
                 let ends = ends(store, home).await?;
-                (ends.iter().map(|(name, &end)| (self.hasher.hash_one(name), end)).collect(), Instant::now())
+                (
+                    ends.iter()
+                        .map(|(name, &end)| (self.hasher.hash_one(name), end))
+                        .collect(),
+                    Instant::now(),
+                )
             }
         };
 
@@ -78,7 +83,14 @@ impl Detector {
             homes.clear();
         }
         if times.len() <= SERIES_MAX {
-            homes.insert(home.to_owned(), Ends { times, loaded, cursor: (batch.journal.clone(), batch.last) });
+            homes.insert(
+                home.to_owned(),
+                Ends {
+                    times,
+                    loaded,
+                    cursor: (batch.journal.clone(), batch.last),
+                },
+            );
         }
         Ok(late)
     }
@@ -121,7 +133,9 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let stored = stored_times(reader, &times).await?;
         let mut seen = BTreeSet::new();
-        let mut summaries = reader.load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS).await?;
+        let mut summaries = reader
+            .load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS)
+            .await?;
         let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
 
         let mut new = Vec::new();

@@ -176,7 +176,14 @@ impl Shard {
         let keeper = Keeper::new(Arc::clone(&store), database);
         let place = place.map(Arc::new);
         tokio::spawn(write(keeper.clone(), place.clone(), queue));
-        Self { store, place, room: Semaphore::new(ROOM), jobs, keeper, late: late::Detector::default() }
+        Self {
+            store,
+            place,
+            room: Semaphore::new(ROOM),
+            jobs,
+            keeper,
+            late: late::Detector::default(),
+        }
     }
 
     /// Returns the total size in bytes of the batches in progress.
@@ -208,9 +215,18 @@ impl Shard {
     async fn enqueue(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
         let (done, result) = oneshot::channel();
         let guard = self.keeper.locks.take(&home.id).await;
-        let job = Job { name: home.name, home: home.id, region: home.region, _guard: guard, batch, done };
+        let job = Job {
+            name: home.name,
+            home: home.id,
+            region: home.region,
+            _guard: guard,
+            batch,
+            done,
+        };
         let _ = self.jobs.send(job).await;
-        result.await.map_err(|_| Problem::new(503, "stopping", "the provider is stopping"))?
+        result
+            .await
+            .map_err(|_| Problem::new(503, "stopping", "the provider is stopping"))?
     }
 }
 
@@ -220,7 +236,11 @@ fn admit(active: &HashMap<String, Option<String>>, id: &str, region: &str) -> Re
     match active.get(id) {
         None => Err(Problem::new(404, "no such home", "it has no such home")),
         Some(Some(current)) if current == region => Ok(()),
-        Some(_) => Err(Problem::new(503, "moving", "the history is moving to another region: readings wait meanwhile")),
+        Some(_) => Err(Problem::new(
+            503,
+            "moving",
+            "the history is moving to another region: readings wait meanwhile",
+        )),
     }
 }
 
@@ -248,7 +268,12 @@ async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>
             let result = database.0.locking(Lock::Shared, &ids, work).await;
 
             for (index, job) in group.into_iter().enumerate() {
-                let _ = job.done.send(result.as_ref().map_err(Problem::clone).and_then(|all| all[index].clone()));
+                let _ = job.done.send(
+                    result
+                        .as_ref()
+                        .map_err(Problem::clone)
+                        .and_then(|all| all[index].clone()),
+                );
             }
         }
     }
@@ -287,7 +312,10 @@ async fn write_group(
         if let Some(place) = place {
             place.record(database).await?;
         }
-        store.save(&batches).await.inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;
+        store
+            .save(&batches)
+            .await
+            .inspect_err(|_| suspects.extend(group.iter().map(|job| job.home.clone())))?;
     }
 
     Ok(responses)

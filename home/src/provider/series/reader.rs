@@ -38,13 +38,18 @@ impl Reader<'_> {
     pub(in crate::provider) async fn history(self, Period { from, to, step }: Period) -> Result<History, Problem> {
         let Self { store, home, name } = self;
         let Some(step) = step else {
-            return store.readings(home, name, from..to, PAGE_MAX + 1).await.map(History::page);
+            return store
+                .readings(home, name, from..to, PAGE_MAX + 1)
+                .await
+                .map(History::page);
         };
 
         let mut chart = Chart::new(from..to, step);
         let mut ranges = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
-            let summaries = self.load(self.progress().await?.unwrap_or_default(), vec![days], ALL_DAYS).await?;
+            let summaries = self
+                .load(self.progress().await?.unwrap_or_default(), vec![days], ALL_DAYS)
+                .await?;
             ranges = chart.add_summaries(&summaries, self.oldest().await?);
         }
 
@@ -65,7 +70,10 @@ impl Reader<'_> {
         let mut summaries = self.load(progress, vec![periods.days()], ALL_DAYS).await?;
 
         while !rest.is_empty() {
-            self.numbers(&mut rest).await?.into_iter().for_each(|(at, number)| summaries.append(at, number));
+            self.numbers(&mut rest)
+                .await?
+                .into_iter()
+                .for_each(|(at, number)| summaries.append(at, number));
         }
 
         Ok(periods.fill(&summaries))
@@ -77,15 +85,26 @@ impl Reader<'_> {
 
     /// Returns the time of the oldest stored reading.
     async fn oldest(self) -> Result<Option<i64>, Problem> {
-        Ok(self.store.readings(self.home, self.name, 0..i64::MAX, 1).await?.first().map(|&(at, _)| at))
+        Ok(self
+            .store
+            .readings(self.home, self.name, 0..i64::MAX, 1)
+            .await?
+            .first()
+            .map(|&(at, _)| at))
     }
 
     /// Reads one page from the start of `range`, and returns the times and values of its numeric readings. Moves the
     /// start of `range` past that page.
     pub(super) async fn numbers(self, range: &mut Range<i64>) -> Result<Vec<(i64, f64)>, Problem> {
-        let page = self.store.readings(self.home, self.name, range.clone(), PAGE_MAX).await?;
+        let page = self
+            .store
+            .readings(self.home, self.name, range.clone(), PAGE_MAX)
+            .await?;
         range.start = page.get(PAGE_MAX - 1).map_or(range.end, |(at, _)| at + 1);
-        Ok(page.iter().filter_map(|(at, value)| Some((*at, number(value)?))).collect())
+        Ok(page
+            .iter()
+            .filter_map(|(at, value)| Some((*at, number(value)?)))
+            .collect())
     }
 
     /// Loads the summaries of the first `most` stored days in each range of `days`. A damaged day is recomputed from
@@ -102,7 +121,10 @@ impl Reader<'_> {
         let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
         for (range, most) in first.into_iter().chain(days.into_iter().zip(std::iter::repeat(most))) {
             for (day, row) in self.store.days(self.home, self.name, range, most).await? {
-                if !STANDARD.decode(&row).is_ok_and(|bytes| summaries.load(day, &bytes).is_ok()) {
+                if !STANDARD
+                    .decode(&row)
+                    .is_ok_and(|bytes| summaries.load(day, &bytes).is_ok())
+                {
                     let new = self.recompute(day, summaries.progress.until).await?;
                     summaries.rebuild(day, row, new);
                 }
@@ -115,11 +137,19 @@ impl Reader<'_> {
     /// needs the value that it started from.
     async fn recompute(self, day: i64, until: i64) -> Result<Summaries, Problem> {
         let Self { home, name, .. } = self;
-        warn!(home, ?name, day, "the hourly summaries of a day are damaged: its remaining readings take their place");
+        warn!(
+            home,
+            ?name,
+            day,
+            "the hourly summaries of a day are damaged: its remaining readings take their place"
+        );
         let mut new = Summaries::default();
         let mut rest = day - DAY..until.min(day + DAY);
         while !rest.is_empty() {
-            self.numbers(&mut rest).await?.into_iter().for_each(|(at, number)| new.add(at, number));
+            self.numbers(&mut rest)
+                .await?
+                .into_iter()
+                .for_each(|(at, number)| new.add(at, number));
         }
         Ok(new)
     }

@@ -88,7 +88,13 @@ impl SqlStore {
         };
 
         let (is_prepared, known, firsts) = Default::default();
-        Self { sql: sql.for_history(), select_cursors, is_prepared, known, firsts }
+        Self {
+            sql: sql.for_history(),
+            select_cursors,
+            is_prepared,
+            known,
+            firsts,
+        }
     }
 
     /// Runs a query. Before the first query and after any failure, it creates missing tables, because the store may
@@ -142,9 +148,15 @@ impl SqlStore {
     async fn delete_series(&self, ids: &[Row]) -> Result<(), Problem> {
         self.empty_series(ids).await?;
         for chunk in ids.chunks(50) {
-            let deletions = ["DELETE FROM home_readings WHERE series = ?1", "DELETE FROM home_series WHERE id = ?1"];
+            let deletions = [
+                "DELETE FROM home_readings WHERE series = ?1",
+                "DELETE FROM home_series WHERE id = ?1",
+            ];
             let delete = |row: &Row| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
-            self.sql.with_timeout(LONG_TIMEOUT).write(chunk.iter().flat_map(delete).collect()).await?;
+            self.sql
+                .with_timeout(LONG_TIMEOUT)
+                .write(chunk.iter().flat_map(delete).collect())
+                .await?;
         }
         Ok(())
     }
@@ -154,10 +166,14 @@ impl SqlStore {
         let mut all = Vec::new();
         let mut missing = Vec::new();
         for (home, cursor, batch) in batches {
-            let known = lock(&self.known).remove(*home).filter(|(saved, _)| Some(saved) == cursor.as_ref());
+            let known = lock(&self.known)
+                .remove(*home)
+                .filter(|(saved, _)| Some(saved) == cursor.as_ref());
             let ids = known.map(|(_, ids)| ids).unwrap_or_default();
             let points = batch.readings.iter().map(|(device, point, ..)| (device, point));
-            let new: BTreeSet<_> = points.filter(|(device, point)| find(&ids, device, point).is_none()).collect();
+            let new: BTreeSet<_> = points
+                .filter(|(device, point)| find(&ids, device, point).is_none())
+                .collect();
             missing.extend(new.into_iter().map(|(device, point)| cells![*home, device, point]));
             all.push(ids);
         }
@@ -165,10 +181,17 @@ impl SqlStore {
         // The update changes nothing, but makes the statement return existing rows too.
         let insert = "INSERT INTO home_series (home, device, point) {rows}
             ON CONFLICT (home, device, point) DO UPDATE SET point = excluded.point RETURNING home, device, point, id";
-        let places: HashMap<_, _> = batches.iter().enumerate().map(|(index, batch)| (batch.0, index)).collect();
+        let places: HashMap<_, _> = batches
+            .iter()
+            .enumerate()
+            .map(|(index, batch)| (batch.0, index))
+            .collect();
         for row in self.sql.write(vec![Statement::Many(insert, missing)]).await? {
             if let Some(&index) = row.maybe_text(0).and_then(|home| places.get(home)) {
-                all[index].entry(row.text(1)).or_default().insert(row.text(2), row.int(3));
+                all[index]
+                    .entry(row.text(1))
+                    .or_default()
+                    .insert(row.text(2), row.int(3));
             }
         }
 
@@ -203,14 +226,24 @@ fn name(row: &Row) -> Name {
 /// Reads the value from a row with the columns `at`, `flag`, `number` and `text`.
 fn value(row: &Row) -> Value {
     let flag = row.maybe_int(1).map(|flag| Value::Bool(flag != 0));
-    flag.or_else(|| row.maybe_float(2).map(Value::Number)).unwrap_or_else(|| Value::Text(row.text(3)))
+    flag.or_else(|| row.maybe_float(2).map(Value::Number))
+        .unwrap_or_else(|| Value::Text(row.text(3)))
 }
 
 #[async_trait]
 impl Store for SqlStore {
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
-        let rows = self.read(&self.sql, self.select_cursors, cells![&serde_json::json!(homes).to_string()]).await?;
-        let found: HashMap<_, _> = rows.iter().map(|row| (row.text(0), (row.text(1), row.int(2)))).collect();
+        let rows = self
+            .read(
+                &self.sql,
+                self.select_cursors,
+                cells![&serde_json::json!(homes).to_string()],
+            )
+            .await?;
+        let found: HashMap<_, _> = rows
+            .iter()
+            .map(|row| (row.text(0), (row.text(1), row.int(2))))
+            .collect();
 
         let mut firsts = lock(&self.firsts);
         if firsts.len() > HOMES_MAX {
@@ -218,7 +251,10 @@ impl Store for SqlStore {
         }
         // The cached ids of a home are dropped if its first series has changed or is gone.
         for row in &rows {
-            if row.maybe_int(3).is_none_or(|first| firsts.insert(row.text(0), first) != Some(first)) {
+            if row
+                .maybe_int(3)
+                .is_none_or(|first| firsts.insert(row.text(0), first) != Some(first))
+            {
                 lock(&self.known).remove(&row.text(0));
             }
         }
@@ -227,7 +263,10 @@ impl Store for SqlStore {
     }
 
     async fn set_cursor(&self, home: &str, (journal, last): &Cursor) -> Result<(), Problem> {
-        self.sql.write(vec![Statement::Many(SET_CURSORS, vec![cells![home, journal, *last]])]).await.map(drop)
+        self.sql
+            .write(vec![Statement::Many(SET_CURSORS, vec![cells![home, journal, *last]])])
+            .await
+            .map(drop)
     }
 
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
@@ -248,8 +287,14 @@ impl Store for SqlStore {
         // Readings that directly follow their cursor are new, unless the module has been restored from a backup. The
         // faster append is therefore tried first, and an insert that skips duplicates is the fallback.
         let mut result = Err(Failure::Taken);
-        if batches.iter().all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after)) {
-            result = self.sql.try_write(transaction(|rows| Statement::Append("home_readings", rows))?).await;
+        if batches
+            .iter()
+            .all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after))
+        {
+            result = self
+                .sql
+                .try_write(transaction(|rows| Statement::Append("home_readings", rows))?)
+                .await;
         }
         if let Err(Failure::Taken) = result {
             let insert = |rows| Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", rows);
@@ -273,7 +318,9 @@ impl Store for SqlStore {
         let select = "SELECT at, flag, number, text FROM home_readings
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND at >= ?4 AND at < ?5 ORDER BY at LIMIT ?6";
-        let rows = self.read_long(select, cells![home, device, point, range.start, range.end, most as i64]).await?;
+        let rows = self
+            .read_long(select, cells![home, device, point, range.start, range.end, most as i64])
+            .await?;
         Ok(rows.iter().map(|row| (row.int(0), value(row))).collect())
     }
 
@@ -291,7 +338,15 @@ impl Store for SqlStore {
             let sum = row.maybe_float(4)?;
             Some((row.int(0), Totals { count: row.int(1) as u64, min, max, sum }))
         };
-        let cells = cells![home, device, point, range.start, range.end, chart.range.start, chart.step];
+        let cells = cells![
+            home,
+            device,
+            point,
+            range.start,
+            range.end,
+            chart.range.start,
+            chart.step
+        ];
         Ok(self.read_long(select, cells).await?.iter().filter_map(bucket).collect())
     }
 
@@ -306,7 +361,10 @@ impl Store for SqlStore {
         let select = "SELECT device, point, (SELECT max(at) FROM home_readings WHERE series = id) FROM home_series
             WHERE home = ?1";
         let rows = self.read_long(select, cells![home]).await?;
-        Ok(rows.iter().filter_map(|row| Some((name(row), row.maybe_int(2)? + 1))).collect())
+        Ok(rows
+            .iter()
+            .filter_map(|row| Some((name(row), row.maybe_int(2)? + 1)))
+            .collect())
     }
 
     async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
@@ -325,7 +383,9 @@ impl Store for SqlStore {
         let mut days = 0;
         let mut bytes = 0;
         loop {
-            let rows = self.read_long(select, cells![home, &after.0, &after.1, range.start, range.end]).await?;
+            let rows = self
+                .read_long(select, cells![home, &after.0, &after.1, range.start, range.end])
+                .await?;
             let Some(last) = rows.last() else { break };
             after = name(last);
             for row in &rows {
@@ -333,7 +393,11 @@ impl Store for SqlStore {
             }
         }
 
-        Ok(Count { readings, days, bytes: Some(bytes + readings * READING_BYTES[usize::from(!self.sql.is_sqlite())]) })
+        Ok(Count {
+            readings,
+            days,
+            bytes: Some(bytes + readings * READING_BYTES[usize::from(!self.sql.is_sqlite())]),
+        })
     }
 
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
@@ -341,7 +405,9 @@ impl Store for SqlStore {
             WHERE home = ?1";
         let one = "SELECT device, point, CAST(progress AS TEXT) FROM home_series LEFT JOIN home_progress ON series = id
             WHERE home = ?1 AND device = ?2 AND point = ?3";
-        let (select, cells) = only.map_or((all, cells![home]), |(device, point)| (one, cells![home, device, point]));
+        let (select, cells) = only.map_or((all, cells![home]), |(device, point)| {
+            (one, cells![home, device, point])
+        });
         let read = |row: &Row| (name(row), row.maybe_text(2).map(Progress::parse).unwrap_or_default());
         Ok(self.read(&self.sql, select, cells).await?.iter().map(read).collect())
     }
@@ -350,29 +416,44 @@ impl Store for SqlStore {
         let select = "SELECT day, CAST(hours AS TEXT) FROM home_summaries
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND day >= ?4 AND day < ?5 ORDER BY day LIMIT ?6";
-        let rows = self.read_long(select, cells![home, device, point, range.start, range.end, most as i64]).await?;
+        let rows = self
+            .read_long(select, cells![home, device, point, range.start, range.end, most as i64])
+            .await?;
         Ok(rows.iter().map(|row| (row.int(0), row.text(1))).collect())
     }
 
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
         // A copy from another store can bring a point that has summaries but no readings, and so has no series yet.
-        let new = updates.iter().filter(|it| !it.readings.is_empty() || it.base == Progress::default());
+        let new = updates
+            .iter()
+            .filter(|it| !it.readings.is_empty() || it.base == Progress::default());
         let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
         let find = vec![
             Statement::Many(
                 "INSERT INTO home_series (home, device, point) {rows} ON CONFLICT DO NOTHING",
                 new.collect(),
             ),
-            Statement::One("SELECT device, point, id FROM home_series WHERE home = ?1", cells![home]),
+            Statement::One(
+                "SELECT device, point, id FROM home_series WHERE home = ?1",
+                cells![home],
+            ),
         ];
-        let ids: HashMap<_, _> = self.sql.write(find).await?.iter().map(|row| (name(row), row.int(2))).collect();
+        let ids: HashMap<_, _> = self
+            .sql
+            .write(find)
+            .await?
+            .iter()
+            .map(|row| (name(row), row.int(2)))
+            .collect();
 
         let mut statements = Vec::new();
         let mut readings = Vec::new();
         let mut days = Vec::new();
         let mut progress = Vec::new();
         for update in updates {
-            let id = *ids.get(&update.name).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
+            let id = *ids
+                .get(&update.name)
+                .ok_or_else(|| self.sql.problem(Failure::Conflict))?;
             readings.extend(update.readings.iter().map(|(at, value)| reading(id, *at, value)));
             progress.push(cells![id, update.progress.until, &update.progress.json()]);
             for (day, hours) in &update.days {
@@ -389,7 +470,10 @@ impl Store for SqlStore {
             "INSERT INTO home_summaries {rows} ON CONFLICT (series, day) DO UPDATE SET hours = excluded.hours";
         let advance = "INSERT INTO home_progress {rows}
             ON CONFLICT (series) DO UPDATE SET until = excluded.until, progress = excluded.progress";
-        statements.push(Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", readings));
+        statements.push(Statement::Many(
+            "INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING",
+            readings,
+        ));
         statements.extend([Statement::Many(replace, days), Statement::Many(advance, progress)]);
         self.sql.with_timeout(LONG_TIMEOUT).write(statements).await.map(drop)
     }
@@ -397,11 +481,17 @@ impl Store for SqlStore {
     async fn delete_days(&self, home: &str, before: i64) -> Result<(), Problem> {
         let delete = "DELETE FROM home_summaries
             WHERE series IN (SELECT id FROM home_series WHERE home = ?1) AND day < ?2";
-        self.sql.with_timeout(LONG_TIMEOUT).write(vec![Statement::One(delete, cells![home, before])]).await.map(drop)
+        self.sql
+            .with_timeout(LONG_TIMEOUT)
+            .write(vec![Statement::One(delete, cells![home, before])])
+            .await
+            .map(drop)
     }
 
     async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem> {
-        let series = self.read_long("SELECT id FROM home_series WHERE home = ?1", cells![home]).await?;
+        let series = self
+            .read_long("SELECT id FROM home_series WHERE home = ?1", cells![home])
+            .await?;
         self.delete(&READINGS, each(&series, &range)).await
     }
 
@@ -411,7 +501,11 @@ impl Store for SqlStore {
         let series = self.read_long(select, cells![home, device]).await?;
         self.empty_series(&series).await?;
         let delete = |row: &Row| Statement::One("DELETE FROM home_progress WHERE series = ?1", cells![row.int(0)]);
-        self.sql.with_timeout(LONG_TIMEOUT).write(series.iter().map(delete).collect()).await.map(drop)
+        self.sql
+            .with_timeout(LONG_TIMEOUT)
+            .write(series.iter().map(delete).collect())
+            .await
+            .map(drop)
     }
 
     /// The cursor is deleted first, so that after a failed attempt the module sends the deleted readings again.
@@ -422,7 +516,11 @@ impl Store for SqlStore {
         lock(&self.known).remove(home);
 
         loop {
-            sql.write(vec![Statement::One("DELETE FROM home_cursors WHERE home = ?1", cells![home])]).await?;
+            sql.write(vec![Statement::One(
+                "DELETE FROM home_cursors WHERE home = ?1",
+                cells![home],
+            )])
+            .await?;
             self.delete_series(&series).await?;
             // A write that a collector has given up waiting for may have been committed meanwhile.
             series = self.read(&self.sql, select, cells![home]).await?;
@@ -458,7 +556,10 @@ impl Store for SqlStore {
 
         sql.write(vec![Statement::One(cursors, cells![])]).await?;
         self.delete_series(&orphans).await?;
-        info!("deleted the readings that were left of {} points of deleted homes", orphans.len());
+        info!(
+            "deleted the readings that were left of {} points of deleted homes",
+            orphans.len()
+        );
         sql.scrub(Rewrite::IfSmall).await.map(drop)
     }
 

@@ -18,25 +18,49 @@ use crate::uplink::Readings;
 
 /// Opens a shard whose database has the homes `first`, `a`, `b`, `c` and `bad`.
 async fn open(folder: &tempfile::TempDir) -> (Sql, Shard) {
-    let sql = Sql::sqlite(&folder.path().join("series.db"), "the store", Limits::new(&["database"]));
+    let sql = Sql::sqlite(
+        &folder.path().join("series.db"),
+        "the store",
+        Limits::new(&["database"]),
+    );
     let database = Database(sql.clone());
     database.prepare().await.unwrap();
     for name in ["first", "a", "b", "c", "bad"] {
         database.add_home(&home(name)).await.unwrap();
     }
 
-    (sql.clone(), Shard::start(Arc::new(SqlStore::new(&sql)), None, &database))
+    (
+        sql.clone(),
+        Shard::start(Arc::new(SqlStore::new(&sql)), None, &database),
+    )
 }
 
 fn home(name: &str) -> Home {
     let [name, id, region, password_hash] = [name, name, "default", "hash"].map(str::to_owned);
-    Home { name, id, region, password_hash, version: 0, marker: Marker::default(), level: 1, is_suspended: false }
+    Home {
+        name,
+        id,
+        region,
+        password_hash,
+        version: 0,
+        marker: Marker::default(),
+        level: 1,
+        is_suspended: false,
+    }
 }
 
 /// Returns a batch whose readings have these times, and are numbered from `after + 1`.
 fn batch(journal: &str, after: i64, times: &[i64]) -> Readings {
-    let readings = times.iter().map(|&at| ("d".to_owned(), "p".to_owned(), at, Value::Bool(true))).collect();
-    Readings { journal: journal.to_owned(), after, last: after + times.len() as i64, readings }
+    let readings = times
+        .iter()
+        .map(|&at| ("d".to_owned(), "p".to_owned(), at, Value::Bool(true)))
+        .collect();
+    Readings {
+        journal: journal.to_owned(),
+        after,
+        last: after + times.len() as i64,
+        readings,
+    }
 }
 
 /// Returns a pass at the time `now` that deletes the readings before `readings` and the summaries before `summaries`.
@@ -46,7 +70,10 @@ fn at(now: i64, readings: i64, summaries: i64) -> Pass<'static> {
 
 /// Returns the times of all stored readings, of every home.
 async fn times(sql: &Sql) -> Vec<i64> {
-    let rows = sql.read("SELECT at FROM home_readings ORDER BY at", Vec::new()).await.unwrap();
+    let rows = sql
+        .read("SELECT at FROM home_readings ORDER BY at", Vec::new())
+        .await
+        .unwrap();
     rows.iter().map(|row| row.int(0)).collect()
 }
 
@@ -57,7 +84,12 @@ async fn readings_that_exist_do_not_hold_up_new_ones() {
 
     // The second batch repeats the first. The last two have the new journal of a module that was restored from a
     // backup.
-    for batch in [batch("1", 0, &[1, 2]), batch("1", 0, &[1, 2, 3]), batch("2", 0, &[1]), batch("2", 1, &[2, 3, 4])] {
+    for batch in [
+        batch("1", 0, &[1, 2]),
+        batch("1", 0, &[1, 2, 3]),
+        batch("2", 0, &[1]),
+        batch("2", 1, &[2, 3, 4]),
+    ] {
         let last = batch.last;
         assert_eq!(shard.save(home("a"), batch).await.unwrap().last, last);
     }
@@ -78,8 +110,14 @@ async fn a_batch_that_the_store_rejects_delays_other_homes_only_once() {
     let save = async |name: &str, at| shard.enqueue(home(name), batch("1", 0, &[at])).await.is_ok();
     // The three batches share a transaction, and fail together. The next batch of each home then gets a transaction of
     // its own.
-    assert_eq!(tokio::join!(save("a", 2), save("bad", 13), save("b", 3)), (false, false, false));
-    assert_eq!(tokio::join!(save("a", 2), save("bad", 13), save("b", 3)), (true, false, true));
+    assert_eq!(
+        tokio::join!(save("a", 2), save("bad", 13), save("b", 3)),
+        (false, false, false)
+    );
+    assert_eq!(
+        tokio::join!(save("a", 2), save("bad", 13), save("b", 3)),
+        (true, false, true)
+    );
     assert_eq!(tokio::join!(save("bad", 13), save("c", 4)), (false, true));
     assert_eq!(times(&sql).await, [1, 2, 3, 4]);
 }
@@ -98,7 +136,10 @@ async fn a_batch_that_is_on_its_way_does_not_outlive_the_deletion_of_its_home() 
 
     tokio::join!(save("a", 1), delete);
     assert_eq!(tokio::join!(save("a", 2), save("b", 3)), (false, true));
-    assert_eq!((times(&sql).await, shard.store.homes().await.unwrap()), (vec![3], ["b".to_owned()].into()));
+    assert_eq!(
+        (times(&sql).await, shard.store.homes().await.unwrap()),
+        (vec![3], ["b".to_owned()].into())
+    );
 }
 
 #[tokio::test]
@@ -110,7 +151,9 @@ async fn pruning_spares_the_homes_of_another_provider() {
     }
 
     // History of a home that is not in the database may belong to another provider that shares the store.
-    sql.write(vec![Statement::Schema("DELETE FROM home_homes WHERE name = 'b'")]).await.unwrap();
+    sql.write(vec![Statement::Schema("DELETE FROM home_homes WHERE name = 'b'")])
+        .await
+        .unwrap();
     shard.keeper.pass(at(9, 9, 0)).await.unwrap();
     assert_eq!(times(&sql).await, [2]);
 }
@@ -130,7 +173,9 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
     assert_eq!(shard.keeper.commit(&home, &[stale]).await.unwrap_err().status, 503);
 
     // Lose the progress of summarising, as happens when InfluxDB fails between writing the summaries and the progress.
-    sql.write(vec![Statement::Schema("DELETE FROM home_progress")]).await.unwrap();
+    sql.write(vec![Statement::Schema("DELETE FROM home_progress")])
+        .await
+        .unwrap();
     let mut off = batch("1", 3, &[4]);
     off.readings[0].3 = Value::Bool(false);
     shard.save(home.clone(), off).await.unwrap();
@@ -138,7 +183,11 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
     shard.keeper.pass(at(9 * HOUR, HOUR, 0)).await.unwrap();
     assert!(times(&sql).await.is_empty());
 
-    let chart = shard.keeper.reader(&home, &name).history(Period { from: 0, to: HOUR, step: Some(HOUR) }).await;
+    let chart = shard
+        .keeper
+        .reader(&home, &name)
+        .history(Period { from: 0, to: HOUR, step: Some(HOUR) })
+        .await;
     // The mean of three times on and once off is 0.75.
     assert_eq!(chart.unwrap(), History::Buckets { buckets: vec![(0, 0.0, 0.75, 1.0)] });
 }
@@ -161,7 +210,11 @@ async fn a_clock_that_is_behind_deletes_no_reading_before_its_time() {
 
     // Runs a pass at this hour that keeps two hours of history, and returns the number of remaining readings.
     let left = async |hour: i64| {
-        shard.keeper.pass(at(hour * HOUR, (hour - 2) * HOUR, (hour - 2) * HOUR)).await.unwrap();
+        shard
+            .keeper
+            .pass(at(hour * HOUR, (hour - 2) * HOUR, (hour - 2) * HOUR))
+            .await
+            .unwrap();
         times(&sql).await.len()
     };
 
@@ -170,7 +223,10 @@ async fn a_clock_that_is_behind_deletes_no_reading_before_its_time() {
     assert_eq!([left(0).await, left(1).await], [1, 1]);
 
     shard.save(home("a"), batch("1", 1, &[5000 * HOUR])).await.unwrap();
-    assert_eq!([left(2).await, left(3).await, left(4).await, left(5).await], [2, 2, 2, 0]);
+    assert_eq!(
+        [left(2).await, left(3).await, left(4).await, left(5).await],
+        [2, 2, 2, 0]
+    );
 }
 
 #[tokio::test]
@@ -178,7 +234,10 @@ async fn a_deletion_in_several_transactions_takes_exactly_its_range() {
     let folder = tempfile::tempdir().unwrap();
     let (sql, shard) = open(&folder).await;
     // One transaction deletes at most 10,000 readings.
-    shard.save(home("a"), batch("1", 0, &Vec::from_iter(0..=25_000))).await.unwrap();
+    shard
+        .save(home("a"), batch("1", 0, &Vec::from_iter(0..=25_000)))
+        .await
+        .unwrap();
     shard.store.delete_readings("a", 1..25_000).await.unwrap();
     assert_eq!(times(&sql).await, [0, 25_000]);
 }

@@ -48,5 +48,8 @@ fn a_home_is_no_company_for_itself() {
     assert_eq!(["a", "b"].map(|home| company.has_others(home, 2)), [false, true]);
 
     (3..9).for_each(|now| company.note("b", now));
-    assert_eq!([VISIT, VISIT + 1].map(|now| company.has_others("b", now)), [true, false]);
+    assert_eq!(
+        [VISIT, VISIT + 1].map(|now| company.has_others("b", now)),
+        [true, false]
+    );
 }

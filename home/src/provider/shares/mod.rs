@@ -32,23 +32,48 @@ const DEFAULT_STREAMS: usize = 2048;
 #[derive(Clone, Copy, clap::Args)]
 pub(super) struct Shares {
     /// Most readings a second that are taken from one home; the others wait at its module [default: no limit]
-    #[arg(long, env = "HEARSAY_HOME_QUOTA_RATE", value_name = "N", help_heading = "Fair shares")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_QUOTA_RATE",
+        value_name = "N",
+        help_heading = "Fair shares"
+    )]
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     quota_rate: Option<u32>,
     /// Most points with history in one home; beyond it, its readings wait at its module [default: no limit]
-    #[arg(long, env = "HEARSAY_HOME_QUOTA_POINTS", value_name = "N", help_heading = "Fair shares")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_QUOTA_POINTS",
+        value_name = "N",
+        help_heading = "Fair shares"
+    )]
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     quota_points: Option<u32>,
     /// Megabytes of SQLite's disk that readings leave for commands and keys [default: 100, at most 25 % of the disk]
-    #[arg(long, env = "HEARSAY_HOME_DISK_RESERVE", value_name = "MB", help_heading = "Fair shares")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_DISK_RESERVE",
+        value_name = "MB",
+        help_heading = "Fair shares"
+    )]
     #[arg(conflicts_with = "database")]
     disk_reserve: Option<u32>,
     /// Megabytes at which the database takes no more readings; the reserve for PostgreSQL [default: no limit]
-    #[arg(long, env = "HEARSAY_HOME_MAX_DATABASE_SIZE", value_name = "MB", help_heading = "Fair shares")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_MAX_DATABASE_SIZE",
+        value_name = "MB",
+        help_heading = "Fair shares"
+    )]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     max_database_size: Option<u32>,
     /// Most event streams of all homes in this process [default: 2048 over HTTP, no limit over gRPC]
-    #[arg(long, env = "HEARSAY_HOME_MAX_STREAMS", value_name = "N", help_heading = "Fair shares")]
+    #[arg(
+        long,
+        env = "HEARSAY_HOME_MAX_STREAMS",
+        value_name = "N",
+        help_heading = "Fair shares"
+    )]
     #[arg(value_parser = value_parser!(u32).range(1..=1_000_000))]
     max_streams: Option<u32>,
 }
@@ -64,7 +89,10 @@ impl Shares {
     }
 
     pub(super) fn streams(self) -> Streams {
-        Streams { room: Arc::new(Semaphore::new(self.stream_limit())), counts_grpc: self.max_streams.is_some() }
+        Streams {
+            room: Arc::new(Semaphore::new(self.stream_limit())),
+            counts_grpc: self.max_streams.is_some(),
+        }
     }
 }
 
@@ -93,25 +121,48 @@ impl Streams {
 
         Arc::clone(&self.room).try_acquire_owned().map(Some).map_err(|_| {
             limits.exceed("all_streams", "refused a stream: raise --max-streams, or add a replica");
-            Problem::new(429, "too many streams", "the provider has no room for another stream: try again later")
+            Problem::new(
+                429,
+                "too many streams",
+                "the provider has no room for another stream: try again later",
+            )
         })
     }
 }
 
 /// Reports to the operator that a batch of readings is held back, and returns the error that tells the module why.
 fn held(limits: &Limits, counter: &'static str, subject: &str, reason: &str) -> Problem {
-    limits.exceed(counter, format_args!("the readings of {subject} are held back: {reason}"));
-    Problem::new(503, "readings held back", format!("readings wait at the module: {reason}"))
+    limits.exceed(
+        counter,
+        format_args!("the readings of {subject} are held back: {reason}"),
+    );
+    Problem::new(
+        503,
+        "readings held back",
+        format!("readings wait at the module: {reason}"),
+    )
 }
 
 #[test]
 fn only_an_explicit_limit_applies_to_grpc_streams() {
     for (max_streams, expected) in [(None, [3000, 2048]), (Some(5), [5, 0])] {
-        let shares =
-            Shares { quota_rate: None, quota_points: None, disk_reserve: None, max_database_size: None, max_streams };
+        let shares = Shares {
+            quota_rate: None,
+            quota_points: None,
+            disk_reserve: None,
+            max_database_size: None,
+            max_streams,
+        };
         let streams = shares.streams();
         let limits = Limits::new(&[]);
-        let open = |protocol| (0..3000).map_while(|_| streams.admit(protocol, &limits).ok()).collect::<Vec<_>>();
-        assert_eq!([Protocol::Grpc, Protocol::Http].map(open).map(|permits| permits.len()), expected);
+        let open = |protocol| {
+            (0..3000)
+                .map_while(|_| streams.admit(protocol, &limits).ok())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            [Protocol::Grpc, Protocol::Http].map(open).map(|permits| permits.len()),
+            expected
+        );
     }
 }

@@ -62,7 +62,12 @@ mod tests {
         let mut taken = 0;
         let readings = vec![(String::new(), String::new(), 0, Value::Bool(true)); 500];
         loop {
-            let mut batch = Readings { journal: String::new(), after: 7, last: 507 + gap, readings: readings.clone() };
+            let mut batch = Readings {
+                journal: String::new(),
+                after: 7,
+                last: 507 + gap,
+                readings: readings.clone(),
+            };
             let delay = pace.admit(rate, &mut batch, now);
             assert_eq!(batch.last, 7 + gap + batch.readings.len() as i64);
 

@@ -31,7 +31,13 @@ pub(in crate::provider) struct Quotas {
 
 impl Quotas {
     pub(in crate::provider) fn new(shares: Shares, limits: Limits) -> Self {
-        Self { shares, limits, paces: Mutex::default(), points: Mutex::default(), hasher: RandomState::new() }
+        Self {
+            shares,
+            limits,
+            paces: Mutex::default(),
+            points: Mutex::default(),
+            hasher: RandomState::new(),
+        }
     }
 
     /// Shortens a batch to the home's rate. If the batch must wait, returns the delay and a reason to show. Fails if
@@ -41,7 +47,9 @@ impl Quotas {
         home: &Home,
         batch: &mut Readings,
     ) -> Result<Option<(Duration, String)>, Problem> {
-        let Some(rate) = self.shares.quota_rate else { return Ok(None) };
+        let Some(rate) = self.shares.quota_rate else {
+            return Ok(None);
+        };
 
         let mut paces = lock(&self.paces);
         let now = clock::now().ticks * 1000;
@@ -49,8 +57,17 @@ impl Quotas {
             paces.retain(|_, pace| !pace.is_rested(now));
         }
 
-        let reason = || self.hold(home, "quota_rate", &format!("it has over {rate} a second (--quota-rate)"));
-        let delay = paces.entry(home.id.clone()).or_insert(Pace::RESTED).admit(rate.into(), batch, now);
+        let reason = || {
+            self.hold(
+                home,
+                "quota_rate",
+                &format!("it has over {rate} a second (--quota-rate)"),
+            )
+        };
+        let delay = paces
+            .entry(home.id.clone())
+            .or_insert(Pace::RESTED)
+            .admit(rate.into(), batch, now);
         let delay = delay.ok_or_else(reason)?;
         Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), reason().detail)))
     }
@@ -62,13 +79,28 @@ impl Quotas {
         home: &Home,
         batch: &Readings,
     ) -> Result<(), Problem> {
-        let Some(most) = self.shares.quota_points else { return Ok(()) };
-        let used = || batch.readings.iter().map(|(device, point, ..)| self.hasher.hash_one((device, point)));
-        if lock(&self.points).get(&home.id).is_some_and(|known| used().all(|hash| known.contains(&hash))) {
+        let Some(most) = self.shares.quota_points else {
+            return Ok(());
+        };
+        let used = || {
+            batch
+                .readings
+                .iter()
+                .map(|(device, point, ..)| self.hasher.hash_one((device, point)))
+        };
+        if lock(&self.points)
+            .get(&home.id)
+            .is_some_and(|known| used().all(|hash| known.contains(&hash)))
+        {
             return Ok(());
         }
 
-        let mut all: HashSet<_> = store.names(&home.id).await?.iter().map(|name| self.hasher.hash_one(name)).collect();
+        let mut all: HashSet<_> = store
+            .names(&home.id)
+            .await?
+            .iter()
+            .map(|name| self.hasher.hash_one(name))
+            .collect();
         let stored = all.len();
         all.extend(used());
         // A home that is already over the quota may still send readings of the points that it has.

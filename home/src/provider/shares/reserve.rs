@@ -59,15 +59,25 @@ impl Reserve {
         let default = DEFAULT_RESERVE.min(disk.f_blocks * disk.f_frsize / 4);
         Some(Disk {
             free: disk.f_bavail * disk.f_frsize,
-            reserve: self.shares.disk_reserve.map_or(default, |megabytes| u64::from(megabytes) * MEGABYTE),
-            log: folder.join(format!("{PROVIDER_FILE}-wal")).metadata().map_or(0, |log| log.len()),
+            reserve: self
+                .shares
+                .disk_reserve
+                .map_or(default, |megabytes| u64::from(megabytes) * MEGABYTE),
+            log: folder
+                .join(format!("{PROVIDER_FILE}-wal"))
+                .metadata()
+                .map_or(0, |log| log.len()),
         })
     }
 
     /// Fails if the disk is so full that even the reserve is used up.
     pub(in crate::provider) fn check_full(&self) -> Result<(), Problem> {
         if self.disk().is_some_and(|disk| disk.free < FULL) {
-            return Err(Problem::new(503, "part unavailable", "the disk of the database (SQLite) is full"));
+            return Err(Problem::new(
+                503,
+                "part unavailable",
+                "the disk of the database (SQLite) is full",
+            ));
         }
         Ok(())
     }
@@ -76,7 +86,11 @@ impl Reserve {
     pub(in crate::provider) async fn check(&self, context: &Context, shard: &Shard) -> Result<(), Problem> {
         let sql = &context.database.0;
         // The limits do not apply to a store outside the provider's own database.
-        if shard.place.as_ref().is_some_and(|place| sql.location().is_none_or(|own| own != place.address)) {
+        if shard
+            .place
+            .as_ref()
+            .is_some_and(|place| sql.location().is_none_or(|own| own != place.address))
+        {
             return Ok(());
         }
 
@@ -118,11 +132,18 @@ impl Reserve {
 
 /// Runs a query whose result is one number of bytes.
 async fn bytes(sql: &Sql, select: &'static str) -> Result<u64, Problem> {
-    Ok(sql.read(select, cells![]).await?.first().map_or(0, |row| row.int(0) as u64))
+    Ok(sql
+        .read(select, cells![])
+        .await?
+        .first()
+        .map_or(0, |row| row.int(0) as u64))
 }
 
 #[test]
 fn deleted_history_makes_room_unless_the_log_has_none() {
     let has_room = |(free, unused)| Disk { free, reserve: 100, log: 30 }.has_room(unused);
-    assert_eq!([(130, 0), (129, 0), (50, 80), (49, 1000)].map(has_room), [true, false, true, false]);
+    assert_eq!(
+        [(130, 0), (129, 0), (50, 80), (49, 1000)].map(has_room),
+        [true, false, true, false]
+    );
 }

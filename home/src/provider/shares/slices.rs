@@ -60,7 +60,12 @@ fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
         let journal = batch.journal.clone();
         let after = batch.after;
         batch.after += count as i64;
-        Readings { journal, after, last: batch.after, readings: batch.readings.drain(..count).collect() }
+        Readings {
+            journal,
+            after,
+            last: batch.after,
+            readings: batch.readings.drain(..count).collect(),
+        }
     })
 }
 
@@ -68,9 +73,20 @@ fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
 fn slices_follow_each_other_and_claim_no_later_reading() {
     let readings =
         [11, 12, 40, 41, 90].map(|n| (String::new(), String::new(), n, crate::model::point::Value::Bool(true)));
-    let mut rest = Readings { journal: String::new(), after: 10, last: 90, readings: readings.into() };
+    let mut rest = Readings {
+        journal: String::new(),
+        after: 10,
+        last: 90,
+        readings: readings.into(),
+    };
 
     let slices = Vec::from_iter(std::iter::from_fn(|| split(&mut rest, 2)));
-    let shapes = slices.iter().chain([&rest]).map(|it| (it.after, it.last, it.readings[0].2, it.readings.len()));
-    assert_eq!(Vec::from_iter(shapes), [(10, 12, 11, 2), (12, 14, 40, 2), (14, 90, 90, 1)]);
+    let shapes = slices
+        .iter()
+        .chain([&rest])
+        .map(|it| (it.after, it.last, it.readings[0].2, it.readings.len()));
+    assert_eq!(
+        Vec::from_iter(shapes),
+        [(10, 12, 11, 2), (12, 14, 40, 2), (14, 90, 90, 1)]
+    );
 }

@@ -33,7 +33,11 @@ pub(in crate::provider) struct Turns {
 
 impl Default for Turns {
     fn default() -> Self {
-        Self { lines: Mutex::default(), room: Semaphore::new(QUERIES_MAX), eager: Semaphore::new(QUERIES_MAX - 1) }
+        Self {
+            lines: Mutex::default(),
+            room: Semaphore::new(QUERIES_MAX),
+            eager: Semaphore::new(QUERIES_MAX - 1),
+        }
     }
 }
 
@@ -54,7 +58,11 @@ impl Turns {
         }
 
         let first = line.lock_owned().await;
-        let _eager = if length > 1 { self.eager.acquire().await.ok() } else { None };
+        let _eager = if length > 1 {
+            self.eager.acquire().await.ok()
+        } else {
+            None
+        };
         let _place = self.room.acquire().await;
 
         let start = Instant::now();
@@ -108,7 +116,10 @@ mod tests {
     fn a_flood_delays_only_its_own_home() {
         let turns = Turns::default();
         let flood: Vec<_> = (0..WAITING_MAX).map(|_| endless(&turns, "noisy")).collect();
-        assert_eq!(["quiet", "noisy"].map(|home| at_once(&turns, home)), [Some(200), Some(429)]);
+        assert_eq!(
+            ["quiet", "noisy"].map(|home| at_once(&turns, home)),
+            [Some(200), Some(429)]
+        );
 
         drop(flood);
         assert_eq!(at_once(&turns, "noisy"), Some(200));
@@ -120,7 +131,10 @@ mod tests {
         let company = Company::default();
         for (visitor, next) in [("noisy", Some(200)), ("quiet", None)] {
             company.note(visitor, clock::now().ticks);
-            turns.take("noisy", &company, async { sleep(HEAVY).map(Ok).await }).await.unwrap();
+            turns
+                .take("noisy", &company, async { sleep(HEAVY).map(Ok).await })
+                .await
+                .unwrap();
             assert_eq!(at_once(&turns, "noisy"), next);
         }
     }
@@ -132,7 +146,9 @@ mod tests {
         assert_eq!(at_once(&turns, "quiet"), None);
 
         drop(first);
-        second.iter_mut().for_each(|query| assert!(query.now_or_never().is_none()));
+        second
+            .iter_mut()
+            .for_each(|query| assert!(query.now_or_never().is_none()));
         assert_eq!(at_once(&turns, "quiet"), Some(200));
     }
 }

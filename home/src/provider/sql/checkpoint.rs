@@ -47,17 +47,32 @@ pub(super) struct Checkpoints {
 
 impl Checkpoints {
     pub(super) fn new(file: Arc<Path>, writer: Slots, history: Arc<Mutex<()>>) -> Self {
-        let disk = file.ancestors().chain([Path::new(".")]).find_map(|path| rustix::fs::statvfs(path).ok());
-        let limit = disk.map_or(PAGES_MAX, |disk| (disk.f_blocks * disk.f_frsize / 16 / PAGE).clamp(64, PAGES_MAX));
+        let disk = file
+            .ancestors()
+            .chain([Path::new(".")])
+            .find_map(|path| rustix::fs::statvfs(path).ok());
+        let limit = disk.map_or(PAGES_MAX, |disk| {
+            (disk.f_blocks * disk.f_frsize / 16 / PAGE).clamp(64, PAGES_MAX)
+        });
         let (pages, attempted, is_scheduled) = Default::default();
-        Self { file, writer, history, limit: limit as i64, pages, attempted, is_scheduled }
+        Self {
+            file,
+            writer,
+            history,
+            limit: limit as i64,
+            pages,
+            attempted,
+            is_scheduled,
+        }
     }
 
     /// Starts a checkpoint in the background if one is due. A failed write also starts one, because the write may have
     /// failed for lack of space for the log.
     pub(super) fn after_write(self: &Arc<Self>, writer: &Connection, has_failed: bool) {
         // The mode NOOP only reports the length of the log.
-        let Ok((pages, _)) = checkpoint(writer, "NOOP") else { return };
+        let Ok((pages, _)) = checkpoint(writer, "NOOP") else {
+            return;
+        };
         // A shorter log means that SQLite has restarted it.
         if self.pages.swap(pages, Ordering::Relaxed) > pages {
             self.attempted.store(0, Ordering::Relaxed);
@@ -97,10 +112,14 @@ impl Checkpoints {
 
             let before = this.pages.load(Ordering::Relaxed);
             this.attempted.store(before, Ordering::Relaxed);
-            checkpoint(&connection, "PASSIVE").ok().filter(|&(pages, copied)| copied >= before.min(pages).max(0))?;
+            checkpoint(&connection, "PASSIVE")
+                .ok()
+                .filter(|&(pages, copied)| copied >= before.min(pages).max(0))?;
 
             let _writer = Handle::current().block_on(this.writer.get()).ok()?;
-            checkpoint(&connection, "PASSIVE").ok().filter(|&(pages, copied)| copied >= pages.max(0))
+            checkpoint(&connection, "PASSIVE")
+                .ok()
+                .filter(|&(pages, copied)| copied >= pages.max(0))
         });
         work.await.is_ok_and(|done| done.is_some())
     }
@@ -109,5 +128,7 @@ impl Checkpoints {
 /// Runs a checkpoint. Returns the number of pages in the log, and how many of them have been copied to the database
 /// file.
 fn checkpoint(connection: &Connection, mode: &str) -> rusqlite::Result<(i64, i64)> {
-    connection.query_row(&format!("PRAGMA wal_checkpoint({mode})"), [], |row| Ok((row.get(1)?, row.get(2)?)))
+    connection.query_row(&format!("PRAGMA wal_checkpoint({mode})"), [], |row| {
+        Ok((row.get(1)?, row.get(2)?))
+    })
 }

@@ -80,7 +80,11 @@ impl Cell {
     }
 
     fn text(&self) -> Option<&str> {
-        if let Self::Text(text) = self { text.as_deref() } else { None }
+        if let Self::Text(text) = self {
+            text.as_deref()
+        } else {
+            None
+        }
     }
 }
 
@@ -211,13 +215,25 @@ pub(super) struct Sql {
 impl Sql {
     pub(super) fn sqlite(file: &Path, name: &str, limits: Limits) -> Self {
         let engine = Arc::new(Engine::Sqlite(sqlite::Pool::new(file)));
-        Self { engine, name: format!("{name} (SQLite)").into(), timeout: TIMEOUT, is_history: false, limits }
+        Self {
+            engine,
+            name: format!("{name} (SQLite)").into(),
+            timeout: TIMEOUT,
+            is_history: false,
+            limits,
+        }
     }
 
     pub(super) fn postgres(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
         let name = format!("{name} (PostgreSQL)").into();
         let engine = Arc::new(Engine::Postgres(pool::Pool::new(url, Arc::clone(&name))?));
-        Ok(Self { engine, name, timeout: TIMEOUT, is_history: false, limits })
+        Ok(Self {
+            engine,
+            name,
+            timeout: TIMEOUT,
+            is_history: false,
+            limits,
+        })
     }
 
     pub(super) fn is_sqlite(&self) -> bool {
@@ -226,7 +242,11 @@ impl Sql {
 
     /// Returns the servers and the database name for PostgreSQL, or `None` for SQLite.
     pub(super) fn location(&self) -> Option<String> {
-        if let Engine::Postgres(pool) = &*self.engine { Some(pool.location()) } else { None }
+        if let Engine::Postgres(pool) = &*self.engine {
+            Some(pool.location())
+        } else {
+            None
+        }
     }
 
     /// Returns a handle for work on history, which never takes the connections that keys and commands use.
@@ -241,12 +261,16 @@ impl Sql {
     }
 
     pub(super) async fn read(&self, sql: &'static str, parameters: Vec<Cell>) -> Result<Vec<Row>, Problem> {
-        self.run(vec![Statement::One(sql, parameters)], false).await.map_err(|failure| self.problem(failure))
+        self.run(vec![Statement::One(sql, parameters)], false)
+            .await
+            .map_err(|failure| self.problem(failure))
     }
 
     /// Runs statements in one transaction, and returns the rows of all of them.
     pub(super) async fn write(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Problem> {
-        self.try_write(statements).await.map_err(|failure| self.problem(failure))
+        self.try_write(statements)
+            .await
+            .map_err(|failure| self.problem(failure))
     }
 
     /// Like [`Self::write`], but returns the `Failure` itself, for callers that expect conflicts.
@@ -276,7 +300,9 @@ impl Sql {
 
     /// Begins a transaction in which each statement gets the whole timeout. Fails with SQLite.
     pub(super) async fn begin(&self) -> Result<Transaction, Failure> {
-        let Engine::Postgres(pool) = &*self.engine else { return Err(Failure::Other("this needs PostgreSQL".into())) };
+        let Engine::Postgres(pool) = &*self.engine else {
+            return Err(Failure::Other("this needs PostgreSQL".into()));
+        };
         Transaction::begin(pool, self.lane(), self.timeout).await
     }
 
@@ -290,11 +316,16 @@ impl Sql {
         names: &[&str],
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let Engine::Postgres(pool) = &*self.engine else { return work.await };
+        let Engine::Postgres(pool) = &*self.engine else {
+            return work.await;
+        };
 
         let holder = Transaction::begin(pool, Lane::Holders, TIMEOUT).await;
         let mut holder = holder.map_err(|failure| self.problem(failure))?;
-        holder.execute(transaction::locks(kind, names)).await.map_err(|failure| self.problem(failure))?;
+        holder
+            .execute(transaction::locks(kind, names))
+            .await
+            .map_err(|failure| self.problem(failure))?;
 
         let result = holder.lease.guard(Box::pin(work)).await;
         // A failed commit can be ignored, because it closes the connection, which also releases the locks.
@@ -304,15 +335,22 @@ impl Sql {
 
     /// Waits until no process holds a lock on `name` through [`Self::locking`].
     pub(super) async fn await_sharers(&self, name: &str) -> Result<(), Problem> {
-        let Engine::Postgres(pool) = &*self.engine else { return Ok(()) };
+        let Engine::Postgres(pool) = &*self.engine else {
+            return Ok(());
+        };
         let wait = [transaction::locks(Lock::Exclusive, &[name])];
-        transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false).await.map(drop).map_err(|it| self.problem(it))
+        transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false)
+            .await
+            .map(drop)
+            .map_err(|it| self.problem(it))
     }
 
     /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left because the file
     /// was not rewritten. With PostgreSQL, it does nothing and returns true.
     pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Problem> {
-        let Engine::Sqlite(pool) = &*self.engine else { return Ok(true) };
+        let Engine::Sqlite(pool) = &*self.engine else {
+            return Ok(true);
+        };
         pool.scrub(rewrite).await.map_err(|failure| self.problem(failure))
     }
 
@@ -322,7 +360,10 @@ impl Sql {
             return super::unavailable(&self.limits, "database", &self.name, failure.reason());
         };
 
-        let detail = format!("{} may or may not have saved a change: {reason}. Check before you repeat it", self.name);
+        let detail = format!(
+            "{} may or may not have saved a change: {reason}. Check before you repeat it",
+            self.name
+        );
         self.limits.exceed("database", &detail);
         Problem::new(502, "outcome unknown", detail)
     }
@@ -331,15 +372,24 @@ impl Sql {
     /// version other than 1. `schema` must be safe to run twice.
     pub(super) async fn prepare(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
         let find = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
-        match self.run(vec![find], false).await.ok().and_then(|rows| rows.first()?.maybe_int(0)) {
+        match self
+            .run(vec![find], false)
+            .await
+            .ok()
+            .and_then(|rows| rows.first()?.maybe_int(0))
+        {
             Some(1) => Ok(()),
             Some(version) => Err(self.problem(Failure::Other(format!(
                 "its tables have version {version}, and this release reads version 1: use a newer hearsay-home"
             )))),
             None => {
-                let note =
-                    Statement::One("INSERT INTO home_versions VALUES (?1, 1) ON CONFLICT DO NOTHING", cells![part]);
-                self.write(vec![Statement::Schema(VERSIONS), Statement::Schema(schema), note]).await.map(drop)
+                let note = Statement::One(
+                    "INSERT INTO home_versions VALUES (?1, 1) ON CONFLICT DO NOTHING",
+                    cells![part],
+                );
+                self.write(vec![Statement::Schema(VERSIONS), Statement::Schema(schema), note])
+                    .await
+                    .map(drop)
             }
         }
     }

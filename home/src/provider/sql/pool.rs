@@ -83,7 +83,12 @@ pub(super) struct Lease {
 impl Pool {
     pub(super) fn new(url: &str, name: Arc<str>) -> Result<Self, String> {
         let target = Arc::new(Target::parse(url).map_err(|failure| failure.to_string())?);
-        let monitor = Arc::new(Monitor { target, name, found: watch::Sender::new(None), demand: Notify::new() });
+        let monitor = Arc::new(Monitor {
+            target,
+            name,
+            found: watch::Sender::new(None),
+            demand: Notify::new(),
+        });
         Ok(Self { monitor, task: OnceLock::new() })
     }
 
@@ -99,7 +104,10 @@ impl Pool {
         let latest = *deadline + term.handshake;
         let pool = term.pools[lane as usize].clone();
         let end = term.end.clone();
-        let limits = Timeouts { wait: Some(latest.saturating_duration_since(start)), ..Timeouts::new() };
+        let limits = Timeouts {
+            wait: Some(latest.saturating_duration_since(start)),
+            ..Timeouts::new()
+        };
 
         // The handshake runs in its own task, so that it survives a caller that times out, and serves the next caller.
         let get = tokio::spawn(async move { end.run_until_cancelled(pool.timeout_get(&limits)).await });
@@ -110,7 +118,9 @@ impl Pool {
             Ok(Ok(Some(Ok(place)))) => Ok(Lease { place: Some(place), end: term.end.clone() }),
             Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(Failure::Lost(reason.to_string())),
             Ok(Ok(None | Some(Err(PoolError::Closed)))) => Err(lost()),
-            _ => Err(Failure::Other("no connection was free in time: it is silent, overloaded or locked".to_owned())),
+            _ => Err(Failure::Other(
+                "no connection was free in time: it is silent, overloaded or locked".to_owned(),
+            )),
         }
     }
 
@@ -132,7 +142,8 @@ impl Pool {
                 .map_err(|_| Failure::Other(reason))?;
         } else {
             // No search has ended yet, so this may be the first statement.
-            self.task.get_or_init(|| JoinSet::from_iter([Arc::clone(&self.monitor).run()]));
+            self.task
+                .get_or_init(|| JoinSet::from_iter([Arc::clone(&self.monitor).run()]));
             let _ = found.changed().await;
             *deadline += start.elapsed();
         }
@@ -168,7 +179,9 @@ impl Monitor {
 
             term.end.cancel();
             term.pools.iter().for_each(managed::Pool::close);
-            let reason = successor.as_ref().map_or_else(String::as_str, |_| "another connection serves better");
+            let reason = successor
+                .as_ref()
+                .map_or_else(String::as_str, |_| "another connection serves better");
             warn!("{} leaves the server {}: {reason}", self.name, session.server());
             drop(session);
 
@@ -246,12 +259,25 @@ impl Monitor {
 impl Term {
     fn new(target: &Arc<Target>, session: &Session, fit: Fit) -> Self {
         let end = CancellationToken::new();
-        let dialler = Dialler { target: Arc::clone(target), server: session.server().clone(), fit, end: end.clone() };
+        let dialler = Dialler {
+            target: Arc::clone(target),
+            server: session.server().clone(),
+            fit,
+            end: end.clone(),
+        };
         let pool = |lane: Lane| {
             let builder = managed::Pool::builder(dialler.clone()).max_size(lane.connections());
-            builder.queue_mode(QueueMode::Lifo).runtime(Runtime::Tokio1).build().expect("the runtime is set")
+            builder
+                .queue_mode(QueueMode::Lifo)
+                .runtime(Runtime::Tokio1)
+                .build()
+                .expect("the runtime is set")
         };
-        Self { pools: Lane::ALL.map(pool).into(), handshake: session.handshake(), end }
+        Self {
+            pools: Lane::ALL.map(pool).into(),
+            handshake: session.handshake(),
+            end,
+        }
     }
 }
 
@@ -272,13 +298,20 @@ impl managed::Manager for Dialler {
 
     async fn recycle(&self, session: &mut Self::Type, _: &Metrics) -> RecycleResult<Self::Error> {
         let is_open = session.as_ref().is_some_and(|session| !session.client().is_closed());
-        if is_open { Ok(()) } else { Err(RecycleError::message("closed")) }
+        if is_open {
+            Ok(())
+        } else {
+            Err(RecycleError::message("closed"))
+        }
     }
 }
 
 impl Lease {
     fn session(&self) -> &Session {
-        self.place.as_deref().and_then(Option::as_ref).expect("only the end of a lease takes its session")
+        self.place
+            .as_deref()
+            .and_then(Option::as_ref)
+            .expect("only the end of a lease takes its session")
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -287,7 +320,11 @@ impl Lease {
 
     /// Fails if the connection is closed or its term has ended.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        if self.end.is_cancelled() || self.client().is_closed() { Err(lost()) } else { Ok(()) }
+        if self.end.is_cancelled() || self.client().is_closed() {
+            Err(lost())
+        } else {
+            Ok(())
+        }
     }
 
     /// Runs `work`, but cancels it and fails if the connection is lost or the term ends.
@@ -309,8 +346,12 @@ impl Drop for Lease {
     /// Closes a connection that was not released. It cannot be reused, because a late cancellation of its statement
     /// could hit the next statement.
     fn drop(&mut self) {
-        let (Some(mut place), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else { return };
-        let (Some(session), end) = (Option::take(&mut place), self.end.clone()) else { return };
+        let (Some(mut place), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        let (Some(session), end) = (Option::take(&mut place), self.end.clone()) else {
+            return;
+        };
 
         runtime.spawn(async move {
             let mut close = std::pin::pin!(session.close());

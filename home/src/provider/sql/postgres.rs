@@ -32,20 +32,29 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
         }
         Statement::Many(sql, rows) => {
             // Each column is passed as one array, which `unnest` turns back into rows.
-            let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len)).map(|column| array(rows, column)).collect();
+            let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len))
+                .map(|column| array(rows, column))
+                .collect();
             let marks: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
-            (sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))), columns)
+            (
+                sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))),
+                columns,
+            )
         }
         Statement::Append(table, rows) => return copy(client, table, rows).await.map(|()| Vec::new()),
         Statement::Schema(sql) => {
             let sql = sql.replace("{serial}", "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY");
-            client.batch_execute(&format!("{SCHEMA_LOCK}\n{}", sql.replace("{clustered}", ""))).await?;
+            client
+                .batch_execute(&format!("{SCHEMA_LOCK}\n{}", sql.replace("{clustered}", "")))
+                .await?;
             return Ok(Vec::new());
         }
     };
 
-    let typed: Vec<_> =
-        parameters.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
+    let typed: Vec<_> = parameters
+        .iter()
+        .map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone()))
+        .collect();
     let rows = client.query_typed(&sql, &typed).await?;
     if is_required && rows.is_empty() {
         return Err(Failure::Conflict);
@@ -54,7 +63,9 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
     let cell = |row: &tokio_postgres::Row, column: usize| match *row.columns()[column].type_() {
         Type::INT8 => row.try_get(column).map(Cell::Int),
         Type::FLOAT8 => row.try_get(column).map(Cell::Float),
-        _ => row.try_get(column).map(|text: Option<&str>| Cell::Text(text.map(unescape))),
+        _ => row
+            .try_get(column)
+            .map(|text: Option<&str>| Cell::Text(text.map(unescape))),
     };
     let row = |row: &tokio_postgres::Row| (0..row.len()).map(|column| cell(row, column)).collect::<Result<_, _>>();
     Ok(rows.iter().map(|it| row(it).map(Row)).collect::<Result<_, _>>()?)
@@ -63,7 +74,9 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
 /// Appends rows to a table with a binary `COPY`. The first row determines the types of the columns.
 async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Failure> {
     let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell).1).collect();
-    let sink = client.copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)")).await?;
+    let sink = client
+        .copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)"))
+        .await?;
     let mut writer = pin!(BinaryCopyInWriter::new(sink, &kinds));
 
     let mut row = Vec::new();
@@ -102,7 +115,10 @@ fn array(rows: &[Vec<Cell>], column: usize) -> Parameter {
     match rows[0][column] {
         Cell::Int(_) => (Box::new(cells.map(Cell::int).collect::<Vec<_>>()), Type::INT8_ARRAY),
         Cell::Float(_) => (Box::new(cells.map(Cell::float).collect::<Vec<_>>()), Type::FLOAT8_ARRAY),
-        Cell::Text(_) => (Box::new(cells.map(|it| it.text().map(escape)).collect::<Vec<_>>()), Type::TEXT_ARRAY),
+        Cell::Text(_) => (
+            Box::new(cells.map(|it| it.text().map(escape)).collect::<Vec<_>>()),
+            Type::TEXT_ARRAY,
+        ),
     }
 }
 
@@ -113,7 +129,9 @@ fn escape(text: &str) -> String {
 fn unescape(text: &str) -> String {
     let mut characters = text.chars();
     let next = || match characters.next()? {
-        ESCAPE => characters.next().map(|escaped| if escaped == '0' { '\0' } else { escaped }),
+        ESCAPE => characters
+            .next()
+            .map(|escaped| if escaped == '0' { '\0' } else { escaped }),
         other => Some(other),
     };
     std::iter::from_fn(next).collect()
@@ -133,7 +151,11 @@ impl From<tokio_postgres::Error> for Failure {
         let message = refusal.message().to_owned();
         // Poolers report a lost server as an ordinary error of the SQLSTATE class 08 (connection exception).
         let goes_on = refusal.parsed_severity() == Some(Severity::Error) && !refusal.code().code().starts_with("08");
-        if goes_on { Self::Other(message) } else { Self::Lost(message) }
+        if goes_on {
+            Self::Other(message)
+        } else {
+            Self::Lost(message)
+        }
     }
 }
 

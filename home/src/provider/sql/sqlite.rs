@@ -84,15 +84,34 @@ impl Pool {
         let writer = slots(1);
         let (history, scrubs, last_scrub) = Default::default();
         let checkpoints = Arc::new(Checkpoints::new(file.into(), writer.clone(), Arc::clone(&history)));
-        Self { file: file.into(), writer, history, checkpoints, readers, scrubs, last_scrub }
+        Self {
+            file: file.into(),
+            writer,
+            history,
+            checkpoints,
+            readers,
+            scrubs,
+            last_scrub,
+        }
     }
 
     /// Waits for the writer, or for a reader of the lane.
     async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
         let gives_way = writes && lane != Lane::Control;
-        let history = if gives_way { Some(Arc::clone(&self.history).lock_owned().await) } else { None };
-        let slots = if writes { &self.writer } else { &self.readers[lane as usize] };
-        Ok(Turn { slot: slots.get().await.map_err(|error| Failure::Other(error.to_string()))?, _history: history })
+        let history = if gives_way {
+            Some(Arc::clone(&self.history).lock_owned().await)
+        } else {
+            None
+        };
+        let slots = if writes {
+            &self.writer
+        } else {
+            &self.readers[lane as usize]
+        };
+        Ok(Turn {
+            slot: slots.get().await.map_err(|error| Failure::Other(error.to_string()))?,
+            _history: history,
+        })
     }
 
     /// Runs statements with the timeout `limit`. With `writes`, they run in one transaction.
@@ -106,7 +125,11 @@ impl Pool {
         let caller = Caller(Arc::default());
         let start = Instant::now();
         let mut work = pin!(async {
-            let (turn, file, fate) = (self.turn(lane, writes).await?, Arc::clone(&self.file), Arc::clone(&caller.0));
+            let (turn, file, fate) = (
+                self.turn(lane, writes).await?,
+                Arc::clone(&self.file),
+                Arc::clone(&caller.0),
+            );
             let checkpoints = Arc::clone(&self.checkpoints);
             let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate, &checkpoints));
             work.await.map_err(|error| Failure::Other(error.to_string()))?
@@ -121,7 +144,9 @@ impl Pool {
             }
             Err(_) if caller.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
             // The commit has already begun, so it gets a little more time.
-            Err(_) => timeout(COMMIT_GRACE, work).await.unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
+            Err(_) => timeout(COMMIT_GRACE, work)
+                .await
+                .unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
         }
     }
 
@@ -166,7 +191,11 @@ impl Turn {
         let shared = Arc::clone(fate);
         connection.progress_handler(CHECK_INTERVAL, Some(move || shared.get() == Some(&Fate::Abandoned)))?;
 
-        let result = if writes { write(&connection, statements, fate) } else { run(&connection, statements) };
+        let result = if writes {
+            write(&connection, statements, fate)
+        } else {
+            run(&connection, statements)
+        };
 
         // If the rollback fails, the connection is dropped, which also rolls back.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
@@ -184,11 +213,18 @@ fn write(connection: &Connection, statements: &[Statement], fate: &OnceLock<Fate
     connection.execute_batch("BEGIN IMMEDIATE")?;
     let rows = run(connection, statements)?;
 
-    fate.set(Fate::Committing).map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
+    fate.set(Fate::Committing)
+        .map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
     connection.execute_batch("COMMIT").map(|()| rows).map_err(|error| {
         // If only the fsync has failed, the log holds the whole transaction, so a recovery may still apply it.
-        let is_written = error.sqlite_error().is_some_and(|it| it.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
-        if is_written { Failure::Unknown(error.to_string()) } else { error.into() }
+        let is_written = error
+            .sqlite_error()
+            .is_some_and(|it| it.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
+        if is_written {
+            Failure::Unknown(error.to_string())
+        } else {
+            error.into()
+        }
     })
 }
 
@@ -205,12 +241,18 @@ fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     let is_small = connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
     let rewrites = is_small || rewrite == Rewrite::Always;
     if rewrites {
-        connection.execute_batch(if is_small { "VACUUM" } else { "PRAGMA temp_store = FILE; VACUUM" })?;
+        connection.execute_batch(if is_small {
+            "VACUUM"
+        } else {
+            "PRAGMA temp_store = FILE; VACUUM"
+        })?;
     }
 
     // The first column is true if a reader has blocked the checkpoint.
     if connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
-        return Err(Failure::Other("a backup or a long query still reads the deleted rows".to_owned()));
+        return Err(Failure::Other(
+            "a backup or a long query still reads the deleted rows".to_owned(),
+        ));
     }
     Ok(rewrites)
 }

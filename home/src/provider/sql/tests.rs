@@ -36,7 +36,12 @@ fn note(text: &str) -> Statement {
 }
 
 async fn notes(sql: &Sql) -> Vec<String> {
-    sql.read("SELECT text FROM notes ORDER BY rowid", cells![]).await.unwrap().iter().map(|row| row.text(0)).collect()
+    sql.read("SELECT text FROM notes ORDER BY rowid", cells![])
+        .await
+        .unwrap()
+        .iter()
+        .map(|row| row.text(0))
+        .collect()
 }
 
 /// Polls a future once so that its work begins, and returns it unfinished.
@@ -65,7 +70,15 @@ async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
     let (_folder, sql) = sqlite().await;
     let history = sql.for_history();
     let endless = || vec![note("never"), Statement::One(ENDLESS, cells![])];
-    assert_eq!(sql.with_timeout(Duration::from_millis(20)).write(endless()).await.err().unwrap().status, 503);
+    assert_eq!(
+        sql.with_timeout(Duration::from_millis(20))
+            .write(endless())
+            .await
+            .err()
+            .unwrap()
+            .status,
+        503
+    );
 
     let running = start(history.write(endless()));
     let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")].map(|it| start(it.0.write(vec![note(it.1)])));
@@ -90,7 +103,9 @@ async fn the_log_starts_again() {
 #[tokio::test]
 async fn deletions_share_only_a_rewrite_that_begins_after_them() {
     let (_folder, sql) = sqlite().await;
-    let Engine::Sqlite(pool) = &*sql.engine else { unreachable!() };
+    let Engine::Sqlite(pool) = &*sql.engine else {
+        unreachable!()
+    };
 
     for round in 1..=2 {
         // A scrub removes the remains of deleted rows. The endless write holds all ten back, so that they share one.
@@ -135,7 +150,10 @@ impl Fake {
 
     async fn serve(self: Arc<Self>, mut socket: TcpStream) -> std::io::Result<()> {
         // This code marks a CancelRequest.
-        if Self::body(&mut socket).await?.starts_with(&80_877_102_u32.to_be_bytes()) {
+        if Self::body(&mut socket)
+            .await?
+            .starts_with(&80_877_102_u32.to_be_bytes())
+        {
             self.log.send_modify(|log| log.push("cancel".to_owned()));
             return Ok(());
         }
@@ -171,14 +189,19 @@ impl Fake {
     async fn has_seen(&self, text: &str, count: usize) {
         let mut changes = self.log.subscribe();
         while self.count(text) < count {
-            tokio::time::timeout(10 * TIMEOUT, changes.changed()).await.expect(text).unwrap();
+            tokio::time::timeout(10 * TIMEOUT, changes.changed())
+                .await
+                .expect(text)
+                .unwrap();
         }
     }
 }
 
 /// Runs `text` as a write, and returns 200 or the status of the error.
 async fn status(sql: Sql, text: &'static str) -> u16 {
-    sql.write(vec![Statement::Schema(text)]).await.map_or_else(|problem| problem.status, |_| 200)
+    sql.write(vec![Statement::Schema(text)])
+        .await
+        .map_or_else(|problem| problem.status, |_| 200)
 }
 
 #[tokio::test]
@@ -192,7 +215,13 @@ async fn only_a_write_that_was_not_committed_is_repeated() {
     assert_eq!((status(sql.clone(), "second").await, server.count("second")), (502, 1));
 
     *lock(&server.hangs_at) = Some("third");
-    assert_eq!((status(sql.with_timeout(Duration::from_millis(50)), "third").await, server.count("COMMIT")), (503, 2));
+    assert_eq!(
+        (
+            status(sql.with_timeout(Duration::from_millis(50)), "third").await,
+            server.count("COMMIT")
+        ),
+        (503, 2)
+    );
 }
 
 #[tokio::test]
@@ -207,7 +236,10 @@ async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
     server.has_seen("cancel", 2).await;
 
-    assert_eq!(status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await, 503);
+    assert_eq!(
+        status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await,
+        503
+    );
     assert_eq!((status(sql, "command").await, server.count("more")), (200, 0));
 }
 
@@ -220,6 +252,9 @@ async fn all_connections_to_a_silent_server_are_left_at_once() {
     assert_eq!(status(sql.clone(), "before").await, 200);
 
     (*lock(&first.hangs_at), *lock(&second.hangs_at)) = (Some(""), None);
-    assert_eq!(join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await, [200; 12]);
+    assert_eq!(
+        join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await,
+        [200; 12]
+    );
     assert_eq!(second.count("after"), 12);
 }

@@ -32,20 +32,28 @@ pub(in crate::provider) struct Transaction {
 impl Transaction {
     pub(super) async fn begin(pool: &Pool, lane: Lane, limit: Duration) -> Result<Self, Failure> {
         let mut deadline = Instant::now() + limit;
-        let this = Self { lease: pool.lease(lane, &mut deadline).await?, limit, has_failed: false };
+        let this = Self {
+            lease: pool.lease(lane, &mut deadline).await?,
+            limit,
+            has_failed: false,
+        };
         this.until(deadline, this.send(&begin(limit, HOLD_MAX))).await?;
         Ok(this)
     }
 
     pub(in crate::provider) async fn execute(&mut self, statement: Statement) -> Result<Vec<Row>, Failure> {
-        let rows = self.until(Instant::now() + self.limit, execute(self.lease.client(), &statement)).await;
+        let rows = self
+            .until(Instant::now() + self.limit, execute(self.lease.client(), &statement))
+            .await;
         self.has_failed |= rows.is_err();
         rows
     }
 
     pub(in crate::provider) async fn commit(self) -> Result<(), Failure> {
         if self.has_failed {
-            return Err(Failure::Other("an earlier statement of the transaction has failed".to_owned()));
+            return Err(Failure::Other(
+                "an earlier statement of the transaction has failed".to_owned(),
+            ));
         }
         let deadline = Instant::now() + self.limit;
         self.commit_by(deadline).await
@@ -55,7 +63,10 @@ impl Transaction {
     /// PostgreSQL reports a success when a wait for a synchronous standby is cancelled.
     async fn commit_by(self, deadline: Instant) -> Result<(), Failure> {
         self.lease.check()?;
-        match self.until(deadline + COMMIT_GRACE, async { Ok(self.send("COMMIT").await) }).await {
+        match self
+            .until(deadline + COMMIT_GRACE, async { Ok(self.send("COMMIT").await) })
+            .await
+        {
             Ok(Ok(())) => {
                 self.lease.release();
                 Ok(())
@@ -71,7 +82,9 @@ impl Transaction {
 
     /// Runs `work`, but fails at the deadline or when the connection is lost.
     async fn until<T>(&self, deadline: Instant, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-        timeout_at(deadline, self.lease.guard(work)).await.map_err(|_| Failure::Other(late(self.limit)))??
+        timeout_at(deadline, self.lease.guard(work))
+            .await
+            .map_err(|_| Failure::Other(late(self.limit)))??
     }
 
     async fn execute_all(&self, statements: &[Statement]) -> Result<Vec<Row>, Failure> {
@@ -87,7 +100,10 @@ impl Transaction {
         // Each request is sent when its future is first polled, so `BEGIN` and the first statement share one round
         // trip.
         let begin = begin(self.limit, IDLE_MAX);
-        match self.until(deadline, try_join(self.send(&begin), self.execute_all(statements))).await {
+        match self
+            .until(deadline, try_join(self.send(&begin), self.execute_all(statements)))
+            .await
+        {
             Ok(((), rows)) => self.commit_by(deadline).await.map(|()| rows),
             Err(expected @ (Failure::Conflict | Failure::Taken)) => {
                 if self.until(deadline, self.send("ROLLBACK")).await.is_ok() {
@@ -124,7 +140,11 @@ async fn attempt(
     writes: bool,
     deadline: &mut Instant,
 ) -> Result<Vec<Row>, Failure> {
-    let transaction = Transaction { lease: pool.lease(lane, deadline).await?, limit, has_failed: false };
+    let transaction = Transaction {
+        lease: pool.lease(lane, deadline).await?,
+        limit,
+        has_failed: false,
+    };
 
     // A long read also runs in a transaction, because it needs the server's own timeout too.
     if writes || lane == Lane::Bulk {
@@ -135,7 +155,9 @@ async fn attempt(
         };
     }
 
-    let rows = transaction.until(*deadline, transaction.execute_all(statements)).await?;
+    let rows = transaction
+        .until(*deadline, transaction.execute_all(statements))
+        .await?;
     transaction.lease.release();
     Ok(rows)
 }

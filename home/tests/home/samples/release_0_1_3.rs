@@ -83,8 +83,14 @@ fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
     assert_responses(&module.api, &sample.responses("home/answers.json"));
 
     let (head, alarm) = sample.receive_notification();
-    assert!(head.starts_with("POST /log ") && head.contains("Bearer sample-channel-token-1"), "{head}");
-    assert_fits(&alarm, &json!({ "id": "2c432562056c8b73-1", "kind": "alarm", "text": "Leak: Sink", "times": 1 }));
+    assert!(
+        head.starts_with("POST /log ") && head.contains("Bearer sample-channel-token-1"),
+        "{head}"
+    );
+    assert_fits(
+        &alarm,
+        &json!({ "id": "2c432562056c8b73-1", "kind": "alarm", "text": "Leak: Sink", "times": 1 }),
+    );
 
     // The rule `plain` needs the tank's description, and the type that the owner gave to its point.
     let mut devices = Devices::connect(&module);
@@ -160,9 +166,17 @@ impl Sample {
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut reader = BufReader::new(stream);
 
-        let head: Vec<String> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        let head: Vec<String> = (&mut reader)
+            .lines()
+            .map(Result::unwrap)
+            .take_while(|line| !line.is_empty())
+            .collect();
         // The module keeps the connection open for the response, so the body ends with its one JSON value.
-        let body = serde_json::Deserializer::from_reader(reader).into_iter().next().unwrap().unwrap();
+        let body = serde_json::Deserializer::from_reader(reader)
+            .into_iter()
+            .next()
+            .unwrap()
+            .unwrap();
         (head.join("\n"), body)
     }
 }

@@ -50,11 +50,18 @@ impl Devices {
         if description["dev"].is_null() {
             description["dev"] = json!({ "ids": device, "name": format!("The {device}") });
         }
-        self.0.retain(&format!("homeassistant/{kind}/{device}/{object}/config"), &description.to_string());
+        self.0.retain(
+            &format!("homeassistant/{kind}/{device}/{object}/config"),
+            &description.to_string(),
+        );
     }
 
     pub(crate) fn lamp(&mut self, id: &str) {
-        self.describe(id, POWER, json!({ "name": "Power", "cmd_t": format!("{id}/power/set") }));
+        self.describe(
+            id,
+            POWER,
+            json!({ "name": "Power", "cmd_t": format!("{id}/power/set") }),
+        );
     }
 
     pub(crate) fn meter(&mut self, id: &str) {
@@ -66,7 +73,10 @@ impl Devices {
             "automation_type": "trigger", "type": "action", "subtype": "single", "payload": "single",
             "topic": format!("{id}/press"), "dev": { "ids": id },
         });
-        self.0.retain(&format!("homeassistant/device_automation/{id}/press/config"), &trigger.to_string());
+        self.0.retain(
+            &format!("homeassistant/device_automation/{id}/press/config"),
+            &trigger.to_string(),
+        );
     }
 
     /// Reports the levels of a meter, and waits for the broker's acknowledgement after each.
@@ -80,9 +90,19 @@ impl Devices {
     /// PAYLOAD`.
     #[track_caller]
     pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
-        let received = || self.0.messages().iter().filter(|message| message.topic.ends_with("/set")).count();
+        let received = || {
+            self.0
+                .messages()
+                .iter()
+                .filter(|message| message.topic.ends_with("/set"))
+                .count()
+        };
         until_seen(&format!("{count} commands"), received, |&received| received >= count);
-        self.0.drain().iter().map(|message| format!("{} {}", message.topic, message.payload)).collect()
+        self.0
+            .drain()
+            .iter()
+            .map(|message| format!("{} {}", message.topic, message.payload))
+            .collect()
     }
 }
 

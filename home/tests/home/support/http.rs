@@ -25,23 +25,34 @@ pub(crate) fn encode(id: &str) -> String {
 
 /// Returns the path of a point's history, with further parameters such as `&step=1000`.
 pub(crate) fn history_path(device: &str, point: &str, parameters: &str) -> String {
-    format!("/api/history?device={}&point={}{parameters}", encode(device), encode(point))
+    format!(
+        "/api/history?device={}&point={}{parameters}",
+        encode(device),
+        encode(point)
+    )
 }
 
 impl Api {
     pub(crate) fn with_key(&self, key: Option<&str>) -> Self {
-        Self { address: self.address.clone(), key: key.map(str::to_owned) }
+        Self {
+            address: self.address.clone(),
+            key: key.map(str::to_owned),
+        }
     }
 
     /// Creates a key, and returns a client that holds it.
     #[track_caller]
     pub(crate) fn create_key(&self, key: &Value) -> Self {
-        self.with_key(Some(self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap()))
+        self.with_key(Some(
+            self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap(),
+        ))
     }
 
     /// Returns a request that carries the client's key.
     pub(crate) fn request(&self, method: &str, path: &str) -> Request {
-        let request = Request::new(method, path).host(&self.address).headers(&["Content-Type: application/json"]);
+        let request = Request::new(method, path)
+            .host(&self.address)
+            .headers(&["Content-Type: application/json"]);
         match &self.key {
             Some(key) => request.bearer(key),
             None => request,
@@ -59,7 +70,15 @@ impl Api {
     /// string.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let (status, text) = self.text(method, path, &if body.is_null() { String::new() } else { body.to_string() });
+        let (status, text) = self.text(
+            method,
+            path,
+            &if body.is_null() {
+                String::new()
+            } else {
+                body.to_string()
+            },
+        );
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
@@ -67,7 +86,12 @@ impl Api {
     #[track_caller]
     pub(crate) fn expect(&self, expected: u16, method: &str, path: &str, body: &Value) -> Value {
         let (status, response) = self.send(method, path, body);
-        assert_eq!(status, expected, "{method} {path} {:.300}: {response}", body.to_string());
+        assert_eq!(
+            status,
+            expected,
+            "{method} {path} {:.300}: {response}",
+            body.to_string()
+        );
         response
     }
 
@@ -85,8 +109,16 @@ impl Api {
     #[track_caller]
     pub(crate) fn refuses(&self, field: &str, method: &str, path: &str, body: &Value) {
         let problem = self.expect(400, method, path, body);
-        assert_eq!(problem["field"], field, "{method} {path} {:.300}: {problem}", body.to_string());
-        assert!(problem["detail"].as_str().is_some_and(|detail| !detail.is_empty()), "{problem}");
+        assert_eq!(
+            problem["field"],
+            field,
+            "{method} {path} {:.300}: {problem}",
+            body.to_string()
+        );
+        assert!(
+            problem["detail"].as_str().is_some_and(|detail| !detail.is_empty()),
+            "{problem}"
+        );
     }
 
     /// Returns the time on the server's clock, in Unix milliseconds.
@@ -123,7 +155,10 @@ impl Api {
             let page = self.get(&history_path(device, point, &format!("&from={start}&to={to}")));
             readings.extend_from_slice(items(&page["readings"]));
             from = page["next"].as_i64();
-            assert!(from.is_none_or(|next| next > start), "the next page starts at {from:?}, this one at {start}");
+            assert!(
+                from.is_none_or(|next| next > start),
+                "the next page starts at {from:?}, this one at {start}"
+            );
         }
         readings.into()
     }
@@ -154,8 +189,12 @@ impl Api {
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {
         let (status, text) = self.with_key(None).text("GET", "/metrics", "");
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
-        let (200, Some(value)) = (status, value) else { panic!("no {name} in {status} {text}") };
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        let (200, Some(value)) = (status, value) else {
+            panic!("no {name} in {status} {text}")
+        };
         value
     }
 
@@ -182,7 +221,10 @@ impl Stream {
     fn event(&mut self, start: Instant) -> Option<Value> {
         let mut name = String::new();
         for line in (&mut self.0).lines() {
-            assert!(start.elapsed() < TIMEOUT, "the stream goes on without the expected event");
+            assert!(
+                start.elapsed() < TIMEOUT,
+                "the stream goes on without the expected event"
+            );
             match line.expect("the stream has an event or ends").split_once(':') {
                 Some(("event", text)) => text.trim().clone_into(&mut name),
                 Some(("data", text)) => return Some(json!({ name: serde_json::from_str::<Value>(text).unwrap() })),
@@ -198,7 +240,9 @@ impl Stream {
         let start = Instant::now();
         let mut events = Vec::new();
         while !events.last().is_some_and(|event| fits(event, expected)) {
-            let Some(event) = self.event(start) else { panic!("the stream ended before {expected}: {events:?}") };
+            let Some(event) = self.event(start) else {
+                panic!("the stream ended before {expected}: {events:?}")
+            };
             events.push(event);
         }
         events

@@ -39,7 +39,11 @@ impl Counter {
     #[track_caller]
     pub(crate) fn advance(&self, more: i64) -> i64 {
         let goal = self.acknowledged.load(SeqCst) + more;
-        until_seen("acknowledgements", || self.acknowledged.load(SeqCst), |&last| last >= goal)
+        until_seen(
+            "acknowledgements",
+            || self.acknowledged.load(SeqCst),
+            |&last| last >= goal,
+        )
     }
 
     /// Stops the counter, and returns the last acknowledged level.

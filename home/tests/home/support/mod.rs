@@ -30,9 +30,9 @@ pub(crate) fn assert_fits(value: &Value, expected: &Value) {
 /// value, so 13 equals 13.0.
 pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
     match (value, expected) {
-        (Value::Object(fields), Value::Object(expected)) => {
-            expected.iter().all(|(name, expected)| fields.get(name).is_some_and(|field| fits(field, expected)))
-        }
+        (Value::Object(fields), Value::Object(expected)) => expected
+            .iter()
+            .all(|(name, expected)| fields.get(name).is_some_and(|field| fits(field, expected))),
         (Value::Array(items), Value::Array(expected)) => {
             items.len() == expected.len() && items.iter().zip(expected).all(|(item, expected)| fits(item, expected))
         }
@@ -44,7 +44,9 @@ pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
 /// Returns the items of an array.
 #[track_caller]
 pub(crate) fn items(list: &Value) -> &[Value] {
-    let Some(items) = list.as_array() else { panic!("expected an array, got {list}") };
+    let Some(items) = list.as_array() else {
+        panic!("expected an array, got {list}")
+    };
     items
 }
 

@@ -40,7 +40,14 @@ impl Module {
     pub(crate) fn open(folder: TempDir, flags: &[&str]) -> Self {
         let flags: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
         let (process, ready, api) = launch(folder.path(), &flags);
-        Self { process, folder, earlier_log: String::new(), flags, ready, api }
+        Self {
+            process,
+            folder,
+            earlier_log: String::new(),
+            flags,
+            ready,
+            api,
+        }
     }
 
     pub(crate) fn data(&self) -> &Path {
@@ -94,7 +101,11 @@ impl Module {
 
     #[track_caller]
     pub(crate) fn stop(&mut self) {
-        assert_eq!(self.process.end(Signal::TERM).code(), Some(0), "exit code after SIGTERM");
+        assert_eq!(
+            self.process.end(Signal::TERM).code(),
+            Some(0),
+            "exit code after SIGTERM"
+        );
     }
 
     #[track_caller]
@@ -119,7 +130,12 @@ impl Module {
 /// Returns the command that starts a module on free ports of loopback.
 pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
     let mut command = program();
-    command.arg("module").arg("--data").arg(data).args(["--http", "127.0.0.1:0", "--grpc", "127.0.0.1:0"]).args(flags);
+    command
+        .arg("module")
+        .arg("--data")
+        .arg(data)
+        .args(["--http", "127.0.0.1:0", "--grpc", "127.0.0.1:0"])
+        .args(flags);
     if !flags.iter().any(|flag| flag == "--broker") {
         command.args(["--mqtt", "127.0.0.1:0"]);
     }
@@ -129,7 +145,10 @@ pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
 /// Returns a command that runs the command-line client against the URL `direct`, with the key of `holder`.
 pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command {
     let mut command = program();
-    command.args(arguments).arg(format!("--key={}", holder.key.as_ref().unwrap())).args(["--direct", direct]);
+    command
+        .args(arguments)
+        .arg(format!("--key={}", holder.key.as_ref().unwrap()))
+        .args(["--direct", direct]);
     command
 }
 

@@ -21,7 +21,11 @@ impl Mosquitto {
     pub(crate) fn from_environment() -> Option<Self> {
         let program = std::env::var_os("HOME_TEST_MOSQUITTO").filter(|program| !program.is_empty())?;
         // Mosquitto cannot choose a port itself, and another process may take the port that was free, so try several.
-        Some((0..10).find_map(|_| Self::start(&program)).expect("mosquitto finds a free port"))
+        Some(
+            (0..10)
+                .find_map(|_| Self::start(&program))
+                .expect("mosquitto finds a free port"),
+        )
     }
 
     /// Starts the broker on a port that was free just now. Returns `None` if the port has been taken meanwhile.
@@ -41,6 +45,9 @@ impl Mosquitto {
         );
 
         assert!(!ended || log.contains("in use"), "mosquitto does not start: {log}");
-        (!ended).then(|| Self { _process: process, address: format!("127.0.0.1:{port}") })
+        (!ended).then(|| Self {
+            _process: process,
+            address: format!("127.0.0.1:{port}"),
+        })
     }
 }

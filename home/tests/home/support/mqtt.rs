@@ -32,7 +32,10 @@ impl Mqtt {
     /// Returns a CONNECT packet with a new client id and no login.
     pub(crate) fn anonymous() -> Connect {
         static CLIENTS: AtomicU32 = AtomicU32::new(0);
-        Connect { keep_alive: 600, ..Connect::new(format!("test-{}", CLIENTS.fetch_add(1, Ordering::Relaxed))) }
+        Connect {
+            keep_alive: 600,
+            ..Connect::new(format!("test-{}", CLIENTS.fetch_add(1, Ordering::Relaxed)))
+        }
     }
 
     /// Connects, or returns the code with which the broker refused.
@@ -103,7 +106,10 @@ impl Mqtt {
             (QoS::ExactlyOnce, Some(Packet::PubRec(ack))) => {
                 assert_eq!(ack.pkid, pkid);
                 let reply = self.request(&Packet::PubRel(PubRel::new(pkid)));
-                assert!(matches!(reply, None | Some(Packet::PubComp(_))), "expected PUBCOMP, got {reply:?}");
+                assert!(
+                    matches!(reply, None | Some(Packet::PubComp(_))),
+                    "expected PUBCOMP, got {reply:?}"
+                );
             }
             (_, None) => return false,
             (_, Some(other)) => panic!("expected an acknowledgement, got {other:?}"),
@@ -114,23 +120,33 @@ impl Mqtt {
     /// Publishes with QoS 1 and waits for the acknowledgement.
     #[track_caller]
     pub(crate) fn publish(&mut self, topic: &str, payload: &str) {
-        assert!(self.offer(topic, payload, QoS::AtLeastOnce, false), "the broker acknowledges");
+        assert!(
+            self.offer(topic, payload, QoS::AtLeastOnce, false),
+            "the broker acknowledges"
+        );
     }
 
     #[track_caller]
     pub(crate) fn publish_bytes(&mut self, topic: &str, payload: Vec<u8>) {
-        self.write(&Packet::Publish(Publish::new(topic, QoS::AtMostOnce, payload))).unwrap();
+        self.write(&Packet::Publish(Publish::new(topic, QoS::AtMostOnce, payload)))
+            .unwrap();
     }
 
     /// Publishes a retained message with QoS 1 and waits for the acknowledgement.
     #[track_caller]
     pub(crate) fn retain(&mut self, topic: &str, payload: &str) {
-        assert!(self.offer(topic, payload, QoS::AtLeastOnce, true), "the broker acknowledges");
+        assert!(
+            self.offer(topic, payload, QoS::AtLeastOnce, true),
+            "the broker acknowledges"
+        );
     }
 
     #[track_caller]
     pub(crate) fn subscribe(&mut self, filter: &str, qos: QoS) {
-        assert!(self.may_subscribe(filter, qos), "the subscription to {filter} is refused");
+        assert!(
+            self.may_subscribe(filter, qos),
+            "the subscription to {filter} is refused"
+        );
     }
 
     /// Subscribes, and returns whether the broker granted the subscription with this QoS.
@@ -161,8 +177,11 @@ impl Mqtt {
         self.subscribe(&marker, QoS::AtMostOnce);
         assert!(self.offer(&marker, "", QoS::AtLeastOnce, false));
 
-        let mut messages =
-            until_seen("the marker", || self.messages(), |all| all.iter().any(|one| one.topic == marker));
+        let mut messages = until_seen(
+            "the marker",
+            || self.messages(),
+            |all| all.iter().any(|one| one.topic == marker),
+        );
         messages.retain(|message| !message.topic.starts_with("marker/"));
         messages
     }
@@ -171,7 +190,10 @@ impl Mqtt {
     pub(crate) fn disconnect(mut self) {
         self.write(&Packet::Disconnect).unwrap();
         let _ = self.socket.shutdown(Shutdown::Write);
-        assert_eq!(self.replies.recv_timeout(TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+        assert_eq!(
+            self.replies.recv_timeout(TIMEOUT),
+            Err(mpsc::RecvTimeoutError::Disconnected)
+        );
     }
 }
 

@@ -36,7 +36,10 @@ impl Outcome {
     /// Checks that the program failed with this exit code, and that its stderr contains `words`.
     #[track_caller]
     pub(crate) fn failure(&self, code: i32, words: &str) {
-        assert!(self.code == Some(code) && self.stderr.contains(words), "expected {code} and {words:?}, got {self:?}");
+        assert!(
+            self.code == Some(code) && self.stderr.contains(words),
+            "expected {code} and {words:?}, got {self:?}"
+        );
     }
 }
 
@@ -70,7 +73,11 @@ impl Process {
     fn spawn(command: &mut Command, stdout: NamedTempFile) -> Self {
         let stderr = NamedTempFile::new().unwrap();
         let child = command.stdin(Stdio::null()).stderr(stderr.reopen().unwrap()).spawn();
-        Self { child: child.unwrap_or_else(|error| panic!("{command:?}: {error}")), stdout, stderr }
+        Self {
+            child: child.unwrap_or_else(|error| panic!("{command:?}: {error}")),
+            stdout,
+            stderr,
+        }
     }
 
     pub(crate) fn stdout(&self) -> String {
@@ -92,7 +99,11 @@ impl Process {
 
     #[track_caller]
     pub(crate) fn finish(mut self) -> Outcome {
-        Outcome { code: self.wait().code(), stdout: self.stdout(), stderr: self.stderr() }
+        Outcome {
+            code: self.wait().code(),
+            stdout: self.stdout(),
+            stderr: self.stderr(),
+        }
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

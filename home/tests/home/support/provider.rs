@@ -85,7 +85,9 @@ impl Provider {
     ///
     /// This opens and closes the database file, which drops any SQLite locks that the test's own process holds on it.
     pub(crate) fn has_on_disk(&self, text: &str) -> bool {
-        let mut files = fs::read_dir(&self.folder).unwrap().map(|entry| fs::read(entry.unwrap().path()).unwrap());
+        let mut files = fs::read_dir(&self.folder)
+            .unwrap()
+            .map(|entry| fs::read(entry.unwrap().path()).unwrap());
         files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
     }
 
@@ -96,7 +98,9 @@ impl Provider {
 
     /// Creates a home and starts its module. Returns once the provider knows the owner's key and the devices.
     pub(crate) fn join(&self, name: &str) -> Household {
-        let created = self.operator.expect(201, "POST", "/api/homes", &json!({ "name": name }));
+        let created = self
+            .operator
+            .expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let module = Module::with(&["--provider", created["token"].as_str().unwrap()]);
 
         let mut devices = Devices::connect(&module);
@@ -105,17 +109,31 @@ impl Provider {
         devices.lamp(&format!("{name}-lamp"));
         devices.meter(&meter);
 
-        until_seen("the owner's key", || api.status("GET", "/api/session"), |&status| status == 200);
+        until_seen(
+            "the owner's key",
+            || api.status("GET", "/api/session"),
+            |&status| status == 200,
+        );
         api.await_point(&meter, LEVEL, &json!({ "available": true }));
-        Household { module, devices, password: created["password"].as_str().unwrap().to_owned() }
+        Household {
+            module,
+            devices,
+            password: created["password"].as_str().unwrap().to_owned(),
+        }
     }
 }
 
 /// Starts a provider whose tokens name the relay's address, and points the relay at it.
 fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
     let mut command = program();
-    command.arg("provider").arg("--data").arg(data).arg(format!("--uplink=mqtts://{}", relay.address));
-    command.args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0"))).args(flags);
+    command
+        .arg("provider")
+        .arg("--data")
+        .arg(data)
+        .arg(format!("--uplink=mqtts://{}", relay.address));
+    command
+        .args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0")))
+        .args(flags);
 
     let started = start_server(&mut command, &data.join("operator-key"));
     relay.switch(Route::To(address(started.1["mqtt"].as_str().unwrap()).to_owned()));

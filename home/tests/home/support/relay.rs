@@ -36,7 +36,11 @@ impl Relay {
     pub(crate) fn start(route: Route) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let state = Arc::new(Mutex::new(State { route: Some(route), sockets: Vec::new(), gate: Arc::default() }));
+        let state = Arc::new(Mutex::new(State {
+            route: Some(route),
+            sockets: Vec::new(),
+            gate: Arc::default(),
+        }));
 
         let shared = Arc::clone(&state);
         thread::spawn(move || {

@@ -29,7 +29,10 @@ pub(super) async fn send(token: &CancelToken, host: &Host, connector: &Connector
         Some(address) => Box::new(TcpStream::connect((address, host.port)).await?),
         None => Box::new(UnixStream::connect(format!("{}/.s.PGSQL.{}", host.name, host.port)).await?),
     };
-    token.cancel_query_raw(Lingering(socket), Tls(connector.to(&host.name))).await.map_err(io::Error::other)
+    token
+        .cancel_query_raw(Lingering(socket), Tls(connector.to(&host.name)))
+        .await
+        .map_err(io::Error::other)
 }
 
 impl TlsConnect<Lingering> for Tls {

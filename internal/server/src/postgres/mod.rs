@@ -39,7 +39,11 @@ type Result<T> = std::result::Result<T, Failure>;
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Self {
         // The driver's error names only its kind, and the details are in its source.
-        Self(error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")))
+        Self(
+            error
+                .source()
+                .map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
+        )
     }
 }
 
@@ -67,7 +71,14 @@ impl Target {
     /// the servers, or on the letter case of their host names.
     pub fn location(&self) -> String {
         let server = |Host { name, port, .. }: &Host| {
-            format!("{}:{port}", if name.starts_with('/') { name.clone() } else { name.to_lowercase() })
+            format!(
+                "{}:{port}",
+                if name.starts_with('/') {
+                    name.clone()
+                } else {
+                    name.to_lowercase()
+                }
+            )
         };
 
         let mut servers: Vec<_> = self.url.hosts.iter().map(server).collect();
@@ -89,7 +100,10 @@ impl Target {
             hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
         }
         // Move the server of the last search to the front. The sort is stable, so the other servers keep their order.
-        hosts.sort_by_key(|host| good.as_ref().is_none_or(|good| (&good.name, good.port) != (&host.name, host.port)));
+        hosts.sort_by_key(|host| {
+            good.as_ref()
+                .is_none_or(|good| (&good.name, good.port) != (&host.name, host.port))
+        });
 
         let attempt = |host: Host| (Server(host.clone()).to_string(), self.search_host(host, good.as_ref()));
         let (session, fit) = race(hosts.into_iter().map(attempt).collect()).await?;
@@ -110,8 +124,9 @@ impl Target {
         let mut addresses = vec![host.address];
         if host.address.is_none() && !host.is_socket() {
             let found = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
-            let found =
-                found.map_err(|_| self.silence("the name server"))?.map_err(|error| Failure(error.to_string()))?;
+            let found = found
+                .map_err(|_| self.silence("the name server"))?
+                .map_err(|error| Failure(error.to_string()))?;
             addresses = found.map(|address| Some(address.ip())).collect();
         }
         addresses.sort_by_key(|&address| good.is_none_or(|good| good.address != address));
@@ -126,7 +141,10 @@ impl Target {
 
     /// Returns the error for a timeout. `suspects` tells the user what to check.
     fn silence(&self, suspects: &str) -> Failure {
-        Failure(format!("no answer within {} s: check {suspects}", self.url.connect_timeout.as_secs()))
+        Failure(format!(
+            "no answer within {} s: check {suspects}",
+            self.url.connect_timeout.as_secs()
+        ))
     }
 }
 
@@ -150,7 +168,11 @@ async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>
             Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
-                reasons.push(if is_alone { reason.0 } else { format!("{name}: {reason}") });
+                reasons.push(if is_alone {
+                    reason.0
+                } else {
+                    format!("{name}: {reason}")
+                });
             }
             Ok(None) => return fallback.ok_or_else(|| Failure(reasons.join("; "))),
             Err(_) => {}
@@ -176,7 +198,10 @@ mod tests {
             ("%2FRun/d", "/Run:5432/d"),
             ("/d", "/var/run/postgresql:5432/d"),
         ] {
-            assert_eq!(Target::parse(&format!("postgresql://{rest}")).unwrap().location(), location);
+            assert_eq!(
+                Target::parse(&format!("postgresql://{rest}")).unwrap().location(),
+                location
+            );
         }
     }
 
@@ -190,7 +215,10 @@ mod tests {
         };
         let among = |names: &[&'static str]| race(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect());
 
-        assert_eq!(among(&["silent", "standby", "a", "primary"]).await.unwrap().0, "primary");
+        assert_eq!(
+            among(&["silent", "standby", "a", "primary"]).await.unwrap().0,
+            "primary"
+        );
         assert_eq!(among(&["standby", "a"]).await.unwrap().0, "standby");
         assert_eq!(among(&["a", "b"]).await.unwrap_err().0, "a: refused; b: refused");
     }

@@ -59,6 +59,9 @@ fn each_value_ranks_a_primary_a_read_only_primary_and_a_standby() {
         (Wanted::Standby, [None, None, best]),
         (Wanted::PreferStandby, [fallback, fallback, best]),
     ] {
-        assert_eq!([(false, false), (false, true), (true, true)].map(|it| wanted.judge(it.0, it.1).ok()), ranks);
+        assert_eq!(
+            [(false, false), (false, true), (true, true)].map(|it| wanted.judge(it.0, it.1).ok()),
+            ranks
+        );
     }
 }

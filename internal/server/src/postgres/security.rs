@@ -62,7 +62,9 @@ impl Security {
     pub(super) fn read(given: &mut Parameters) -> Result<Self> {
         let roots = given.take("sslrootcert");
         let is_system = roots.as_deref() == Some(SYSTEM);
-        let mode = given.choose("sslmode", &MODES)?.unwrap_or(if is_system { Mode::VerifyFull } else { Mode::Prefer });
+        let mode = given
+            .choose("sslmode", &MODES)?
+            .unwrap_or(if is_system { Mode::VerifyFull } else { Mode::Prefer });
         if is_system && mode != Mode::VerifyFull {
             return Err(Failure("sslrootcert=system needs sslmode=verify-full".to_owned()));
         }
@@ -70,7 +72,9 @@ impl Security {
         let certificate = given.take("sslcert");
         let key = given.take("sslkey");
         if certificate.is_some() != key.is_some() {
-            return Err(Failure("give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned()));
+            return Err(Failure(
+                "give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned(),
+            ));
         }
 
         // This parameter is accepted and ignored, because PostgreSQL servers no longer compress.
@@ -79,19 +83,30 @@ impl Security {
         let versions = oldest..=given.choose("ssl_max_protocol_version", &VERSIONS[2..])?.unwrap_or(3);
         let sends_name = given.choose("sslsni", &SWITCH)?.unwrap_or(true);
 
-        Ok(Self { mode, roots, identity: certificate.zip(key), versions, sends_name })
+        Ok(Self {
+            mode,
+            roots,
+            identity: certificate.zip(key),
+            versions,
+            sends_name,
+        })
     }
 
     /// Builds the TLS connector. It reads the certificate files on each call, so that they can be renewed without a
     /// restart.
     pub(super) fn connector(&self) -> Result<Connector> {
-        let versions = [(2, &TLS12), (3, &TLS13)].into_iter().filter(|(minor, _)| self.versions.contains(minor));
+        let versions = [(2, &TLS12), (3, &TLS13)]
+            .into_iter()
+            .filter(|(minor, _)| self.versions.contains(minor));
         let versions: Vec<_> = versions.map(|(_, version)| version).collect();
         let config = ClientConfig::builder_with_provider(provider()).with_protocol_versions(&versions);
         let config = config.map_err(|error| Failure(format!("cannot set up TLS: {error}")))?;
 
         let verifier = Arc::new(Verifier::new(self.authorities()?, self.mode == Mode::VerifyFull));
-        let mut config = config.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+        let mut config = config
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
         if let Some((certificate, key)) = self.identity.as_ref().filter(|_| self.mode != Mode::Disable) {
             config.client_auth_cert_resolver = crate::tls::identity(certificate, key).map_err(Failure)?;
         }
@@ -110,7 +125,9 @@ impl Security {
         };
 
         if file.is_none() && self.mode >= Mode::VerifyCa {
-            return Err(Failure("this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into()));
+            return Err(Failure(
+                "this sslmode needs an authority: add sslrootcert=FILE or sslrootcert=system".into(),
+            ));
         }
         file.as_deref().map(read_authorities).transpose()
     }
@@ -118,7 +135,10 @@ impl Security {
 
 fn read_authorities(file: &Path) -> Result<Vec<CertificateDer<'static>>> {
     base::pem::read_certificates(file).map_err(|error| {
-        Failure(format!("sslrootcert {}: {error}. Name a PEM file with the database's authority", file.display()))
+        Failure(format!(
+            "sslrootcert {}: {error}. Name a PEM file with the database's authority",
+            file.display()
+        ))
     })
 }
 
@@ -133,8 +153,11 @@ mod tests {
 
     #[test]
     fn other_parameters_imply_a_mode() {
-        for (query, mode) in [("", Mode::Prefer), ("sslrootcert=system", Mode::VerifyFull), ("ssl=true", Mode::Require)]
-        {
+        for (query, mode) in [
+            ("", Mode::Prefer),
+            ("sslrootcert=system", Mode::VerifyFull),
+            ("ssl=true", Mode::Require),
+        ] {
             assert_eq!(read(query).unwrap().mode, mode, "{query}");
         }
     }
@@ -144,14 +167,20 @@ mod tests {
         for (query, reason) in [
             ("sslmode=verify_full", "is none of disable"),
             ("sslmode=require&sslrootcert=system", "needs sslmode=verify-full"),
-            ("sslmode=require&sslrootcert=/no/such/file", "sslrootcert /no/such/file: "),
+            (
+                "sslmode=require&sslrootcert=/no/such/file",
+                "sslrootcert /no/such/file: ",
+            ),
             ("sslmode=verify-ca&sslrootcert=/dev/null", "no certificate in it"),
             ("sslmod=require", "unknown option `sslmod`"),
             ("sslmode=", "is none of disable"),
             ("sslcert=/dev/null", "give both"),
             ("sslcert=/no/file&sslkey=/dev/null", "client certificate /no/file: "),
         ] {
-            let error = read(query).and_then(|security| security.connector()).err().expect(query);
+            let error = read(query)
+                .and_then(|security| security.connector())
+                .err()
+                .expect(query);
             assert!(error.0.contains(reason), "{query}: {error}");
         }
     }

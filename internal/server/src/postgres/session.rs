@@ -30,7 +30,11 @@ pub struct Server(pub(super) Host);
 impl fmt::Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Host { name, port, .. } = &self.0;
-        if name.contains(':') { write!(f, "[{name}]:{port}") } else { write!(f, "{name}:{port}") }
+        if name.contains(':') {
+            write!(f, "[{name}]:{port}")
+        } else {
+            write!(f, "{name}:{port}")
+        }
     }
 }
 
@@ -79,7 +83,18 @@ impl Session {
         let fit = judge(&client, url.wanted).await?;
         let server = server.clone();
         let handshake = start.elapsed();
-        Ok((Self { client, server, wanted: url.wanted, connector, handshake, detach, running }, fit))
+        Ok((
+            Self {
+                client,
+                server,
+                wanted: url.wanted,
+                connector,
+                handshake,
+                detach,
+                running,
+            },
+            fit,
+        ))
     }
 
     /// Returns the driver's client, and lets the connection run on without the session.
@@ -187,6 +202,12 @@ async fn negotiate(
         Mode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
         _ => return Err(error.into()),
     };
-    let both = |other| Failure(format!("{}; and {how} TLS: {}", Failure::from(error), Failure::from(other)));
+    let both = |other| {
+        Failure(format!(
+            "{}; and {how} TLS: {}",
+            Failure::from(error),
+            Failure::from(other)
+        ))
+    };
     config.ssl_mode(second).connect(connector.clone()).await.map_err(both)
 }

@@ -34,7 +34,11 @@ pub(super) struct Stream(client::TlsStream<Socket>);
 
 impl Connector {
     pub(super) fn new(config: ClientConfig) -> Self {
-        Self { connector: Arc::new(config).into(), host: String::new(), was_used: Arc::default() }
+        Self {
+            connector: Arc::new(config).into(),
+            host: String::new(),
+            was_used: Arc::default(),
+        }
     }
 
     /// Returns a copy of this connector for the server with the name `host`.

@@ -16,7 +16,14 @@ use super::{Failure, HANDSHAKE, Result};
 const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
 
 /// The parameters of libpq that are not supported, and are therefore refused.
-const UNSUPPORTED: [&str; 6] = ["require_auth", "requirepeer", "service", "sslcrl", "sslcrldir", "sslpassword"];
+const UNSUPPORTED: [&str; 6] = [
+    "require_auth",
+    "requirepeer",
+    "service",
+    "sslcrl",
+    "sslcrldir",
+    "sslpassword",
+];
 
 /// The default folder of the server's Unix socket, as in Debian and Red Hat.
 const SOCKETS: &str = "/var/run/postgresql";
@@ -77,7 +84,9 @@ impl Url {
         Ok(Self {
             hosts: given.hosts()?,
             security: Security::read(&mut given)?,
-            wanted: given.choose("target_session_attrs", &Wanted::NAMES)?.unwrap_or(Wanted::Any),
+            wanted: given
+                .choose("target_session_attrs", &Wanted::NAMES)?
+                .unwrap_or(Wanted::Any),
             connect_timeout,
             is_shuffled: given.choose("load_balance_hosts", &[("disable", false), ("random", true)])? == Some(true),
             passfile: given.take("passfile"),
@@ -96,18 +105,27 @@ impl Parameters {
     /// Splits a URL into its parameters. A parameter in the query takes precedence over the same part before the query,
     /// except that the hosts in the query are added to the hosts before it.
     fn split(url: &str) -> Result<Self> {
-        let rest = ["postgres://", "postgresql://"].into_iter().find_map(|scheme| url.strip_prefix(scheme));
+        let rest = ["postgres://", "postgresql://"]
+            .into_iter()
+            .find_map(|scheme| url.strip_prefix(scheme));
         let rest = rest.ok_or_else(|| Failure("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
-        let (login, rest) = rest.split_once('@').filter(|(login, _)| !has_query(login)).unwrap_or(("", rest));
+        let (login, rest) = rest
+            .split_once('@')
+            .filter(|(login, _)| !has_query(login))
+            .unwrap_or(("", rest));
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
 
         if servers.contains('@') {
-            return Err(Failure("write the login once, before the first host, and an `@` in it as %40".to_owned()));
+            return Err(Failure(
+                "write the login once, before the first host, and an `@` in it as %40".to_owned(),
+            ));
         }
         if rest.contains("://") {
-            return Err(Failure("write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned()));
+            return Err(Failure(
+                "write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned(),
+            ));
         }
 
         let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(split_port).unzip();
@@ -118,7 +136,11 @@ impl Parameters {
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let pair = parameter.split_once('=').filter(|(name, _)| is_name(name));
             let pair = pair.ok_or_else(|| Failure("write each parameter after `?` as NAME=VALUE".to_owned()))?;
-            let (name, value) = if pair == ("ssl", "true") { ("sslmode", "require") } else { pair };
+            let (name, value) = if pair == ("ssl", "true") {
+                ("sslmode", "require")
+            } else {
+                pair
+            };
             let earlier = all.remove(name).filter(|_| LISTS.contains(&name));
             let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
             all.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
@@ -134,9 +156,16 @@ impl Parameters {
             }
         }
 
-        let parts = [("user", user), ("password", password), ("dbname", database), ("host", &hosts), ("port", &ports)];
+        let parts = [
+            ("user", user),
+            ("password", password),
+            ("dbname", database),
+            ("host", &hosts),
+            ("port", &ports),
+        ];
         for (name, value) in parts {
-            all.entry(name.to_owned()).or_insert_with(|| percent_decode_str(value).collect());
+            all.entry(name.to_owned())
+                .or_insert_with(|| percent_decode_str(value).collect());
         }
 
         // An empty value counts as missing, except for `sslmode`, where it is an error. Otherwise an unset variable in
@@ -147,7 +176,9 @@ impl Parameters {
 
     /// Removes a parameter, and returns its value.
     pub(super) fn take(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name).map(|value| String::from_utf8_lossy(&value).into_owned())
+        self.0
+            .remove(name)
+            .map(|value| String::from_utf8_lossy(&value).into_owned())
     }
 
     /// Removes a parameter whose value must be one of the words in `choices`, in any letter case. Returns the value
@@ -171,8 +202,9 @@ impl Parameters {
     /// Removes the parameters `host`, `hostaddr` and `port`, and combines their lists into servers.
     fn hosts(&mut self) -> Result<Vec<Host>> {
         let lists = LISTS.map(|name| self.take(name));
-        let [names, addresses, ports] =
-            lists.each_ref().map(|it| Vec::from_iter(it.iter().flat_map(|it| it.split(','))));
+        let [names, addresses, ports] = lists
+            .each_ref()
+            .map(|it| Vec::from_iter(it.iter().flat_map(|it| it.split(','))));
 
         let count = names.len().max(addresses.len()).max(1);
         if [names.len(), addresses.len()].iter().any(|it| ![0, count].contains(it)) {
@@ -189,8 +221,14 @@ impl Parameters {
             let address = address.map_err(|_| Failure("hostaddr must be an IP address".to_owned()))?;
             let port = port.map_or(Some(5432), |port| port.parse().ok().filter(|&port| port > 0));
             let port = port.ok_or_else(|| Failure("write each host as HOST:PORT, with a port up to 65535".into()))?;
-            let name = name.map(|&name| name.to_owned()).or_else(|| address.map(|address| address.to_string()));
-            Ok(Host { name: name.unwrap_or_else(|| SOCKETS.to_owned()), address, port })
+            let name = name
+                .map(|&name| name.to_owned())
+                .or_else(|| address.map(|address| address.to_string()));
+            Ok(Host {
+                name: name.unwrap_or_else(|| SOCKETS.to_owned()),
+                address,
+                port,
+            })
         };
 
         (0..count).map(host).collect()
@@ -198,9 +236,17 @@ impl Parameters {
 
     /// Converts the remaining parameters into the driver's settings. The driver refuses unknown parameters.
     fn into_config(mut self) -> Result<Config> {
-        let own =
-            || format!("process {} on {}", std::process::id(), rustix::system::uname().nodename().to_string_lossy());
-        let name = self.take("application_name").or(self.take("fallback_application_name")).unwrap_or_else(own);
+        let own = || {
+            format!(
+                "process {} on {}",
+                std::process::id(),
+                rustix::system::uname().nodename().to_string_lossy()
+            )
+        };
+        let name = self
+            .take("application_name")
+            .or(self.take("fallback_application_name"))
+            .unwrap_or_else(own);
 
         // The driver has another unit for `tcp_user_timeout`, and calls `keepalives_count` `keepalives_retries`.
         let unacknowledged = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
@@ -209,7 +255,10 @@ impl Parameters {
 
         let mut text = format!("keepalives_idle=10 keepalives_interval=5 keepalives_retries={probes}");
         for (name, value) in &self.0 {
-            text += &format!(" {name}='{}'", String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'"));
+            text += &format!(
+                " {name}='{}'",
+                String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'")
+            );
         }
 
         let mut config: Config = text.parse()?;
@@ -230,7 +279,9 @@ fn is_name(text: &str) -> bool {
 /// and does not end a login. A password may also have a slash or a question mark, so a query must look like `/…?NAME=`.
 fn has_query(text: &str) -> bool {
     let query = text.split_once('/').and_then(|(_, path)| path.split_once('?'));
-    query.and_then(|(_, query)| query.split_once('=')).is_some_and(|(name, _)| is_name(name))
+    query
+        .and_then(|(_, query)| query.split_once('='))
+        .is_some_and(|(name, _)| is_name(name))
 }
 
 /// Splits `HOST:PORT` or `[ADDRESS]:PORT` into the host and the port. A missing port is an empty string.
@@ -255,7 +306,10 @@ pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
             }
         }
 
-        let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+        let matches = fields
+            .iter()
+            .zip(wanted)
+            .all(|(field, wanted)| field == "*" || field == wanted);
         fields.into_iter().nth(4).filter(|_| matches)
     })
 }
@@ -268,10 +322,25 @@ mod tests {
     fn parameters_have_the_meaning_and_the_units_of_libpq() {
         let query = "connect_timeout=2&tcp_user_timeout=1500&keepalives_count=9&application_name=x&options=-c%20a='b'";
         let Url { config, connect_timeout, .. } = Url::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
-        assert_eq!((connect_timeout.as_secs(), config.get_tcp_user_timeout().unwrap().as_millis()), (2, 1500));
-        assert_eq!((config.get_keepalives_retries(), config.get_application_name()), (Some(9), Some("x")));
-        assert_eq!((config.get_password(), config.get_options()), (Some(&b"a?b/\xff"[..]), Some("-c a='b'")));
-        assert_eq!(Url::parse("postgres://h/d?user=a@b").unwrap().config.get_user(), Some("a@b"));
+        assert_eq!(
+            (
+                connect_timeout.as_secs(),
+                config.get_tcp_user_timeout().unwrap().as_millis()
+            ),
+            (2, 1500)
+        );
+        assert_eq!(
+            (config.get_keepalives_retries(), config.get_application_name()),
+            (Some(9), Some("x"))
+        );
+        assert_eq!(
+            (config.get_password(), config.get_options()),
+            (Some(&b"a?b/\xff"[..]), Some("-c a='b'"))
+        );
+        assert_eq!(
+            Url::parse("postgres://h/d?user=a@b").unwrap().config.get_user(),
+            Some("a@b")
+        );
     }
 
     #[test]
@@ -295,11 +364,18 @@ mod tests {
 
     #[test]
     fn any_short_mix_of_separators_gives_hosts_or_an_error_without_the_password() {
-        let pieces = ["a", "ü", "7", ",", ":", "@", "/", "?", "&", "[", "]", "%", "'", "?host=", "&port=", "="];
+        let pieces = [
+            "a", "ü", "7", ",", ":", "@", "/", "?", "&", "[", "]", "%", "'", "?host=", "&port=", "=",
+        ];
         for number in 0..pieces.len().pow(4) {
-            let rest: String = (0..4).map(|place| pieces[number / pieces.len().pow(place) % pieces.len()]).collect();
+            let rest: String = (0..4)
+                .map(|place| pieces[number / pieces.len().pow(place) % pieces.len()])
+                .collect();
             match Url::parse(&format!("postgres://u:secret@{rest}")) {
-                Ok(url) => assert!(!url.hosts.is_empty() && url.config.get_password() == Some(b"secret"), "{rest}"),
+                Ok(url) => assert!(
+                    !url.hosts.is_empty() && url.config.get_password() == Some(b"secret"),
+                    "{rest}"
+                ),
                 Err(Failure(reason)) => assert!(!reason.contains("secret"), "{rest}: {reason}"),
             }
         }

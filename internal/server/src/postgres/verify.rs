@@ -35,7 +35,11 @@ pub(super) struct Verifier {
 
 impl Verifier {
     pub(super) fn new(authorities: Option<Vec<CertificateDer<'static>>>, checks_name: bool) -> Self {
-        Self { authorities, checks_name, algorithms: provider().signature_verification_algorithms }
+        Self {
+            authorities,
+            checks_name,
+            algorithms: provider().signature_verification_algorithms,
+        }
     }
 
     /// Returns whether `authority` has signed `certificate` directly, without an intermediate certificate.
@@ -44,7 +48,9 @@ impl Verifier {
         let signed = certificate.tbs_certificate();
         let key = issuer.subject_public_key_info();
         let is = |known: &[u8], named: &AlgorithmIdentifierOwned| {
-            named.to_der().is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
+            named
+                .to_der()
+                .is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
         };
 
         let Ok(message) = signed.to_der() else { return false };
@@ -68,7 +74,9 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
+        let Some(authorities) = &self.authorities else {
+            return Ok(ServerCertVerified::assertion());
+        };
 
         let refuse = |problem: String| Err(Error::General(format!("its certificate {problem}")));
         let own = match Certificate::from_der(der) {
@@ -87,9 +95,13 @@ impl ServerCertVerifier for Verifier {
             // The certificate is itself one of the authorities, so it is trusted as it is.
         } else if own.tbs_certificate().version() == Version::V1 {
             // rustls cannot read X.509 version 1, so the signature is checked here.
-            let mut authorities = authorities.iter().filter_map(|authority| Certificate::from_der(authority).ok());
+            let mut authorities = authorities
+                .iter()
+                .filter_map(|authority| Certificate::from_der(authority).ok());
             if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &own)) {
-                return refuse(format!("is not from an authority in sslrootcert: add its issuer, {issuer}"));
+                return refuse(format!(
+                    "is not from an authority in sslrootcert: add its issuer, {issuer}"
+                ));
             }
         } else {
             let mut roots = RootCertStore::empty();
@@ -98,7 +110,9 @@ impl ServerCertVerifier for Verifier {
                 verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, self.algorithms.all)
             });
             if let Err(error) = verified {
-                return refuse(format!("is not from an authority in sslrootcert, but from {issuer} ({error})"));
+                return refuse(format!(
+                    "is not from an authority in sslrootcert, but from {issuer} ({error})"
+                ));
             }
         }
 
@@ -106,7 +120,9 @@ impl ServerCertVerifier for Verifier {
         let names = names(&own, &host);
         if self.checks_name && !names.iter().any(|name| matches(name, &host)) {
             let names = Vec::from_iter(names).join(", ");
-            return refuse(format!("is not for {host}, but for {names:?}: use such a host, or sslmode=verify-ca"));
+            return refuse(format!(
+                "is not for {host}, but for {names:?}: use such a host, or sslmode=verify-ca"
+            ));
         }
 
         Ok(ServerCertVerified::assertion())
@@ -151,7 +167,9 @@ fn is_valid(certificate: &Certificate, now: UnixTime) -> bool {
 /// also the common name if no alternative name is of the same kind as `host` (DNS name or IP address).
 fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
     let signed = certificate.tbs_certificate();
-    let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else { return BTreeSet::new() };
+    let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else {
+        return BTreeSet::new();
+    };
 
     let mut dns = Vec::new();
     let mut ips = Vec::new();
@@ -169,7 +187,14 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
 
     let of_its_kind = if host.parse::<IpAddr>().is_ok() { &ips } else { &dns };
     if of_its_kind.is_empty() {
-        dns.extend(signed.subject().common_name().ok().flatten().map(|name| name.value().into_owned()));
+        dns.extend(
+            signed
+                .subject()
+                .common_name()
+                .ok()
+                .flatten()
+                .map(|name| name.value().into_owned()),
+        );
     }
     dns.into_iter().chain(ips).collect()
 }
@@ -203,7 +228,9 @@ mod tests {
     }
 
     fn accepts(verifier: &Verifier, certificate: &CertificateDer<'_>, host: &str) -> bool {
-        verifier.verify_server_cert(certificate, &[], &host.try_into().unwrap(), &[], UnixTime::now()).is_ok()
+        verifier
+            .verify_server_cert(certificate, &[], &host.try_into().unwrap(), &[], UnixTime::now())
+            .is_ok()
     }
 
     #[test]
@@ -222,7 +249,11 @@ mod tests {
             (&["*.example.org"], "a.db.example.org", false),
             (&["*.example.org"], "example.org", false),
         ] {
-            assert_eq!(accepts(&verifier, &issue(&issuer, names, 3000), host), expected, "{names:?} {host}");
+            assert_eq!(
+                accepts(&verifier, &issue(&issuer, names, 3000), host),
+                expected,
+                "{names:?} {host}"
+            );
         }
     }
 

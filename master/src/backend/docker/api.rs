@@ -43,7 +43,10 @@ pub(super) enum ApiError {
 impl Engine {
     /// Creates a client for the engine at `socket`. With a `version`, all requests ask for that version of the API.
     pub(super) fn new(socket: &str, version: Option<&str>) -> Self {
-        Self { socket: socket.to_owned(), prefix: version.map(|version| format!("/v{version}")).unwrap_or_default() }
+        Self {
+            socket: socket.to_owned(),
+            prefix: version.map(|version| format!("/v{version}")).unwrap_or_default(),
+        }
     }
 
     /// Returns the path of the engine's socket.
@@ -56,7 +59,11 @@ impl Engine {
         let answer = async {
             let mut text = Vec::new();
             self.open(method, path, body).await?.read_to_end(&mut text).await?;
-            Ok(if text.is_empty() { Value::Null } else { serde_json::from_slice(&text).map_err(io::Error::from)? })
+            Ok(if text.is_empty() {
+                Value::Null
+            } else {
+                serde_json::from_slice(&text).map_err(io::Error::from)?
+            })
         };
 
         let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
@@ -67,7 +74,11 @@ impl Engine {
     pub(super) async fn open(&self, method: &str, path: &str, body: &Value) -> Result<BufReader<UnixStream>, ApiError> {
         let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
 
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
         // HTTP/1.0 is used because its responses end with the connection. In HTTP/1.1 the body could come in chunks.
         let request = format!(
             "{method} {}{path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
@@ -93,7 +104,9 @@ impl Engine {
         let mut text = String::new();
         stream.read_to_string(&mut text).await?;
         let reason = serde_json::from_str::<Value>(&text).ok();
-        let message = reason.and_then(|reason| Some(reason["message"].as_str()?.to_owned())).unwrap_or(text);
+        let message = reason
+            .and_then(|reason| Some(reason["message"].as_str()?.to_owned()))
+            .unwrap_or(text);
         Err(ApiError::Refused { status, message })
     }
 }
@@ -166,7 +179,10 @@ mod tests {
     async fn answers_and_refusals_are_read() {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let engine = answering(&folder, "HTTP/1.0 200 OK\r\nServer: x\r\n\r\n[1]");
-        assert_eq!(engine.call("GET", "/x", &Value::Null).await.expect("it is accepted"), serde_json::json!([1]));
+        assert_eq!(
+            engine.call("GET", "/x", &Value::Null).await.expect("it is accepted"),
+            serde_json::json!([1])
+        );
 
         let folder = tempfile::tempdir().expect("a temporary folder");
         let engine = answering(&folder, "HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"no x\"}");

@@ -31,15 +31,33 @@ impl Endpoint {
 
         let mut inspect = Command::new("docker");
         inspect.args(["context", "inspect", "--format", "{{.Name}} {{.Endpoints.docker.Host}}"]);
-        let output = inspect.stdin(Stdio::null()).process_group(0).kill_on_drop(true).output().await;
+        let output = inspect
+            .stdin(Stdio::null())
+            .process_group(0)
+            .kill_on_drop(true)
+            .output()
+            .await;
         // The command `docker` is missing in the master's own container.
         let Ok(output) = output else {
-            return Ok(Self { host: format!("unix://{SOCKET}"), source: "the default".to_owned() });
+            return Ok(Self {
+                host: format!("unix://{SOCKET}"),
+                source: "the default".to_owned(),
+            });
         };
 
-        match String::from_utf8_lossy(&output.stdout).trim().split_once(' ').filter(|_| output.status.success()) {
-            Some((name, host)) => Ok(Self { host: host.to_owned(), source: format!("the Docker context {name:?}") }),
-            None => Err(format!("docker context inspect: {}", String::from_utf8_lossy(&output.stderr).trim())),
+        match String::from_utf8_lossy(&output.stdout)
+            .trim()
+            .split_once(' ')
+            .filter(|_| output.status.success())
+        {
+            Some((name, host)) => Ok(Self {
+                host: host.to_owned(),
+                source: format!("the Docker context {name:?}"),
+            }),
+            None => Err(format!(
+                "docker context inspect: {}",
+                String::from_utf8_lossy(&output.stderr).trim()
+            )),
         }
     }
 
@@ -66,14 +84,20 @@ pub(super) fn api_version(response: &Value) -> Option<String> {
         let (major, minor) = response[key].as_str()?.split_once('.')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     };
-    let (major, minor) = version("ApiVersion")?.min(API_VERSION).max(version("MinAPIVersion").unwrap_or_default());
+    let (major, minor) = version("ApiVersion")?
+        .min(API_VERSION)
+        .max(version("MinAPIVersion").unwrap_or_default());
     Some(format!("{major}.{minor}"))
 }
 
 /// Returns the reason why an engine cannot provide the nodes' macvlan network, or `None` if nothing speaks against it.
 /// `info` is the engine's response to `GET /info`.
 pub(super) fn objection(info: &Value) -> Option<&'static str> {
-    let mut options = info["SecurityOptions"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let mut options = info["SecurityOptions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
     if options.any(|option| option.split(',').any(|part| part == "name=rootless")) {
         return Some(
             "it is rootless, and a rootless engine has no macvlan networks. Use the system's engine as root \
@@ -95,9 +119,15 @@ mod tests {
 
     #[test]
     fn the_version_is_the_one_closest_to_ours_that_the_engine_has() {
-        for (newest, oldest, chosen) in [("1.41", "1.12", "1.41"), ("1.52", "1.24", "1.44"), ("1.100", "1.50", "1.50")]
-        {
-            assert_eq!(api_version(&json!({ "ApiVersion": newest, "MinAPIVersion": oldest })).unwrap(), chosen);
+        for (newest, oldest, chosen) in [
+            ("1.41", "1.12", "1.41"),
+            ("1.52", "1.24", "1.44"),
+            ("1.100", "1.50", "1.50"),
+        ] {
+            assert_eq!(
+                api_version(&json!({ "ApiVersion": newest, "MinAPIVersion": oldest })).unwrap(),
+                chosen
+            );
         }
         assert_eq!(api_version(&json!({})), None);
     }
@@ -107,8 +137,14 @@ mod tests {
         let usual = json!({ "SecurityOptions": ["name=seccomp,profile=default"], "OperatingSystem": "Debian" });
         assert_eq!(objection(&usual), None);
         assert!(
-            objection(&json!({ "SecurityOptions": ["name=seccomp", "name=rootless"] })).unwrap().contains("rootless")
+            objection(&json!({ "SecurityOptions": ["name=seccomp", "name=rootless"] }))
+                .unwrap()
+                .contains("rootless")
         );
-        assert!(objection(&json!({ "OperatingSystem": "Docker Desktop" })).unwrap().contains("virtual machine"));
+        assert!(
+            objection(&json!({ "OperatingSystem": "Docker Desktop" }))
+                .unwrap()
+                .contains("virtual machine")
+        );
     }
 }

@@ -59,7 +59,10 @@ pub struct Spec<'a> {
 /// If no engine answers.
 pub async fn connect() -> Result<Engine, BackendError> {
     let unusable = |why| BackendError::new("choose a container engine", why);
-    let engine = Engine::new(Endpoint::find().await.map_err(unusable)?.socket().map_err(unusable)?, None);
+    let engine = Engine::new(
+        Endpoint::find().await.map_err(unusable)?.socket().map_err(unusable)?,
+        None,
+    );
 
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);
     match tokio::time::timeout(ANSWER_LIMIT, engine.call("GET", "/version", &Value::Null)).await {
@@ -72,7 +75,10 @@ pub async fn connect() -> Result<Engine, BackendError> {
 /// Checks that the engine can create a macvlan network on an interface of this machine.
 pub(super) async fn check_macvlan(engine: &Engine) -> Result<(), BackendError> {
     let fail = |why: String| BackendError::new(format!("use the container engine at {}", engine.socket()), why);
-    let info = engine.call("GET", "/info", &Value::Null).await.map_err(|why| fail(why.to_string()))?;
+    let info = engine
+        .call("GET", "/info", &Value::Null)
+        .await
+        .map_err(|why| fail(why.to_string()))?;
     endpoint::objection(&info).map_or(Ok(()), |why| Err(fail(why.to_owned())))
 }
 
@@ -85,7 +91,10 @@ pub fn image(instance: &Instance, kind: &str) -> String {
 /// Returns the labels of everything that belongs to the instance.
 #[must_use]
 pub fn labels(instance: &Instance) -> HashMap<String, String> {
-    HashMap::from([(LABEL.to_owned(), "1".to_owned()), (INSTANCE_LABEL.to_owned(), instance.as_str().to_owned())])
+    HashMap::from([
+        (LABEL.to_owned(), "1".to_owned()),
+        (INSTANCE_LABEL.to_owned(), instance.as_str().to_owned()),
+    ])
 }
 
 /// Returns the query parameter that selects the objects of the instance that also match all filters in `more`.
@@ -144,7 +153,10 @@ pub(super) async fn create_in(
     }
 
     let fail = |why| BackendError::new(format!("create container {}", spec.name), why);
-    engine.call("POST", &format!("/containers/create?name={}", spec.name), &body).await.map_err(fail)?;
+    engine
+        .call("POST", &format!("/containers/create?name={}", spec.name), &body)
+        .await
+        .map_err(fail)?;
     Ok(())
 }
 
@@ -154,7 +166,10 @@ pub(super) async fn create_in(
 /// [`BackendError`] if the request to the engine fails.
 pub async fn start(engine: &Engine, container: &str) -> Result<(), BackendError> {
     let fail = |why| BackendError::new(format!("start container {container}"), why);
-    engine.call("POST", &format!("/containers/{container}/start"), &Value::Null).await.map_err(fail)?;
+    engine
+        .call("POST", &format!("/containers/{container}/start"), &Value::Null)
+        .await
+        .map_err(fail)?;
     Ok(())
 }
 
@@ -197,9 +212,16 @@ pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Res
 /// [`BackendError`] if the request to the engine fails.
 pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, BackendError> {
     let fail = |why| BackendError::new(format!("look at container {container}"), why);
-    let found = engine.call("GET", &format!("/containers/{container}/json"), &Value::Null).await.map_err(fail)?;
+    let found = engine
+        .call("GET", &format!("/containers/{container}/json"), &Value::Null)
+        .await
+        .map_err(fail)?;
     let state = &found["State"];
-    Ok(if state["Running"] == true { None } else { Some(state["ExitCode"].as_i64().unwrap_or(0)) })
+    Ok(if state["Running"] == true {
+        None
+    } else {
+        Some(state["ExitCode"].as_i64().unwrap_or(0))
+    })
 }
 
 /// Returns the name and the engine's status text of each container of the instance that has exited.
@@ -214,12 +236,20 @@ pub async fn ended(engine: &Engine, instance: &Instance) -> Result<Vec<(String, 
 /// Returns the id, the name and the status text of each container that matches the filters.
 async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, String)>, BackendError> {
     let fail = |why| BackendError::new("list containers", why);
-    let found = engine.call("GET", &format!("/containers/json?all=1&{filters}"), &Value::Null).await.map_err(fail)?;
+    let found = engine
+        .call("GET", &format!("/containers/json?all=1&{filters}"), &Value::Null)
+        .await
+        .map_err(fail)?;
 
     // The engine puts a slash before the name of a container.
     let text = |value: &Value| value.as_str().unwrap_or_default().trim_start_matches('/').to_owned();
-    let describe =
-        |container: &Value| (text(&container["Id"]), text(&container["Names"][0]), text(&container["Status"]));
+    let describe = |container: &Value| {
+        (
+            text(&container["Id"]),
+            text(&container["Names"][0]),
+            text(&container["Status"]),
+        )
+    };
     Ok(found.as_array().into_iter().flatten().map(describe).collect())
 }
 
@@ -230,7 +260,10 @@ async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, Str
 pub(super) async fn attach(engine: &Engine, container: &str, tty: bool) -> Result<Output, BackendError> {
     let path = format!("/containers/{container}/attach?stream=1&stdout=1&stderr=1");
     let fail = |why| BackendError::new(format!("attach to container {container}"), why);
-    Ok(Output::new(engine.open("POST", &path, &Value::Null).await.map_err(fail)?, tty))
+    Ok(Output::new(
+        engine.open("POST", &path, &Value::Null).await.map_err(fail)?,
+        tty,
+    ))
 }
 
 /// Sets the size of a container's terminal. Does nothing if the container has no terminal.
@@ -341,11 +374,19 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
     let fail = |why| BackendError::new("list networks", why);
     let path = format!("/networks?{}", filters(instance, &[]));
     let networks = engine.call("GET", &path, &Value::Null).await.map_err(fail)?;
-    let networks: Vec<&str> = networks.as_array().into_iter().flatten().filter_map(|one| one["Id"].as_str()).collect();
+    let networks: Vec<&str> = networks
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|one| one["Id"].as_str())
+        .collect();
     found.add(networks.len(), "network");
     for id in networks {
         let fail = |why| BackendError::new(format!("remove network {}", instance.as_str()), why);
-        engine.call("DELETE", &format!("/networks/{id}"), &Value::Null).await.map_err(fail)?;
+        engine
+            .call("DELETE", &format!("/networks/{id}"), &Value::Null)
+            .await
+            .map_err(fail)?;
     }
 
     Ok(())

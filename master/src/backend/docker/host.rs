@@ -154,7 +154,10 @@ async fn prepare(
     let parent = match &launch.parent {
         Some(parent) if ip::link_exists(parent) => parent.clone(),
         Some(parent) => {
-            return Err(BackendError::new(format!("use {parent} as parent"), "there is no such network interface"));
+            return Err(BackendError::new(
+                format!("use {parent} as parent"),
+                "there is no such network interface",
+            ));
         }
         None => {
             let parent = launch.instance.interface(PARENT);
@@ -168,7 +171,10 @@ async fn prepare(
     if additions.reflector {
         // The seed does not matter here, because the master sends a new one before each run.
         let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), 0).await?;
-        started.warning.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        started
+            .warning
+            .iter()
+            .for_each(|warning| say(&format!("warning: {warning}")));
         reflector = Some(Server::listen(started, &socket)?);
     }
 
@@ -181,7 +187,9 @@ async fn prepare(
     image::build_master(&engine, launch).await?;
     engine::prune_images(&engine, &launch.instance).await;
 
-    let IpAddr::V4(address) = launch.subnet.master() else { unreachable!("a subnet is IPv4") };
+    let IpAddr::V4(address) = launch.subnet.master() else {
+        unreachable!("a subnet is IPv4")
+    };
     let same_place = |path: &Path, mode: &str| format!("{0}:{0}{mode}", path.display());
     let mut spec = Spec {
         name: &engine::master_name(&launch.instance),
@@ -200,8 +208,17 @@ async fn prepare(
     // Files inside the result folder get no read-only mount: the plan may be the copy in a result that is being
     // resumed, and that result must stay writable.
     let files: BTreeSet<&PathBuf> = additions.files.iter().chain([&launch.plan]).collect();
-    spec.binds.extend(files.iter().filter(|file| !file.starts_with(&launch.out)).map(|file| same_place(file, ":ro")));
-    spec.binds.extend(additions.reflector.then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())));
+    spec.binds.extend(
+        files
+            .iter()
+            .filter(|file| !file.starts_with(&launch.out))
+            .map(|file| same_place(file, ":ro")),
+    );
+    spec.binds.extend(
+        additions
+            .reflector
+            .then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())),
+    );
 
     engine::create(&engine, &launch.instance, spec).await?;
     Ok((engine, reflector))
@@ -256,7 +273,11 @@ async fn show(mut output: Output) {
         if piece.is_empty() {
             break;
         }
-        let _ = if standard { std::io::stdout().write_all(&piece) } else { std::io::stderr().write_all(&piece) };
+        let _ = if standard {
+            std::io::stdout().write_all(&piece)
+        } else {
+            std::io::stderr().write_all(&piece)
+        };
     }
 }
 

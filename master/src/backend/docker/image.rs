@@ -19,7 +19,15 @@ const DOCKERFILE_MASTER: &str = include_str!("../../../../docker/Dockerfile.mast
 const AGENT_FOLDER: &str = "/.hearsay";
 
 pub(super) async fn build_master(engine: &Engine, launch: &Launch) -> Result<(), BackendError> {
-    build(engine, launch, "master", "gossip-master", &launch.master_program, |_| DOCKERFILE_MASTER.to_owned()).await
+    build(
+        engine,
+        launch,
+        "master",
+        "gossip-master",
+        &launch.master_program,
+        |_| DOCKERFILE_MASTER.to_owned(),
+    )
+    .await
 }
 
 /// Builds the image of the nodes. It contains only the agent, or the agent on top of the image `base`.
@@ -34,11 +42,20 @@ fn on_top_of(base: &str, libraries: &[String]) -> String {
     let moved = |path: &str| format!("{AGENT_FOLDER}{path}");
     let is_loader = |path: &&String| path.rsplit('/').next().is_some_and(|name| name.starts_with("ld"));
 
-    let folders: Vec<String> = libraries.iter().filter_map(|path| Some(moved(path.rsplit_once('/')?.0))).collect();
-    let loader = libraries.iter().find(is_loader).map(|path| [moved(path), "--library-path".into(), folders.join(":")]);
+    let folders: Vec<String> = libraries
+        .iter()
+        .filter_map(|path| Some(moved(path.rsplit_once('/')?.0)))
+        .collect();
+    let loader = libraries
+        .iter()
+        .find(is_loader)
+        .map(|path| [moved(path), "--library-path".into(), folders.join(":")]);
     let command: Vec<String> = loader.into_iter().flatten().chain([moved("/hearsay-node")]).collect();
 
-    format!("FROM {base}\nCOPY root {AGENT_FOLDER}\nENTRYPOINT {}\n", serde_json::json!(command))
+    format!(
+        "FROM {base}\nCOPY root {AGENT_FOLDER}\nENTRYPOINT {}\n",
+        serde_json::json!(command)
+    )
 }
 
 /// Builds the instance's image of this `kind` (`master` or `node`). The image contains `program` under the file name
@@ -107,9 +124,17 @@ pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<St
 
 /// Returns the paths of a program's loader and shared libraries. A program that is linked statically has none.
 async fn libraries(program: &Path) -> Result<Vec<String>, String> {
-    let output = Command::new("ldd").arg(program).output().await.map_err(|error| format!("ldd: {error}"))?;
+    let output = Command::new("ldd")
+        .arg(program)
+        .output()
+        .await
+        .map_err(|error| format!("ldd: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.split_whitespace().filter(|word| word.starts_with('/')).map(str::to_owned).collect())
+    Ok(text
+        .split_whitespace()
+        .filter(|word| word.starts_with('/'))
+        .map(str::to_owned)
+        .collect())
 }
 
 #[cfg(test)]

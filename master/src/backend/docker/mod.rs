@@ -115,22 +115,38 @@ impl Containers {
             engine::await_end(&self.engine, &container, END_LIMIT).await?;
         } else {
             let IpAddr::V4(ip) = node.addr.ip() else {
-                return Err(BackendError::new(format!("create {container}"), "its address is not IPv4"));
+                return Err(BackendError::new(
+                    format!("create {container}"),
+                    "its address is not IPv4",
+                ));
             };
 
-            let plan = self.application_user.map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
+            let plan = self
+                .application_user
+                .map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
             let spec = Spec {
                 name: &container,
                 image: &engine::image(&self.instance, "node"),
                 arguments: node.arguments.clone(),
                 ip,
-                binds: self.folder.iter().map(|folder| format!("{0}:{0}", folder.display())).chain(plan).collect(),
+                binds: self
+                    .folder
+                    .iter()
+                    .map(|folder| format!("{0}:{0}", folder.display()))
+                    .chain(plan)
+                    .collect(),
                 environment: vec![format!("{}={}", token::VARIABLE, node.token.secret())],
                 tty: false,
                 user: self.application_user.unwrap_or(NOBODY),
                 capabilities: &[],
             };
-            engine::create_in(&self.engine, &self.instance, spec, self.application_user.map(|_| PLAN_FOLDER)).await?;
+            engine::create_in(
+                &self.engine,
+                &self.instance,
+                spec,
+                self.application_user.map(|_| PLAN_FOLDER),
+            )
+            .await?;
         }
 
         engine::start(&self.engine, &container).await

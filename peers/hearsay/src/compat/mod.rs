@@ -78,7 +78,10 @@ struct Settings {
 #[must_use]
 pub fn run() -> ExitCode {
     let settings = Settings::parse();
-    complain(PROGRAM, "warning: deprecated; use `hearsay agent` or `hearsay-node` (see docs/compatibility.md)");
+    complain(
+        PROGRAM,
+        "warning: deprecated; use `hearsay agent` or `hearsay-node` (see docs/compatibility.md)",
+    );
     match translate(settings) {
         Ok((flags, overrides)) => program::run(PROGRAM, flags, overrides),
         Err(error) => {
@@ -96,22 +99,44 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     }
 
     let file = given.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
-    let join: Vec<String> = given.join.or(file.join).iter().flatten().map(SocketAddr::to_string).collect();
+    let join: Vec<String> = given
+        .join
+        .or(file.join)
+        .iter()
+        .flatten()
+        .map(SocketAddr::to_string)
+        .collect();
     let values = [
         ("--name=", given.name.or(file.name).map(text)),
         ("--bind=", given.bind.or(file.bind).map(text)),
         ("--join=", Some(text(join.join(",")))),
         ("--master=", given.master.or(file.master).map(text)),
-        ("--orphan-timeout=", given.orphan_timeout.or(file.orphan_timeout).map(text)),
+        (
+            "--orphan-timeout=",
+            given.orphan_timeout.or(file.orphan_timeout).map(text),
+        ),
         ("--seed=", given.seed.or(file.seed).map(text)),
         ("--keyring=", given.keyring.or(file.keyring).map(OsString::from)),
         ("--record=", given.record.or(file.record).map(OsString::from)),
         ("--record-max=", given.record_max.or(file.record_max).map(text)),
-        ("--protocol=", given.protocol.or(file.protocol).map(without_retired).transpose()?.map(text)),
-        ("--log=", given.log.or(file.log).map(|filter| text(with_both_crates(&filter)))),
+        (
+            "--protocol=",
+            given
+                .protocol
+                .or(file.protocol)
+                .map(without_retired)
+                .transpose()?
+                .map(text),
+        ),
+        (
+            "--log=",
+            given.log.or(file.log).map(|filter| text(with_both_crates(&filter))),
+        ),
     ];
 
-    let arguments = values.into_iter().filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
+    let arguments = values
+        .into_iter()
+        .filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
     let flags = Flags::read(PROGRAM, std::iter::once(text(PROGRAM)).chain(arguments));
     let flags = flags.unwrap_or_else(|error| error.exit());
 
@@ -122,10 +147,16 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     let metadata = given.metadata.or(file.metadata).unwrap_or_default();
     let metadata_max = flags.config.protocol.config()?.metadata_max;
     if metadata.len() > metadata_max {
-        return Err(format!("--metadata: {} bytes are more than {metadata_max}", metadata.len()));
+        return Err(format!(
+            "--metadata: {} bytes are more than {metadata_max}",
+            metadata.len()
+        ));
     }
 
-    let interval = given.snapshot_interval.or(file.snapshot_interval).map_or(SNAPSHOT_INTERVAL, Span::get);
+    let interval = given
+        .snapshot_interval
+        .or(file.snapshot_interval)
+        .map_or(SNAPSHOT_INTERVAL, Span::get);
     if interval < Duration::from_secs(1) {
         return Err(format!("--snapshot-interval: {interval:?} is less than 1s"));
     }
@@ -134,7 +165,10 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     overrides.metadata = Some(metadata.into());
     if let Some(path) = given.snapshot.or(file.snapshot) {
         if (path.exists() && !path.is_file()) || !path.with_file_name(".").is_dir() {
-            return Err(format!("--snapshot: {} must be a file in an existing directory", path.display()));
+            return Err(format!(
+                "--snapshot: {} must be a file in an existing directory",
+                path.display()
+            ));
         }
         overrides.snapshot = Some((path, interval));
     }

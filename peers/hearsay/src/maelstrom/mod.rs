@@ -83,17 +83,25 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
         return Err(failed("--maelstrom needs --master, and a program after --".to_owned()));
     };
 
-    let socket = UdpSocket::bind(bind).await.map_err(|error| failed(format!("cannot bind {bind}: {error}")))?;
+    let socket = UdpSocket::bind(bind)
+        .await
+        .map_err(|error| failed(format!("cannot bind {bind}: {error}")))?;
     // The kernel may grant a smaller buffer, so the actual size is read back for the records.
     let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
-    let receive_buffer_bytes = SockRef::from(&socket).recv_buffer_size().map_or(0, |bytes| bytes as u64);
+    let receive_buffer_bytes = SockRef::from(&socket)
+        .recv_buffer_size()
+        .map_or(0, |bytes| bytes as u64);
     let timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
 
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
     let laboratory = Laboratory::new(Faults::new(seed, bind), None);
 
-    let started = RecordBody::NodeStarted { addr: bind, version: "maelstrom".to_owned(), receive_buffer_bytes };
+    let started = RecordBody::NodeStarted {
+        addr: bind,
+        version: "maelstrom".to_owned(),
+        receive_buffer_bytes,
+    };
     laboratory.lock().records.record(life, started);
     laboratory.lock().life = life;
     laboratory.lock().obedience = obey.map(Obedience::new);
@@ -101,12 +109,25 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     // If the program cannot be started, the adapter still connects, so that it can tell the master why.
     let (process, failure) = match Process::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
-        Err(error) => (None, Some(format!("cannot be started: {}", start_failure::explain(program, &error)))),
+        Err(error) => (
+            None,
+            Some(format!(
+                "cannot be started: {}",
+                start_failure::explain(program, &error)
+            )),
+        ),
     };
 
     let schema = event_log::SCHEMA;
     let pid = std::process::id();
-    let hello = Report::Hello { schema, name, addr: bind, pid, boot_id: boot_id(), life };
+    let hello = Report::Hello {
+        schema,
+        name,
+        addr: bind,
+        pid,
+        boot_id: boot_id(),
+        life,
+    };
     let (messages, extended) = link::connect_extended(master, hello);
 
     let adapter = Adapter {
@@ -142,11 +163,17 @@ async fn serve(
 
     loop {
         let due = adapter.advance(&mut buffer);
-        let due = due.into_iter().chain((!adapter.reports.is_connected()).then_some(orphaned)).min();
+        let due = due
+            .into_iter()
+            .chain((!adapter.reports.is_connected()).then_some(orphaned))
+            .min();
         due.inspect(|due| timer.set(due.since(now())));
 
         let takes_datagrams = adapter.takes_datagrams();
-        let input = adapter.session.as_mut().map_or(&mut no_input, |session| &mut session.input);
+        let input = adapter
+            .session
+            .as_mut()
+            .map_or(&mut no_input, |session| &mut session.input);
         // While the input queue is full the socket is not watched, so the loop polls to notice when the program reads
         // again.
         (input.len() >= INPUT_MAX).then(|| timer.set(Duration::from_millis(1)));
@@ -173,7 +200,9 @@ impl Adapter {
     /// Returns true if the program is initialised and its input queue has room, so that datagrams may be read from the
     /// socket.
     fn takes_datagrams(&self) -> bool {
-        self.session.as_ref().is_some_and(|session| session.is_ready() && session.input.len() < INPUT_MAX)
+        self.session
+            .as_ref()
+            .is_some_and(|session| session.is_ready() && session.input.len() < INPUT_MAX)
     }
 
     /// Does all work that is due, and returns the time at which more work will be due. `buffer` is used to receive
@@ -185,14 +214,18 @@ impl Adapter {
         }
 
         for _ in 0..if self.takes_datagrams() { BATCH } else { 0 } {
-            let Ok((len, peer)) = self.socket.try_recv_from(buffer) else { break };
+            let Ok((len, peer)) = self.socket.try_recv_from(buffer) else {
+                break;
+            };
             self.count(["datagrams_received", "datagram_bytes_received"], len);
             self.judge(Way::In, peer, &buffer[..len]);
         }
 
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
             let own = self.nodes.iter().position(|node| *node == self.address);
-            let own = own.map(|own| format!(" (node {} to itself)", session::id(own as u32))).unwrap_or_default();
+            let own = own
+                .map(|own| format!(" (node {} to itself)", session::id(own as u32)))
+                .unwrap_or_default();
             let reason = format!("the program `{}`{own} {failure}", self.command);
             error!("{reason}");
             self.reports.send(Report::Refused { reason });
@@ -251,9 +284,13 @@ impl Adapter {
                 (at_ns, session.handle_line(Duration::from_nanos(at_ns), &line))
             }
             (Some(Ok((_, line))), ..) if line.trim_ascii().is_empty() => return,
-            (Some(Ok((_, line))), ..) => {
-                (0, Err(format!("printed {} before init: write logs to standard error", session::excerpt(&line))))
-            }
+            (Some(Ok((_, line))), ..) => (
+                0,
+                Err(format!(
+                    "printed {} before init: write logs to standard error",
+                    session::excerpt(&line)
+                )),
+            ),
             (Some(Err(LineError::TooLong(max))), ..) => (0, Err(format!("printed a line of more than {max} bytes"))),
             (_, _, Some(process)) => (0, Err(process.end().await)),
             (_, _, None) => return,
@@ -290,7 +327,12 @@ impl Adapter {
                 let Some(own) = nodes.iter().position(|node| *node == self.address) else {
                     return self.fail("is not among the nodes of its master".to_owned());
                 };
-                self.session = Some(Session::new(since_boot(now()), own as u32, nodes.len() as u32, topology));
+                self.session = Some(Session::new(
+                    since_boot(now()),
+                    own as u32,
+                    nodes.len() as u32,
+                    topology,
+                ));
                 self.nodes = nodes;
             }
             Any::Extended(DetailedOrder::StartFault { fault, model }) => {
@@ -325,9 +367,16 @@ impl Adapter {
                 self.is_collecting = true;
             }
             (Order::View { list }, ready) => {
-                let members = if ready.is_some() { self.nodes.clone() } else { vec![self.address] };
+                let members = if ready.is_some() {
+                    self.nodes.clone()
+                } else {
+                    vec![self.address]
+                };
                 let alive = members.len() as u32;
-                self.reports.send(Report::View { alive, members: if list { members } else { Vec::new() } });
+                self.reports.send(Report::View {
+                    alive,
+                    members: if list { members } else { Vec::new() },
+                });
             }
             (other, _) => self.fail(format!("cannot carry out {other:?}")),
         }
@@ -341,10 +390,16 @@ impl Adapter {
             ("messages_sent", counts.messages_sent),
             ("messages_received", counts.messages_received),
             ("reads", counts.reads),
-            ("receive_buffer_overflows", gossip_node::receive_buffer_overflows(self.address)),
+            (
+                "receive_buffer_overflows",
+                gossip_node::receive_buffer_overflows(self.address),
+            ),
         ]);
         if let Some(Session { reads, .. }) = &self.session {
-            self.counters.extend([("read_waits", reads.waits), ("read_wait_ns", reads.wait_sum.as_nanos() as u64)]);
+            self.counters.extend([
+                ("read_waits", reads.waits),
+                ("read_wait_ns", reads.wait_sum.as_nanos() as u64),
+            ]);
         }
 
         let mut inside = self.laboratory.lock();

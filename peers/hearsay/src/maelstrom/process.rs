@@ -51,15 +51,28 @@ impl Process {
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
         let guard = guard(None)?;
         let mut command = Command::new(program);
-        command.args(arguments).env(NODE_VARIABLE, node).env_remove(token::VARIABLE).kill_on_drop(true);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .args(arguments)
+            .env(NODE_VARIABLE, node)
+            .env_remove(token::VARIABLE)
+            .kill_on_drop(true);
+        command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let mut child = join_group(&mut command, guard.as_ref()).spawn()?;
 
         let (sender, lines) = mpsc::channel(LINES_MAX);
         let (keeper, tail) = watch::channel(Vec::new());
         tokio::spawn(read_lines(child.stdout.take().expect("it is a pipe"), sender));
         tokio::spawn(copy_errors(child.stderr.take().expect("it is a pipe"), keeper));
-        Ok(Self { stdin: child.stdin.take(), child, lines, tail, _guard: guard })
+        Ok(Self {
+            stdin: child.stdin.take(),
+            child,
+            lines,
+            tail,
+            _guard: guard,
+        })
     }
 
     /// Waits for the next line of output, and returns `None` after the last line. Meanwhile it writes `input` to the
@@ -92,7 +105,12 @@ impl Process {
         // dropped.
         let _ = timeout(EXIT_TIMEOUT, self.tail.wait_for(|_| false)).await;
         let tail = self.tail.borrow();
-        match tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next().filter(|line| !line.is_empty()) {
+        match tail
+            .trim_ascii_end()
+            .rsplit(|byte| *byte == b'\n')
+            .next()
+            .filter(|line| !line.is_empty())
+        {
             Some(line) => format!("{end}; its last line on standard error: {}", excerpt(line)),
             None => end,
         }

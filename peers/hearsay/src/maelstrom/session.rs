@@ -169,7 +169,11 @@ impl Session {
             counts: Counts::default(),
         };
 
-        session.ask(now, "init", json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }));
+        session.ask(
+            now,
+            "init",
+            json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }),
+        );
         session
     }
 
@@ -200,7 +204,9 @@ impl Session {
 
     /// Passes a datagram from another node's adapter to the program. A datagram that is not a message is ignored.
     pub(super) fn handle_datagram(&mut self, now: Duration, datagram: &[u8]) {
-        let Ok(message) = serde_json::from_slice(datagram) else { return };
+        let Ok(message) = serde_json::from_slice(datagram) else {
+            return;
+        };
         self.write(message);
         self.counts.messages_received += 1;
         self.read_soon(now);
@@ -214,8 +220,14 @@ impl Session {
         }
 
         let message: Message<'_> = serde_json::from_slice(line).map_err(|error| match error.is_data() {
-            true => format!("printed {}, which is not a message with src, dest and body", excerpt(line)),
-            false => format!("printed {}, which is not JSON: write logs to standard error", excerpt(line)),
+            true => format!(
+                "printed {}, which is not a message with src, dest and body",
+                excerpt(line)
+            ),
+            false => format!(
+                "printed {}, which is not JSON: write logs to standard error",
+                excerpt(line)
+            ),
         })?;
 
         // Maelstrom names nodes `n0`, `n1`, … and clients `c1`, `c2`, …
@@ -226,7 +238,9 @@ impl Session {
         if number('c').is_none() && message.dest != LABORATORY {
             let dest = excerpt(message.dest.as_bytes());
             let last = id(self.size - 1);
-            return Err(format!("sent a message to {dest}: there are the nodes n0 to {last}, and no services"));
+            return Err(format!(
+                "sent a message to {dest}: there are the nodes n0 to {last}, and no services"
+            ));
         }
 
         let body = message.body.get().as_bytes();
@@ -235,7 +249,9 @@ impl Session {
 
         if message.dest == LABORATORY {
             self.announces = true;
-            let value = self.value(&response.message).map_err(|value| format!("announced {value}"))?;
+            let value = self
+                .value(&response.message)
+                .map_err(|value| format!("announced {value}"))?;
             return Ok(self.receive(value).into_iter().collect());
         }
 
@@ -244,7 +260,9 @@ impl Session {
             self.drains_input |= self.trailing_read == in_reply_to;
             Some("read")
         } else {
-            self.open.take_if(|open| Some(open.id) == in_reply_to).map(|open| open.kind)
+            self.open
+                .take_if(|open| Some(open.id) == in_reply_to)
+                .map(|open| open.kind)
         };
 
         match (answered, response.kind.as_str()) {
@@ -277,7 +295,12 @@ impl Session {
         let is_repetition = self.reads.oldest().is_some();
         if !is_repetition {
             let last = READ_PAUSES.len() - 1;
-            self.next_read = now + READ_PAUSES[if self.announces { last } else { self.reads_in_vain.min(last) }];
+            self.next_read = now
+                + READ_PAUSES[if self.announces {
+                    last
+                } else {
+                    self.reads_in_vain.min(last)
+                }];
             self.reads_in_vain += 1;
         }
 
@@ -323,7 +346,9 @@ impl Session {
         if datagram.len() > DATAGRAM_MAX {
             let len = datagram.len();
             let to = id(to);
-            return Err(format!("sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"));
+            return Err(format!(
+                "sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"
+            ));
         }
 
         self.counts.messages_sent += 1;
@@ -341,8 +366,14 @@ impl Session {
 
     fn send_topology(&mut self, now: Duration) {
         let neighbours = self.topology.take().unwrap_or_default().neighbours(self.size);
-        let named = (0..).zip(neighbours).map(|(node, others)| (id(node), others.into_iter().map(id).collect()));
-        self.ask(now, "topology", json!({ "topology": named.collect::<BTreeMap<String, Vec<String>>>() }));
+        let named = (0..)
+            .zip(neighbours)
+            .map(|(node, others)| (id(node), others.into_iter().map(id).collect()));
+        self.ask(
+            now,
+            "topology",
+            json!({ "topology": named.collect::<BTreeMap<String, Vec<String>>>() }),
+        );
     }
 
     /// Handles the `messages` of a response to a read. Returns a receipt for each new value, and another for each value
@@ -357,7 +388,9 @@ impl Session {
         let mut values = BTreeSet::new();
         let mut again = Vec::new();
         for value in list {
-            let value = self.value(value).map_err(|value| format!("responded to read with {value}"))?;
+            let value = self
+                .value(value)
+                .map_err(|value| format!("responded to read with {value}"))?;
             again.extend((!values.insert(value) && self.duplicated.insert(value)).then_some(value));
         }
 
@@ -370,7 +403,10 @@ impl Session {
         let new: Vec<u64> = values.difference(&self.returned).copied().collect();
         self.returned.extend(&new);
         let first: Vec<Output> = new.into_iter().filter_map(|value| self.receive(value)).collect();
-        Ok(first.into_iter().chain(again.into_iter().map(|value| self.receipt(value))).collect())
+        Ok(first
+            .into_iter()
+            .chain(again.into_iter().map(|value| self.receipt(value)))
+            .collect())
     }
 
     /// Parses a broadcast value. If it cannot be the value of any event, the error describes it for a failure message.
@@ -400,7 +436,12 @@ impl Session {
         self.requests += 1;
         (body["type"], body["msg_id"]) = (kind.into(), self.requests.into());
         let body = serde_json::value::to_raw_value(&body).expect("a value is JSON");
-        self.write(Message { id: None, src: format!("c{}", self.own + 1), dest: id(self.own), body: &body });
+        self.write(Message {
+            id: None,
+            src: format!("c{}", self.own + 1),
+            dest: id(self.own),
+            body: &body,
+        });
         self.requests
     }
 
@@ -424,13 +465,21 @@ pub(super) fn id(index: u32) -> String {
 /// Returns the value as an integer if it is a whole, non-negative number. It accepts `3.0` too, because some languages
 /// write all numbers as floating point.
 fn whole(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| value.as_f64().filter(|it| it.fract() == 0.0 && *it >= 0.0).map(|it| it as u64))
+    value.as_u64().or_else(|| {
+        value
+            .as_f64()
+            .filter(|it| it.fract() == 0.0 && *it >= 0.0)
+            .map(|it| it as u64)
+    })
 }
 
 /// Truncates a text for an error message, and replaces its control characters with spaces.
 fn shortened(text: &str) -> String {
     const CHARS_MAX: usize = 160;
-    let start = text.chars().take(CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c });
+    let start = text
+        .chars()
+        .take(CHARS_MAX)
+        .map(|c| if c.is_control() { ' ' } else { c });
     start.chain(text.chars().nth(CHARS_MAX).map(|_| '…')).collect()
 }
 

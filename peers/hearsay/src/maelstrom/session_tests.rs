@@ -5,32 +5,63 @@ use super::*;
 /// Takes the lines that the session has queued for the program's standard input, and parses them.
 fn written(session: &mut Session) -> Vec<Value> {
     let input = std::mem::take(&mut session.input);
-    input.split_inclusive(|byte| *byte == b'\n').map(|line| serde_json::from_slice(line).unwrap()).collect()
+    input
+        .split_inclusive(|byte| *byte == b'\n')
+        .map(|line| serde_json::from_slice(line).unwrap())
+        .collect()
 }
 
 /// Feeds the session a message as if the program, node `n1`, had printed it.
 fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<Output>, String> {
-    session.handle_line(now, json!({ "src": "n1", "dest": dest, "body": body }).to_string().as_bytes())
+    session.handle_line(
+        now,
+        json!({ "src": "n1", "dest": dest, "body": body })
+            .to_string()
+            .as_bytes(),
+    )
 }
 
 /// Responds to the session's last request, which must be a read, with these values.
 fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
     let id = session.requests;
-    print(session, now, "c2", &json!({ "type": "read_ok", "in_reply_to": id, "messages": messages }))
+    print(
+        session,
+        now,
+        "c2",
+        &json!({ "type": "read_ok", "in_reply_to": id, "messages": messages }),
+    )
 }
 
 /// Returns the session of node `n1`, the second of three nodes, after its initialisation and its first read.
 fn ready() -> Session {
     let mut session = Session::new(ms(0), 1, 3, Topology::Line);
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
-    assert_eq!(written(&mut session), [json!({ "id": 0, "src": "c2", "dest": "n1", "body": body })]);
+    assert_eq!(
+        written(&mut session),
+        [json!({ "id": 0, "src": "c2", "dest": "n1", "body": body })]
+    );
 
-    print(&mut session, ms(0), "c2", &json!({ "type": "init_ok", "in_reply_to": 1 })).unwrap();
+    print(
+        &mut session,
+        ms(0),
+        "c2",
+        &json!({ "type": "init_ok", "in_reply_to": 1 }),
+    )
+    .unwrap();
     let topology = json!({ "n0": ["n1"], "n1": ["n0", "n2"], "n2": ["n1"] });
-    assert_eq!(written(&mut session)[0]["body"], json!({ "type": "topology", "msg_id": 2, "topology": topology }));
+    assert_eq!(
+        written(&mut session)[0]["body"],
+        json!({ "type": "topology", "msg_id": 2, "topology": topology })
+    );
     assert!(!session.is_ready());
 
-    print(&mut session, ms(0), "c2", &json!({ "type": "topology_ok", "in_reply_to": 2.0 })).unwrap();
+    print(
+        &mut session,
+        ms(0),
+        "c2",
+        &json!({ "type": "topology_ok", "in_reply_to": 2.0 }),
+    )
+    .unwrap();
     session.poll(ms(0)).unwrap();
     assert_eq!(read_ok(&mut session, ms(0), &Value::Null), Ok(vec![]));
 
@@ -48,21 +79,37 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
     assert_eq!(session.broadcast(2), 7);
     (0..3).for_each(|_| session.handle_datagram(ms(0), GOSSIP));
     session.poll(ms(0)).unwrap();
-    let kinds: Vec<Value> = written(&mut session).iter().map(|line| line["body"]["type"].clone()).collect();
+    let kinds: Vec<Value> = written(&mut session)
+        .iter()
+        .map(|line| line["body"]["type"].clone())
+        .collect();
     assert_eq!(json!(kinds), json!(["broadcast", null, null, null, "read"]));
 
     session.handle_datagram(ms(0), GOSSIP);
     session.poll(ms(0)).unwrap();
-    assert_eq!(session.counts, Counts { messages_sent: 0, messages_received: 4, reads: 2 }, "one read at a time");
+    assert_eq!(
+        session.counts,
+        Counts { messages_sent: 0, messages_received: 4, reads: 2 },
+        "one read at a time"
+    );
 
-    assert_eq!(read_ok(&mut session, ms(0), &json!([7, 3])), Ok(vec![Output::Received { origin: 0, index: 1 }]));
+    assert_eq!(
+        read_ok(&mut session, ms(0), &json!([7, 3])),
+        Ok(vec![Output::Received { origin: 0, index: 1 }])
+    );
     session.poll(ms(0)).unwrap();
-    assert_eq!(read_ok(&mut session, ms(0), &json!([3.0, 7, 2])), Ok(vec![Output::Received { origin: 2, index: 0 }]));
+    assert_eq!(
+        read_ok(&mut session, ms(0), &json!([3.0, 7, 2])),
+        Ok(vec![Output::Received { origin: 2, index: 0 }])
+    );
 
     // A value that is listed twice is reported as a duplicate only the first time.
     for (at, duplicates) in [(100, 1), (400, 0)] {
         session.poll(ms(at)).unwrap();
-        assert_eq!(read_ok(&mut session, ms(at), &json!([3, 7, 2, 3, 3])).unwrap().len(), duplicates);
+        assert_eq!(
+            read_ok(&mut session, ms(at), &json!([3, 7, 2, 3, 3])).unwrap().len(),
+            duplicates
+        );
     }
 }
 
@@ -81,7 +128,12 @@ fn reads_become_rare_without_input_and_after_an_announcement() {
     session.handle_datagram(ms(0), GOSSIP);
     assert_eq!([(); 7].map(|()| read(&mut session)), [0, 1, 4, 16, 64, 264, 464]);
 
-    let announced = print(&mut session, ms(500), "lab", &json!({ "type": "received", "message": 5 }));
+    let announced = print(
+        &mut session,
+        ms(500),
+        "lab",
+        &json!({ "type": "received", "message": 5 }),
+    );
     assert_eq!(announced, Ok(vec![Output::Received { origin: 2, index: 1 }]));
     session.handle_datagram(ms(500), GOSSIP);
     assert_eq!([(); 2].map(|()| read(&mut session)), [664, 864]);
@@ -99,7 +151,10 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
     assert_eq!(times, [10, 11, 13, 17]);
 
     let first = json!({ "type": "read_ok", "in_reply_to": session.requests - 3, "messages": [3] });
-    assert_eq!(print(&mut session, ms(18), "c2", &first), Ok(vec![Output::Received { origin: 0, index: 1 }]));
+    assert_eq!(
+        print(&mut session, ms(18), "c2", &first),
+        Ok(vec![Output::Received { origin: 0, index: 1 }])
+    );
     assert_eq!(read_ok(&mut session, ms(22), &json!([3])), Ok(vec![]));
     assert!(!session.is_in_doubt());
     assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
@@ -119,7 +174,11 @@ fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
     for now in 1..1_000 {
         session.handle_datagram(ms(now), GOSSIP);
         session.poll(ms(now)).unwrap();
-        unanswered.extend(written(&mut session).iter().filter_map(|line| line["body"]["msg_id"].as_u64()));
+        unanswered.extend(
+            written(&mut session)
+                .iter()
+                .filter_map(|line| line["body"]["msg_id"].as_u64()),
+        );
         if now > 500 {
             most_at_the_end = most_at_the_end.max(unanswered.len());
         }
@@ -138,7 +197,13 @@ fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
     session.handle_datagram(ms(10), GOSSIP);
     session.poll(ms(10)).unwrap();
     written(&mut session);
-    print(&mut session, ms(10), "lab", &json!({ "type": "received", "message": 3 })).unwrap();
+    print(
+        &mut session,
+        ms(10),
+        "lab",
+        &json!({ "type": "received", "message": 3 }),
+    )
+    .unwrap();
     session.poll(ms(11)).unwrap();
     read_ok(&mut session, ms(11), &json!([3])).unwrap();
 
@@ -149,11 +214,23 @@ fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
 #[test]
 fn messages_go_to_their_nodes_as_they_are() {
     let mut session = ready();
-    let sent = session.handle_line(ms(0), b"{\"body\": {\"b\": 1e400, \"a\": 2}, \"dest\": \"n2\", \"src\": \"n1\"}\r");
-    assert_eq!(sent, Ok(vec![Output::Send(2, br#"{"src":"n1","dest":"n2","body":{"b": 1e400, "a": 2}}"#.to_vec())]));
+    let sent = session.handle_line(
+        ms(0),
+        b"{\"body\": {\"b\": 1e400, \"a\": 2}, \"dest\": \"n2\", \"src\": \"n1\"}\r",
+    );
+    assert_eq!(
+        sent,
+        Ok(vec![Output::Send(
+            2,
+            br#"{"src":"n1","dest":"n2","body":{"b": 1e400, "a": 2}}"#.to_vec()
+        )])
+    );
     assert_eq!(print(&mut session, ms(0), "n1", &json!({ "type": "tick" })), Ok(vec![]));
     assert_eq!(written(&mut session)[0]["body"]["type"], "tick");
-    assert_eq!(print(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })), Ok(vec![]));
+    assert_eq!(
+        print(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })),
+        Ok(vec![])
+    );
 }
 
 #[test]
@@ -171,7 +248,13 @@ fn each_failure_names_its_cause() {
     hanging.poll(ms(5_000)).unwrap();
 
     let mut forgetting = ready();
-    let mut reads = [(1, json!([3])), (1_000, json!([])), (5_999, json!([])), (6_200, json!([]))].map(|(at, list)| {
+    let mut reads = [
+        (1, json!([3])),
+        (1_000, json!([])),
+        (5_999, json!([])),
+        (6_200, json!([])),
+    ]
+    .map(|(at, list)| {
         forgetting.poll(ms(at)).unwrap();
         read_ok(&mut forgetting, ms(at), &list).err()
     });
@@ -183,12 +266,23 @@ fn each_failure_names_its_cause() {
         (to("seq-kv", json!({})), "`seq-kv`: there are the nodes n0 to n2"),
         (to("n3", json!({})), "`n3`"),
         (to("n0", json!("x".repeat(DATAGRAM_MAX))), "sent 65541 bytes to n0"),
-        (to("c2", json!({ "type": "error", "in_reply_to": 9, "code": 10 })), "responded to broadcast with"),
+        (
+            to("c2", json!({ "type": "error", "in_reply_to": 9, "code": 10 })),
+            "responded to broadcast with",
+        ),
         (to("lab", json!({ "type": "received" })), "announced the value null"),
         (read(json!(["3"])), "the value \"3\", which nobody broadcast"),
         (read(json!({})), "without a list"),
-        (hanging.poll(ms(5_001)).unwrap_err(), "did not respond to read within 5 s"),
-        (Session::new(ms(0), 0, 2, Topology::Total).poll(START_TIMEOUT).unwrap_err(), "to init within 20 s"),
+        (
+            hanging.poll(ms(5_001)).unwrap_err(),
+            "did not respond to read within 5 s",
+        ),
+        (
+            Session::new(ms(0), 0, 2, Topology::Total)
+                .poll(START_TIMEOUT)
+                .unwrap_err(),
+            "to init within 20 s",
+        ),
         (reads[3].take().unwrap(), "has lost the value 3"),
     ] {
         assert!(error.contains(part), "{error}");

@@ -17,8 +17,13 @@ fn start(number: u8, folder: &Path, script: &str) -> Agent {
     // The process id keeps simultaneous runs of these tests apart.
     let ip = Ipv4Addr::new(127, 84, (std::process::id() % 251) as u8, number);
     Agent::start(SocketAddr::from((ip, 7400)), None, |command| {
-        command.env("HEARSAY_LOG", "info").env("TMPDIR", folder).current_dir(folder);
-        command.stderr(File::create(folder.join("log")).unwrap()).args(["--", "sh", "-c", script]);
+        command
+            .env("HEARSAY_LOG", "info")
+            .env("TMPDIR", folder)
+            .current_dir(folder);
+        command
+            .stderr(File::create(folder.join("log")).unwrap())
+            .args(["--", "sh", "-c", script]);
     })
 }
 
@@ -31,18 +36,30 @@ fn read(path: &Path) -> String {
 fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
     let folder = tempfile::tempdir().unwrap();
     let _agent = start(1, folder.path(), "echo $HEARSAY_API > place; sleep 60");
-    until("the application starts", || read(&folder.path().join("place")).ends_with('\n'));
+    until("the application starts", || {
+        read(&folder.path().join("place")).ends_with('\n')
+    });
     let socket = read(&folder.path().join("place"));
 
     let call = |method, path, body: &str| {
-        Request::new(method, path).body(body).send(UnixStream::connect(socket.trim()).unwrap())
+        Request::new(method, path)
+            .body(body)
+            .send(UnixStream::connect(socket.trim()).unwrap())
     };
     let log = || read(&folder.path().join("log"));
 
     assert!(call("GET", "/api/self", "").body.contains(r#""alive":1"#));
     assert_eq!(call("POST", "/api/notes", r#"{"text": "ready"}"#).status, 204);
 
-    assert_eq!(call("POST", "/api/faults", r#"{"loss": 0.3, "delay": "20ms", "duration": "50ms"}"#).status, 204);
+    assert_eq!(
+        call(
+            "POST",
+            "/api/faults",
+            r#"{"loss": 0.3, "delay": "20ms", "duration": "50ms"}"#
+        )
+        .status,
+        204
+    );
     until("both faults end", || log().matches("a fault ended").count() == 2);
 
     assert_eq!(call("POST", "/api/faults", r#"{"loss": 1}"#).status, 204);
@@ -54,13 +71,26 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
 
     for (path, body, status, words) in [
         ("/api/notes", r#"{"txt": "x"}"#.to_owned(), 400, "unknown field"),
-        ("/api/notes", format!(r#"{{"text": "{}"}}"#, "x".repeat(257)), 413, "257 bytes"),
+        (
+            "/api/notes",
+            format!(r#"{{"text": "{}"}}"#, "x".repeat(257)),
+            413,
+            "257 bytes",
+        ),
         ("/api/faults", "{}".to_owned(), 400, "name a loss or a delay"),
-        ("/api/faults", r#"{"loss": 1.4}"#.to_owned(), 400, "1.4 is not a probability"),
+        (
+            "/api/faults",
+            r#"{"loss": 1.4}"#.to_owned(),
+            400,
+            "1.4 is not a probability",
+        ),
         ("/api/faults", r#"{"delay": "soon"}"#.to_owned(), 400, "is not a time"),
     ] {
         let response = call("POST", path, &body);
-        assert_eq!((response.status, response.header("content-type")), (status, Some("application/problem+json")));
+        assert_eq!(
+            (response.status, response.header("content-type")),
+            (status, Some("application/problem+json"))
+        );
         assert!(response.body.contains(words), "{path}: {response:?}");
     }
 }
@@ -102,8 +132,14 @@ fn a_node_ends_with_the_reason_if_its_application_fails_and_goes_on_if_that_has_
     drop(agent);
 
     let mut agent = Agent::start("127.84.0.4:7400".parse().unwrap(), None, |command| {
-        command.stderr(File::create(folder.path().join("log")).unwrap()).args(["--", "no-such-program"]);
+        command
+            .stderr(File::create(folder.path().join("log")).unwrap())
+            .args(["--", "no-such-program"]);
     });
     assert_eq!(agent.0.wait().unwrap().code(), Some(1));
-    assert!(log().contains("\"no-such-program\": it cannot be started") && log().contains("PATH"), "{}", log());
+    assert!(
+        log().contains("\"no-such-program\": it cannot be started") && log().contains("PATH"),
+        "{}",
+        log()
+    );
 }

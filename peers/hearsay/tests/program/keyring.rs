@@ -14,8 +14,17 @@ fn key(id: u8) -> Key {
 
 /// Writes a key file with the keys of these ids, which only its owner may read.
 fn write(path: &Path, ids: &[u8]) {
-    let lines: String = ids.iter().map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32))).collect();
-    let mut file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
+    let lines: String = ids
+        .iter()
+        .map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32)))
+        .collect();
+    let mut file = std::fs::OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .unwrap();
     std::io::Write::write_all(&mut file, lines.as_bytes()).unwrap();
 }
 
@@ -40,9 +49,14 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     agent.signal(Signal::HUP);
     let only_second = Keyring::new(&[key(2)]).unwrap();
     let now = member.now();
-    member.node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(only_second) })).unwrap();
+    member
+        .node
+        .handle(now, Input::Command(Command::SetKeyring { keyring: Some(only_second) }))
+        .unwrap();
     let accepted = member.node.counters().datagrams_accepted;
-    member.run_until("they use the second key", |node| node.counters().datagrams_accepted > accepted + 5);
+    member.run_until("they use the second key", |node| {
+        node.counters().datagrams_accepted > accepted + 5
+    });
 
     std::fs::write(&file, "nonsense").unwrap();
     agent.signal(Signal::HUP);

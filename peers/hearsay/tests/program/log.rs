@@ -20,7 +20,12 @@ fn forge(first: u32) -> (Vec<u8>, u32) {
 
     let claim = Claim { incarnation: 0, state: MemberState::Alive };
     let addr = |index| SocketAddr::from((Ipv4Addr::from(0x0a00_0000 + first + index), 7400));
-    while encoder.push(&Item::Update(Update { addr: addr(count), claim, accuser: None, metadata: None })) {
+    while encoder.push(&Item::Update(Update {
+        addr: addr(count),
+        claim,
+        accuser: None,
+        metadata: None,
+    })) {
         count += 1;
     }
 

@@ -23,7 +23,10 @@ fn address(last: u8) -> SocketAddr {
 /// Returns a command that runs in `folder` and writes to the file `log` there.
 fn command(program: &str, folder: &Path, arguments: &str) -> Command {
     let mut command = Command::new(program);
-    command.args(arguments.split(' ')).current_dir(folder).env_remove("HEARSAY_LOG");
+    command
+        .args(arguments.split(' '))
+        .current_dir(folder)
+        .env_remove("HEARSAY_LOG");
     command.stderr(File::create(folder.join("log")).unwrap());
     command
 }
@@ -62,12 +65,20 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
             assert!(snapshot.seeds().eq([address(1)]));
 
             let keyring = gossip_node::keyring_file::read(&folder.join("keys")).unwrap();
-            let peer = Setup { keyring: Some(&keyring), life: 1, ..Setup::new(address(3)) };
+            let peer = Setup {
+                keyring: Some(&keyring),
+                life: 1,
+                ..Setup::new(address(3))
+            };
             let arguments = format!("--bind {} --keyring keys {flag}", address(2));
             let (_, log) = join(&mut command(program, &folder, &arguments), &peer, address(2));
             assert_contains(&log, "restored from a snapshot members=2");
             assert!(!log.contains("no snapshot"), "{log}");
-            assert_ne!(fs::read(folder.join("snapshot")).unwrap(), bytes, "the node saves a new one");
+            assert_ne!(
+                fs::read(folder.join("snapshot")).unwrap(),
+                bytes,
+                "the node saves a new one"
+            );
         }
     }
 }
@@ -76,21 +87,36 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
 fn each_unusable_snapshot_or_recording_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();
     let other_address = fs::read(samples::root().join("5318529/lab/node/snapshot")).unwrap();
-    let contents =
-        [&b"hsinputs\x02\0 garbage"[..], b"hsnp\x09 of a later release", &other_address[..30], &other_address];
+    let contents = [
+        &b"hsinputs\x02\0 garbage"[..],
+        b"hsnp\x09 of a later release",
+        &other_address[..30],
+        &other_address,
+    ];
     let arguments = format!("--bind {} --join {} --data . --record inputs", address(11), address(12));
     for bytes in contents {
         for name in ["snapshot", "inputs"] {
             fs::write(folder.path().join(name), bytes).unwrap();
         }
-        let (_, log) = join(&mut command(PROGRAM, folder.path(), &arguments), &Setup::new(address(12)), address(11));
+        let (_, log) = join(
+            &mut command(PROGRAM, folder.path(), &arguments),
+            &Setup::new(address(12)),
+            address(11),
+        );
         assert_contains(&log, "set aside as ./snapshot.unreadable-");
     }
-    let (_, log) = join(&mut command(PROGRAM, folder.path(), &arguments), &Setup::new(address(12)), address(11));
+    let (_, log) = join(
+        &mut command(PROGRAM, folder.path(), &arguments),
+        &Setup::new(address(12)),
+        address(11),
+    );
     assert!(log.contains("restored") && !log.contains("set aside"), "{log}");
     for (number, bytes) in (1..).zip(contents) {
         for name in ["snapshot", "inputs"] {
-            assert_eq!(fs::read(folder.path().join(format!("{name}.unreadable-{number}"))).unwrap(), bytes);
+            assert_eq!(
+                fs::read(folder.path().join(format!("{name}.unreadable-{number}"))).unwrap(),
+                bytes
+            );
         }
     }
 }
@@ -102,7 +128,11 @@ fn a_snapshot_that_cannot_be_set_aside_stays() {
     let name = "s".repeat(243);
     fs::write(folder.path().join(&name), "garbage").unwrap();
     let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
-    let (_, log) = join(&mut command(DEPRECATED, folder.path(), &arguments), &Setup::new(address(22)), address(21));
+    let (_, log) = join(
+        &mut command(DEPRECATED, folder.path(), &arguments),
+        &Setup::new(address(22)),
+        address(21),
+    );
     assert_contains(&log, "cannot be set aside");
     assert_eq!(fs::read(folder.path().join(name)).unwrap(), b"garbage");
 }
@@ -112,7 +142,12 @@ fn an_unreadable_key_file_stays_and_stops_the_node() {
     let copy = unpack("ac33f68");
     fs::write(copy.path().join("node/keys"), "garbage").unwrap();
     for (program, code) in [(PROGRAM, 1), (DEPRECATED, 2)] {
-        let text = run(program, &copy, &format!("--bind {} --keyring node/keys", address(31)), code);
+        let text = run(
+            program,
+            &copy,
+            &format!("--bind {} --keyring node/keys", address(31)),
+            code,
+        );
         assert_contains(&text, "node/keys");
         assert_eq!(fs::read(copy.path().join("node/keys")).unwrap(), b"garbage");
     }
@@ -128,7 +163,11 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
         address(42)
     );
     fs::write(folder.path().join("node.toml"), file).unwrap();
-    for (flag, variable, expected) in [("", None, "file"), ("", Some("-x"), "-x"), (" --metadata=y", Some("x"), "y")] {
+    for (flag, variable, expected) in [
+        ("", None, "file"),
+        ("", Some("-x"), "-x"),
+        (" --metadata=y", Some("x"), "y"),
+    ] {
         let mut command = command(DEPRECATED, folder.path(), &format!("--config node.toml{flag}"));
         command.envs(variable.map(|value| ("HEARSAY_METADATA", value)));
         let (metadata, log) = join(&mut command, &Setup::new(address(42)), address(41));

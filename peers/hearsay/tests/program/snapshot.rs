@@ -39,7 +39,9 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
 
     let mut second = start(None);
     // A restarted node begins its new life at the next multiple of 256.
-    member.run_until("it comes back", |node| state(node, there) == Some((MemberState::Alive, 256)));
+    member.run_until("it comes back", |node| {
+        state(node, there) == Some((MemberState::Alive, 256))
+    });
 
     // Give the agent time to see this member as well, before it is told to leave.
     let back = Instant::now();
@@ -47,10 +49,16 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
 
     std::fs::remove_file(&file).unwrap();
     second.signal(Signal::TERM);
-    member.run_until("it says goodbye", |node| state(node, there) == Some((MemberState::Left, 256)));
+    member.run_until("it says goodbye", |node| {
+        state(node, there) == Some((MemberState::Left, 256))
+    });
     assert!(second.0.wait().unwrap().success());
     assert!(knows_the_member(), "written at the goodbye");
-    assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "only its user may read it");
+    assert_eq!(
+        std::fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+        0o600,
+        "only its user may read it"
+    );
 
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[20] ^= 1;

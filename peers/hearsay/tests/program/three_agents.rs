@@ -80,12 +80,20 @@ impl Master {
     fn accept(&mut self) {
         let (stream, _) = self.listener.accept().unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let mut connection = Connection { input: BufReader::new(stream.try_clone().unwrap()), output: stream };
+        let mut connection = Connection {
+            input: BufReader::new(stream.try_clone().unwrap()),
+            output: stream,
+        };
 
-        let Report::Hello { name, addr, .. } = connection.read() else { panic!("an agent says Hello first") };
+        let Report::Hello { name, addr, .. } = connection.read() else {
+            panic!("an agent says Hello first")
+        };
         connection.order(&Order::Welcome);
-        let agent =
-            self.agents.iter_mut().find(|agent| agent.addr == addr).unwrap_or_else(|| panic!("{name} is nobody"));
+        let agent = self
+            .agents
+            .iter_mut()
+            .find(|agent| agent.addr == addr)
+            .unwrap_or_else(|| panic!("{name} is nobody"));
         agent.connection = Some(connection);
     }
 
@@ -111,12 +119,34 @@ impl Agent {
             r#"{{"preset":"local","gossip_interval":"50ms","probe_interval":"300ms","probe_timeout":"100ms","event_lifetime":"{lifetime}"}}"#
         );
         let child = Command::new(env!("CARGO_BIN_EXE_hearsay-node"))
-            .args(["--name", &format!("n{index:03}"), "--bind", &addr.to_string(), "--master", &master.to_string()])
-            .args(["--seed", &index.to_string(), "--protocol", &protocol, "--orphan-timeout", "3s", "--log", "warn"])
+            .args([
+                "--name",
+                &format!("n{index:03}"),
+                "--bind",
+                &addr.to_string(),
+                "--master",
+                &master.to_string(),
+            ])
+            .args([
+                "--seed",
+                &index.to_string(),
+                "--protocol",
+                &protocol,
+                "--orphan-timeout",
+                "3s",
+                "--log",
+                "warn",
+            ])
             .stdin(Stdio::null())
             .spawn()
             .unwrap();
-        Self { child, addr, connection: None, records: Vec::new(), acknowledged: 0 }
+        Self {
+            child,
+            addr,
+            connection: None,
+            records: Vec::new(),
+            acknowledged: 0,
+        }
     }
 
     fn order(&mut self, order: &Order) {
@@ -170,23 +200,44 @@ impl Agent {
     /// Returns the number of events that the agent has started or received so far.
     fn known(&mut self) -> usize {
         self.collect();
-        let started =
-            self.records.iter().filter(|record| matches!(record.what, RecordBody::EventStarted { .. })).count();
+        let started = self
+            .records
+            .iter()
+            .filter(|record| matches!(record.what, RecordBody::EventStarted { .. }))
+            .count();
         self.learnt().len() + started
     }
 
     /// Returns the counts of datagrams that faults have affected, as of the last collection.
     fn faults(&self) -> event_log::record::FaultCounts {
-        let faults = |record: &Record| if let RecordBody::Faults(counts) = record.what { Some(counts) } else { None };
-        self.records.iter().rev().find_map(faults).expect("every collection brings the counts")
+        let faults = |record: &Record| {
+            if let RecordBody::Faults(counts) = record.what {
+                Some(counts)
+            } else {
+                None
+            }
+        };
+        self.records
+            .iter()
+            .rev()
+            .find_map(faults)
+            .expect("every collection brings the counts")
     }
 
     /// Returns the protocol's counters by name, as of the last collection.
     fn counters(&self) -> BTreeMap<String, u64> {
         let counters = |record: &Record| {
-            if let RecordBody::Counters { counts } = &record.what { Some(counts.clone()) } else { None }
+            if let RecordBody::Counters { counts } = &record.what {
+                Some(counts.clone())
+            } else {
+                None
+            }
         };
-        self.records.iter().rev().find_map(counters).expect("every collection brings the counters")
+        self.records
+            .iter()
+            .rev()
+            .find_map(counters)
+            .expect("every collection brings the counters")
     }
 
     fn signal(&self, signal: Signal) {
@@ -194,7 +245,13 @@ impl Agent {
     }
 
     fn exit_within(&mut self, limit: Duration) -> std::process::ExitStatus {
-        within(limit, "the end of the agent", || self.child.try_wait().unwrap(), Option::is_some).unwrap()
+        within(
+            limit,
+            "the end of the agent",
+            || self.child.try_wait().unwrap(),
+            Option::is_some,
+        )
+        .unwrap()
     }
 }
 
@@ -222,9 +279,14 @@ fn events_reach_all_agents_once_with_and_without_loss() {
         for index in 0..5_u32 {
             master.agents[index as usize % 3].order(&Order::StartEvent { index, payload_bytes: 64 });
         }
-        master.wait_until("every agent knows every event", |agent| agent.known() == round as usize * 5);
+        master.wait_until("every agent knows every event", |agent| {
+            agent.known() == round as usize * 5
+        });
 
-        let loss = Loss { probability: Probability::new(0.3).unwrap(), direction: Direction::Out };
+        let loss = Loss {
+            probability: Probability::new(0.3).unwrap(),
+            direction: Direction::Out,
+        };
         for agent in &mut master.agents {
             agent.order(&Order::Impair { fault: 0, impairment: Impairment::Loss(loss) });
         }
@@ -258,7 +320,11 @@ fn a_sleeper_catches_up_and_the_fault_is_recorded() {
 
     master.agents[1].collect();
     master.agents[2].collect();
-    assert_eq!((master.agents[1].learnt().len(), master.agents[2].learnt().len()), (1, 0), "asleep");
+    assert_eq!(
+        (master.agents[1].learnt().len(), master.agents[2].learnt().len()),
+        (1, 0),
+        "asleep"
+    );
 
     master.wait_until("the sleeper knows", |agent| agent.known() == 1);
     let sleeper = &mut master.agents[2];
@@ -266,9 +332,13 @@ fn a_sleeper_catches_up_and_the_fault_is_recorded() {
     let applied: Vec<bool> = sleeper
         .records
         .iter()
-        .filter_map(
-            |record| if let RecordBody::FaultApplied { fault: 7, active } = record.what { Some(active) } else { None },
-        )
+        .filter_map(|record| {
+            if let RecordBody::FaultApplied { fault: 7, active } = record.what {
+                Some(active)
+            } else {
+                None
+            }
+        })
         .collect();
     assert_eq!(applied, [true, false]);
     assert!(sleeper.faults().sleep_dropped > 0);
@@ -300,7 +370,10 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     }
 
     let refused = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
-    assert!(master.agents[..3].iter().map(refused).sum::<u64>() > 0, "the suspended agent offered the old event again");
+    assert!(
+        master.agents[..3].iter().map(refused).sum::<u64>() > 0,
+        "the suspended agent offered the old event again"
+    );
 }
 
 #[test]
@@ -311,12 +384,20 @@ fn hostile_datagrams_are_counted_and_a_dropped_one_is_dropped() {
 
     let hostile = UdpSocket::bind("127.0.0.1:0").unwrap();
     let future_version = [b'h', 200, 0, 0, 0, 0, 0, 0, 1];
-    for bytes in [&b"random bytes"[..], &[0xff; 60_000], &future_version, b"h\x01\x00\x00\x00\x00\x00\x00"] {
+    for bytes in [
+        &b"random bytes"[..],
+        &[0xff; 60_000],
+        &future_version,
+        b"h\x01\x00\x00\x00\x00\x00\x00",
+    ] {
         hostile.send_to(bytes, target).unwrap();
     }
 
     let drop_next = DropNext { count: 2, direction: Direction::In };
-    master.agents[1].order(&Order::Impair { fault: 1, impairment: Impairment::DropNext(drop_next) });
+    master.agents[1].order(&Order::Impair {
+        fault: 1,
+        impairment: Impairment::DropNext(drop_next),
+    });
 
     master.wait_until("the counters and the fault show", |agent| {
         agent.collect();
@@ -380,10 +461,21 @@ fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
     master.accept();
     let agent = &mut master.agents[0];
     agent.collect();
-    assert!(agent.records.iter().any(|record| matches!(record.what, RecordBody::EventStarted { index: 0, .. })));
+    assert!(
+        agent
+            .records
+            .iter()
+            .any(|record| matches!(record.what, RecordBody::EventStarted { index: 0, .. }))
+    );
 
     // Invalid data from the master make the agent close the connection and connect again, but do not stop it.
-    agent.connection.as_mut().unwrap().output.write_all(b"{\"order\":\"dance\"}\n").unwrap();
+    agent
+        .connection
+        .as_mut()
+        .unwrap()
+        .output
+        .write_all(b"{\"order\":\"dance\"}\n")
+        .unwrap();
     master.accept();
     assert_eq!(master.agents[0].alive(), 1);
 
@@ -400,8 +492,13 @@ fn an_order_for_a_huge_event_is_refused_and_costs_nothing() {
     let agent = &mut master.agents[0];
     for payload_bytes in [u32::MAX, 1_400] {
         agent.order(&Order::StartEvent { index: 3, payload_bytes });
-        let Report::Refused { reason } = agent.read() else { panic!("it is refused") };
-        assert!(reason.contains("event 3") && reason.contains(&payload_bytes.to_string()), "{reason}");
+        let Report::Refused { reason } = agent.read() else {
+            panic!("it is refused")
+        };
+        assert!(
+            reason.contains("event 3") && reason.contains(&payload_bytes.to_string()),
+            "{reason}"
+        );
     }
     assert_eq!(agent.known(), 0);
 }
@@ -426,7 +523,11 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
             }
         }
 
-        assert_eq!(numbers, (0..numbers.len() as u64).collect::<Vec<_>>(), "in order, none twice, none missing");
+        assert_eq!(
+            numbers,
+            (0..numbers.len() as u64).collect::<Vec<_>>(),
+            "in order, none twice, none missing"
+        );
         agent.connection = None;
         master.accept();
     }
@@ -434,7 +535,9 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
     // A wrong acknowledgement of records that were never sent removes the records that are waiting, but no later ones.
     let agent = &mut master.agents[0];
     agent.order(&Order::Collect { acknowledged: u64::MAX });
-    let Report::Record { record } = agent.read() else { panic!("the snapshot was taken after it") };
+    let Report::Record { record } = agent.read() else {
+        panic!("the snapshot was taken after it")
+    };
     agent.acknowledged = record.number + 1;
     while !matches!(agent.read(), Report::Collected { .. }) {
         agent.acknowledged += 1;

@@ -37,8 +37,21 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
     let token = Token::random();
     let bind = format!("127.81.{}.1:7400", std::process::id() % 251);
     let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-node"));
-    command.args(["--bind", &bind, "--master", &listener.local_addr().unwrap().to_string(), "--orphan-timeout", "2s"]);
-    let mut agent = crate::played::Agent(command.env(VARIABLE, token.secret()).stdin(Stdio::null()).spawn().unwrap());
+    command.args([
+        "--bind",
+        &bind,
+        "--master",
+        &listener.local_addr().unwrap().to_string(),
+        "--orphan-timeout",
+        "2s",
+    ]);
+    let mut agent = crate::played::Agent(
+        command
+            .env(VARIABLE, token.secret())
+            .stdin(Stdio::null())
+            .spawn()
+            .unwrap(),
+    );
 
     let mut silent = accept(&listener);
     order(&mut silent, &Order::Welcome);
@@ -49,11 +62,16 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
     for (knows, side) in [(false, Side::Node), (true, Side::Master)] {
         let mut master = accept(&listener);
         order(&mut master, &Order::Challenge { challenge: ours });
-        let Some(Report::Proof { challenge, proof }) = read(&mut master) else { panic!("it proves itself") };
+        let Some(Report::Proof { challenge, proof }) = read(&mut master) else {
+            panic!("it proves itself")
+        };
         assert_eq!(proof, token.prove(Side::Node, &challenge, &ours));
 
         // With `Side::Node`, the master only sends back the agent's own proof, which must not be accepted.
-        order(&mut master, &Order::Proof { proof: token.prove(side, &challenge, &ours) });
+        order(
+            &mut master,
+            &Order::Proof { proof: token.prove(side, &challenge, &ours) },
+        );
         order(&mut master, &Order::Welcome);
         order(&mut master, &Order::View { list: false });
         assert_eq!(matches!(read(&mut master), Some(Report::View { alive: 1, .. })), knows);

@@ -56,10 +56,18 @@ pub(super) async fn save_artifact(
     let opened = blocking(move || File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))).await;
     let (size, file) = opened.map_err(|error| disk_problem(&error))?;
     if size > LIST_BYTES_MAX as u64 {
-        return Err(invalid(format!("the list has more than {} MiB: split the batch", LIST_BYTES_MAX >> 20)));
+        return Err(invalid(format!(
+            "the list has more than {} MiB: split the batch",
+            LIST_BYTES_MAX >> 20
+        )));
     }
 
-    save(app, format!("lines {sha256}"), Lines { file: BufReader::new(file), line: 0, count: 0 }).await
+    save(
+        app,
+        format!("lines {sha256}"),
+        Lines { file: BufReader::new(file), line: 0, count: 0 },
+    )
+    .await
 }
 
 /// Saves the items under the name `list`, one transaction after another. Returns that name and the number of items.
@@ -77,7 +85,8 @@ where
 
         let Some(last) = chunks.last() else { break };
         count = last.start + last.items.len() as u32;
-        app.ask(|reply| Message::Batch(batches::Message::List(chunks), reply)).await?;
+        app.ask(|reply| Message::Batch(batches::Message::List(chunks), reply))
+            .await?;
     }
 
     batch::check_count("the list", count as usize).map_err(invalid)?;
@@ -116,7 +125,11 @@ impl Lines {
     fn read(&mut self) -> Result<Option<String>, Problem> {
         loop {
             let mut bytes = Vec::new();
-            let read = self.file.by_ref().take(LINE_MAX as u64 + 1).read_until(b'\n', &mut bytes);
+            let read = self
+                .file
+                .by_ref()
+                .take(LINE_MAX as u64 + 1)
+                .read_until(b'\n', &mut bytes);
             if read.map_err(|error| disk_problem(&error))? == 0 {
                 return Ok(None);
             }

@@ -105,7 +105,17 @@ impl From<SavedBatch> for View {
             max_failures,
             ..
         } = saved.batch;
-        let Progress { state, reason, pending, running, successful, failed, canceled, ended_at, .. } = saved.progress;
+        let Progress {
+            state,
+            reason,
+            pending,
+            running,
+            successful,
+            failed,
+            canceled,
+            ended_at,
+            ..
+        } = saved.progress;
 
         Self {
             id,
@@ -137,7 +147,9 @@ impl From<SavedBatch> for View {
 
 impl App {
     async fn batch(self: &Arc<Self>, id: BatchId) -> Result<SavedBatch, Problem> {
-        self.read(move |store| store.batch(id)).await?.ok_or_else(|| problem(no_batch(id)))
+        self.read(move |store| store.batch(id))
+            .await?
+            .ok_or_else(|| problem(no_batch(id)))
     }
 
     /// Reads the batch whose number is `text`, and checks that the account has `role` in all its clusters. A batch that
@@ -146,7 +158,13 @@ impl App {
         let wrong = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
         let saved = self.batch(text.parse().map_err(wrong)?).await?;
 
-        let need = |role| saved.batch.hosts.values().try_for_each(|cluster| account.need(role, cluster));
+        let need = |role| {
+            saved
+                .batch
+                .hosts
+                .values()
+                .try_for_each(|cluster| account.need(role, cluster))
+        };
         need(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
         need(role).map(|()| saved)
     }
@@ -174,7 +192,9 @@ async fn list(
     Parameters(page): Parameters<Page>,
 ) -> Result<Json<Vec<View>>, Problem> {
     let limit = limit(page.limit).min(LIST_MAX);
-    let batches = app.read_in(Lane::List, move |store| store.batches(page.after, limit, &account.name)).await?;
+    let batches = app
+        .read_in(Lane::List, move |store| store.batches(page.after, limit, &account.name))
+        .await?;
     Ok(Json(batches.into_iter().map(View::from).collect()))
 }
 
@@ -197,7 +217,9 @@ async fn items(
     let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
     let next = progress.next;
     let limit = limit(filter.limit);
-    let mut items = app.read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit)).await?;
+    let mut items = app
+        .read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit))
+        .await?;
 
     // Cancelling or retrying a batch does not rewrite its items' rows, so their states are corrected here.
     for item in &mut items {
@@ -218,10 +240,14 @@ async fn start(
 
     app.narrow(&account, vec![&mut batch.on]).await?;
     // The first name in backticks in the error message is the field that is wrong.
-    batch.check().map_err(|it| Problem::new(400, "not valid", &it).at(it.split('`').nth(1).unwrap_or_default()))?;
+    batch
+        .check()
+        .map_err(|it| Problem::new(400, "not valid", &it).at(it.split('`').nth(1).unwrap_or_default()))?;
 
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
-    let earlier = app.read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key))).await?;
+    let earlier = app
+        .read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key)))
+        .await?;
     let list = match (batch.items.take(), batch.artifact.take()) {
         // A repeated request needs no list, so it gets its batch even if the artifact has been deleted since.
         _ if earlier.is_some() => None,
@@ -232,7 +258,9 @@ async fn start(
 
     let mut start = Start::new(account.name, batch);
     (start.list, start.key) = (list, key);
-    let (status, mut view) = app.accept_batch(batches::Message::Request(Request::Start(Box::new(start)))).await?;
+    let (status, mut view) = app
+        .accept_batch(batches::Message::Request(Request::Start(Box::new(start))))
+        .await?;
     view.replayed = earlier.is_some();
     Ok((status, view))
 }
@@ -240,7 +268,8 @@ async fn start(
 /// `POST /api/batches/{id}/cancel`
 async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
     let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
-    app.accept_batch(batches::Message::Request(Request::Cancel { who: account.name, batch })).await
+    app.accept_batch(batches::Message::Request(Request::Cancel { who: account.name, batch }))
+        .await
 }
 
 /// `POST /api/batches/{id}/retry`
@@ -256,6 +285,7 @@ async fn remove(
     Segment(id): Segment,
 ) -> Result<StatusCode, Problem> {
     let batch = app.check_batch(&account, &id, Role::Admin).await?.batch.id;
-    app.change_batch(batches::Message::Request(Request::Remove { who: account.name, batch })).await?;
+    app.change_batch(batches::Message::Request(Request::Remove { who: account.name, batch }))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }

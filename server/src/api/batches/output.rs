@@ -82,13 +82,21 @@ pub(super) async fn page(
     let id = saved.batch.id;
     let progress = saved.progress.clone();
     let data = app.data.clone();
-    let items = app.read_in(Lane::List, move |store| store.items_with_tasks(id, from.number, ITEMS_MAX)).await?;
+    let items = app
+        .read_in(Lane::List, move |store| {
+            store.items_with_tasks(id, from.number, ITEMS_MAX)
+        })
+        .await?;
     let read = blocking(move || read(&data, &progress, items, from)).await;
     let (parts, next) = read.map_err(|error| disk_problem(&error))?;
 
     // Items from the number `fresh` on have never started, so they have no output.
     let has_more = next.number < saved.progress.fresh || saved.progress.state.is_open();
-    Ok(Json(Page { batch: saved.into(), parts, next: has_more.then_some(next) }))
+    Ok(Json(Page {
+        batch: saved.into(),
+        parts,
+        next: has_more.then_some(next),
+    }))
 }
 
 /// Reads the items' logs from position `at` until the page is full, or an item has not ended. Returns the parts, and
@@ -116,7 +124,11 @@ fn read(
 
             let found = log.read(at.offset, room)?;
             // If nothing more can be read, the rest of the log counts as lost.
-            let offset = if found.data.is_empty() { end.max(at.offset) } else { found.offset };
+            let offset = if found.data.is_empty() {
+                end.max(at.offset)
+            } else {
+                found.offset
+            };
             let lost = offset - at.offset;
             let length = found.data.len();
             (at.offset, room) = (offset + length as u64, room - length);
@@ -125,7 +137,17 @@ fn read(
                 .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
             let Item { number, item, reason, job, host, .. } = row.clone();
             let last = at.offset >= end;
-            parts.push(Part { number, item, state, reason, job, host, lost, data, last });
+            parts.push(Part {
+                number,
+                item,
+                state,
+                reason,
+                job,
+                host,
+                lost,
+                data,
+                last,
+            });
             if last {
                 at = Position { number: number + 1, offset: 0 };
                 break;

@@ -29,25 +29,41 @@ pub(super) fn routes() -> Routes {
     vec![
         ("/api/schedules", get(list).post(save::add)),
         ("/api/schedules/{name}", get(show).delete(remove)),
-        ("/api/schedules/{name}/pause", post(async |app, account, name| set_paused(app, account, name, true).await)),
-        ("/api/schedules/{name}/resume", post(async |app, account, name| set_paused(app, account, name, false).await)),
+        (
+            "/api/schedules/{name}/pause",
+            post(async |app, account, name| set_paused(app, account, name, true).await),
+        ),
+        (
+            "/api/schedules/{name}/resume",
+            post(async |app, account, name| set_paused(app, account, name, false).await),
+        ),
         ("/api/schedules/{name}/run", post(run)),
     ]
 }
 
 /// Fails with status 403 unless the account has `role` in all clusters of the schedule.
 fn need(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
-    schedule.clusters.iter().try_for_each(|cluster| account.need(role, cluster))
+    schedule
+        .clusters
+        .iter()
+        .try_for_each(|cluster| account.need(role, cluster))
 }
 
 impl App {
     /// Returns the named schedule if the account has `role` in all its clusters. A schedule that the account may not
     /// view counts as missing.
     async fn check_schedule(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Schedule, Problem> {
-        let schedule = self.schedule(name).await?.filter(|it| need(account, Role::Viewer, it).is_ok());
+        let schedule = self
+            .schedule(name)
+            .await?
+            .filter(|it| need(account, Role::Viewer, it).is_ok());
         let schedule = schedule.ok_or_else(|| {
             let name = text::clean(name, text::NAME_MAX);
-            Problem::new(404, "not found", format!("there is no schedule {name}: `hearsay schedule ls` lists them"))
+            Problem::new(
+                404,
+                "not found",
+                format!("there is no schedule {name}: `hearsay schedule ls` lists them"),
+            )
         })?;
         need(account, role, &schedule).map(|()| schedule)
     }
@@ -71,7 +87,10 @@ impl App {
 /// `GET /api/schedules`
 async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Result<Json<Vec<View>>, Problem> {
     let read = move |store: &Store| {
-        let seen = store.schedules()?.into_iter().filter(|it| need(&account, Role::Viewer, it).is_ok());
+        let seen = store
+            .schedules()?
+            .into_iter()
+            .filter(|it| need(&account, Role::Viewer, it).is_ok());
         seen.map(|schedule| View::read(store, schedule, 1)).collect()
     };
     app.read_in(Lane::List, read).await.map(Json)
@@ -96,8 +115,12 @@ async fn remove(
 ) -> Result<StatusCode, Problem> {
     let change = Arc::clone(&app).change_schedules(async move {
         let schedule = app.check_schedule(&account, &name, Role::Operator).await?;
-        app.save_schedule(&schedule, Change::Remove, vec![Note::new(&account.name, "schedule.removed", "removed")])
-            .await
+        app.save_schedule(
+            &schedule,
+            Change::Remove,
+            vec![Note::new(&account.name, "schedule.removed", "removed")],
+        )
+        .await
     });
     change.await.map(|()| StatusCode::NO_CONTENT)
 }
@@ -123,8 +146,17 @@ async fn set_paused(
             schedule.paused = paused;
             // Due times before this moment are skipped without being reported.
             schedule.progress.begin(wall());
-            let (what, detail) = if paused { ("schedule.paused", "paused") } else { ("schedule.resumed", "resumed") };
-            app.save_schedule(&schedule, Change::Progress, vec![Note::new(&account.name, what, detail)]).await?;
+            let (what, detail) = if paused {
+                ("schedule.paused", "paused")
+            } else {
+                ("schedule.resumed", "resumed")
+            };
+            app.save_schedule(
+                &schedule,
+                Change::Progress,
+                vec![Note::new(&account.name, what, detail)],
+            )
+            .await?;
         }
 
         app.read(move |store| View::read(store, schedule, 1)).await

@@ -54,7 +54,9 @@ pub(super) async fn add(
 ) -> Result<(StatusCode, Json<Details>), Problem> {
     account.need_somewhere(Role::Operator)?;
     let (name, timing, work) = new.check()?;
-    Arc::clone(&app).change_schedules(async move { app.add_schedule(account, name, timing, work, options).await }).await
+    Arc::clone(&app)
+        .change_schedules(async move { app.add_schedule(account, name, timing, work, options).await })
+        .await
 }
 
 fn invalid(field: &str, detail: impl Into<String>) -> Problem {
@@ -83,7 +85,12 @@ impl NewSchedule {
             }
             (None, Some(patch), None) => Work::Patch(patch),
             (None, None, Some(sync)) => Work::Sync(sync),
-            _ => return Err(invalid("job", "a schedule needs exactly one of `job`, `patch` and `sync`")),
+            _ => {
+                return Err(invalid(
+                    "job",
+                    "a schedule needs exactly one of `job`, `patch` and `sync`",
+                ));
+            }
         };
 
         Ok((name, timing, work))
@@ -94,9 +101,15 @@ impl NewSchedule {
 fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
     let calendar = CronCalendar::new(cron, zone)?;
     if calendar.after(wall()).is_none() {
-        return Err(invalid("cron", format!("the cron expression {cron:?} is never due: check its day and month")));
+        return Err(invalid(
+            "cron",
+            format!("the cron expression {cron:?} is never due: check its day and month"),
+        ));
     }
-    Ok(Timing { cron: Vec::from_iter(cron.split_whitespace()).join(" "), zone: calendar.zone().to_owned() })
+    Ok(Timing {
+        cron: Vec::from_iter(cron.split_whitespace()).join(" "),
+        zone: calendar.zone().to_owned(),
+    })
 }
 
 impl App {
@@ -148,16 +161,30 @@ impl App {
         }
 
         if !dry_run {
-            let what = if old.is_some() { "schedule.changed" } else { "schedule.added" };
-            let when =
-                schedule.timing.as_ref().map_or("on request".to_owned(), |it| format!("at {} in {}", it.cron, it.zone));
+            let what = if old.is_some() {
+                "schedule.changed"
+            } else {
+                "schedule.added"
+            };
+            let when = schedule
+                .timing
+                .as_ref()
+                .map_or("on request".to_owned(), |it| format!("at {} in {}", it.cron, it.zone));
             let note = Note::new(&account.name, what, format!("runs {when} as {}", account.name));
-            self.save_schedule(&schedule, Change::Work(work.clone()), vec![note]).await?;
+            self.save_schedule(&schedule, Change::Work(work.clone()), vec![note])
+                .await?;
         }
 
         let mut details = Details::read(self, &account, schedule, work).await?;
         details.warning = warning;
-        Ok((if dry_run || old.is_some() { StatusCode::OK } else { StatusCode::CREATED }, Json(details)))
+        Ok((
+            if dry_run || old.is_some() {
+                StatusCode::OK
+            } else {
+                StatusCode::CREATED
+            },
+            Json(details),
+        ))
     }
 
     /// Checks that the account may save a schedule under this name, and that the server has room for it. Returns the
@@ -170,9 +197,9 @@ impl App {
     ) -> Result<Option<Schedule>, Problem> {
         let conflict = |detail| Err(Problem::new(409, "conflict", detail));
         match self.schedule(name).await? {
-            None if self.read(Store::schedule_count).await? >= SCHEDULES_MAX => {
-                conflict(format!("the server has {SCHEDULES_MAX} schedules, which is the limit: remove one"))
-            }
+            None if self.read(Store::schedule_count).await? >= SCHEDULES_MAX => conflict(format!(
+                "the server has {SCHEDULES_MAX} schedules, which is the limit: remove one"
+            )),
             None => Ok(None),
             Some(old) if need(account, Role::Viewer, &old).is_err() => {
                 conflict(format!("the name {name} is taken: choose another"))

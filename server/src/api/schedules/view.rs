@@ -65,11 +65,20 @@ impl Run {
     /// Reads the state of the run in which the schedule started `job`. If any run of the schedule has been retried
     /// since, the newest retry is shown instead.
     fn read(store: &Store, schedule: &Schedule, at: Time, job: Option<JobId>) -> store::Result<Self> {
-        let job = job.map(|job| store.retry_after(schedule, job)).transpose()?.flatten().or(job);
+        let job = job
+            .map(|job| store.retry_after(schedule, job))
+            .transpose()?
+            .flatten()
+            .or(job);
         let state = job.map(|job| store.state_of_run(job)).transpose()?.flatten();
 
         let ended_at = state.as_ref().and_then(|state| state.ended_at);
-        Ok(Self { at, job, state: state.map(|state| state.name), ended_at })
+        Ok(Self {
+            at,
+            job,
+            state: state.map(|state| state.name),
+            ended_at,
+        })
     }
 }
 
@@ -99,13 +108,30 @@ impl View {
     pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
         let calendar = schedule.calendar().ok().flatten();
         let last_run = schedule.progress.last_run();
-        let last_run = last_run.map(|run| Run::read(store, &schedule, run.at, run.job)).transpose()?;
+        let last_run = last_run
+            .map(|run| Run::read(store, &schedule, run.at, run.job))
+            .transpose()?;
 
-        let Schedule { name, kind, owner, clusters, timing, paused, saved_at, progress, .. } = schedule;
+        let Schedule {
+            name,
+            kind,
+            owner,
+            clusters,
+            timing,
+            paused,
+            saved_at,
+            progress,
+            ..
+        } = schedule;
         let next = calendar.iter().flat_map(|calendar| {
-            progress.upcoming(wall(), calendar).take(count).map(|at| Due { at, local: calendar.local(at) })
+            progress
+                .upcoming(wall(), calendar)
+                .take(count)
+                .map(|at| Due { at, local: calendar.local(at) })
         });
-        let last_skip = progress.last_skip().map(|skip| Skip { at: skip.at, detail: skip.to_string() });
+        let last_skip = progress
+            .last_skip()
+            .map(|skip| Skip { at: skip.at, detail: skip.to_string() });
         let (cron, zone) = timing.map(|timing| (timing.cron, timing.zone)).unzip();
 
         Ok(Self {
@@ -132,7 +158,11 @@ impl Details {
         schedule: Schedule,
         work: Work,
     ) -> Result<Self, Problem> {
-        let sight = if need(account, Role::Operator, &schedule).is_ok() { Sight::Operator } else { Sight::Viewer };
+        let sight = if need(account, Role::Operator, &schedule).is_ok() {
+            Sight::Operator
+        } else {
+            Sight::Viewer
+        };
         let work = match work {
             Work::Job(spec) => json!({ "job": job(spec, sight) }),
             Work::Patch(_) | Work::Sync(_) => json!(work),
@@ -141,7 +171,12 @@ impl Details {
         let reader = account.name.clone();
         app.read(move |store| {
             let events = store.schedule_events(&schedule.id, EVENTS, &reader)?;
-            Ok(Self { view: View::read(store, schedule, NEXT)?, work, events, warning: None })
+            Ok(Self {
+                view: View::read(store, schedule, NEXT)?,
+                work,
+                events,
+                warning: None,
+            })
         })
         .await
     }
@@ -165,7 +200,9 @@ fn job(JobSpec { job, options, .. }: JobSpec, sight: Sight) -> Value {
         };
 
         let mut view = json!(StageView::new(stage, &options, sight));
-        view.as_object_mut().into_iter().for_each(|view| view.retain(|key, _| key != "job" && key != "state"));
+        view.as_object_mut()
+            .into_iter()
+            .for_each(|view| view.retain(|key, _| key != "job" && key != "state"));
         (view["on"], view["parallel_percent"]) = (json!(on), json!(options.stage(index).parallel_percent));
         view
     });

@@ -101,7 +101,9 @@ pub(super) async fn add(
     body: Bytes,
 ) -> Result<Response, Problem> {
     account.need_somewhere(Role::Operator)?;
-    Call::new(app, account, dry_run, &headers, ("add", &body))?.run(Kind::Add, None, body).await
+    Call::new(app, account, dry_run, &headers, ("add", &body))?
+        .run(Kind::Add, None, body)
+        .await
 }
 
 /// Returns the route for one kind of operation on an existing service.
@@ -113,7 +115,9 @@ pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
                               headers: HeaderMap,
                               body: Bytes| {
         let route = format!("{} {}/{}", kind.name(), name.0, name.1);
-        Call::new(app, account, dry_run, &headers, (&route, &body))?.run(kind, Some(name), body).await
+        Call::new(app, account, dry_run, &headers, (&route, &body))?
+            .run(kind, Some(name), body)
+            .await
     };
 
     if kind == Kind::Set { put(handler) } else { post(handler) }
@@ -130,7 +134,9 @@ impl Fields {
         let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
 
         let own: &[&str] = match kind {
-            Kind::Add => &["name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file"],
+            Kind::Add => &[
+                "name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file",
+            ],
             Kind::Set => &["stack", "settings", "package", "env_file"],
             Kind::Revert => &["version"],
             Kind::Grow => &["roles"],
@@ -159,7 +165,9 @@ impl Call {
         (route, body): (&str, &[u8]),
     ) -> Result<Self, Problem> {
         let hash = || secret::hash(&format!("{route} {}", String::from_utf8_lossy(body)));
-        let key = request_key(headers)?.filter(|_| !is_dry).map(|key| (key.to_owned(), hash()));
+        let key = request_key(headers)?
+            .filter(|_| !is_dry)
+            .map(|key| (key.to_owned(), hash()));
         Ok(Self { app, account, is_dry, key })
     }
 
@@ -185,7 +193,10 @@ impl Call {
         let ticket = u128::from_le_bytes(secret::draw().map_err(broken)?) as u64;
         let mut begin = Box::new(Begin::new(draft, deployment, ticket.into()));
         begin.key = self.key;
-        let Answer::Job(id) = self.app.ask(|reply| Message::Service(services::Request::Begin(begin), reply)).await?
+        let Answer::Job(id) = self
+            .app
+            .ask(|reply| Message::Service(services::Request::Begin(begin), reply))
+            .await?
         else {
             return Err(broken("the operation has no number"));
         };
@@ -198,7 +209,9 @@ impl Call {
     /// This must precede drafting, because a repeated request may no longer be valid for the service that it has
     /// already changed.
     async fn replay(&self) -> Result<Option<Response>, Problem> {
-        let Some((key, hash)) = self.key.clone() else { return Ok(None) };
+        let Some((key, hash)) = self.key.clone() else {
+            return Ok(None);
+        };
         let author = self.account.name.clone();
         let Some((id, known)) = self.app.read(move |store| store.request(&author, &key)).await? else {
             return Ok(None);
@@ -241,7 +254,8 @@ impl Call {
         }
 
         let Some(name) = name else {
-            rows.hosts.retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
+            rows.hosts
+                .retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
             let name = fields.name.ok_or_else(|| missing("name"))?;
             return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(refused);
         };
@@ -258,7 +272,10 @@ impl Call {
 
     /// Renders the stack's templates into the configuration files of all members.
     async fn render(&self, draft: Draft) -> Result<(Draft, Bundle), Problem> {
-        let (_, templates) = self.app.open_stack(&draft.version.recipe.stack.artifact, "stack").await?;
+        let (_, templates) = self
+            .app
+            .open_stack(&draft.version.recipe.stack.artifact, "stack")
+            .await?;
         let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
         let rendered = blocking(render).await.map_err(|error| disk_problem(&error))?;
         rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
@@ -285,10 +302,21 @@ impl Call {
 
     /// Compares the draft with the service's current deployment, without storing anything.
     async fn preview(&self, draft: Draft) -> Result<Preview, Problem> {
-        let path = draft.based_on.as_ref().map(|service| self.app.artifacts.path(&service.deployment.config));
-        let read = move || path.map_or(Ok(Bundle::default()), |it| Ok(serde_json::from_slice(&std::fs::read(it)?)?));
+        let path = draft
+            .based_on
+            .as_ref()
+            .map(|service| self.app.artifacts.path(&service.deployment.config));
+        let read = move || {
+            path.map_or(Ok(Bundle::default()), |it| {
+                Ok(serde_json::from_slice(&std::fs::read(it)?)?)
+            })
+        };
         let old = blocking(read).await.map_err(|error| disk_problem(&error))?;
-        let (draft, new) = if draft.kept.is_some() { (draft, old.clone()) } else { self.render(draft).await? };
+        let (draft, new) = if draft.kept.is_some() {
+            (draft, old.clone())
+        } else {
+            self.render(draft).await?
+        };
 
         let known = draft.based_on.as_ref().map(|service| &service.deployment.fingerprints);
         let members = new.members.iter().map(|member| {
@@ -299,15 +327,26 @@ impl Call {
         });
         let members = members.collect();
 
-        let diffs = blocking(move || Ok(compare(&old, &new))).await.map_err(|error| disk_problem(&error))?;
-        Ok(Preview { settings_version: draft.version.number, changes: draft.changes(), members, diffs })
+        let diffs = blocking(move || Ok(compare(&old, &new)))
+            .await
+            .map_err(|error| disk_problem(&error))?;
+        Ok(Preview {
+            settings_version: draft.version.number,
+            changes: draft.changes(),
+            members,
+            diffs,
+        })
     }
 }
 
 /// Converts the refusal of a draft into an API error. If its text begins with a field name in backticks, the error
 /// points to that field.
 fn refused(mut refusal: Refusal) -> Problem {
-    let field = refusal.detail.strip_prefix('`').and_then(|rest| rest.split_once('`')).map(|(it, _)| it.to_owned());
+    let field = refusal
+        .detail
+        .strip_prefix('`')
+        .and_then(|rest| rest.split_once('`'))
+        .map(|(it, _)| it.to_owned());
     let Some(field) = field else { return problem(refusal) };
 
     refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();

@@ -49,19 +49,41 @@ pub(super) async fn fetch(
     let lines = lines.ok_or_else(|| invalid("lines", format!("it may be {LINES_MAX} at most")))?;
 
     let members: BTreeSet<&String> = service.members.iter().map(|member| &member.host).collect();
-    let own = rows.hosts.iter().filter(|host| host.cluster == service.cluster && members.contains(&host.name));
+    let own = rows
+        .hosts
+        .iter()
+        .filter(|host| host.cluster == service.cluster && members.contains(&host.name));
     let on = on.map_or_else(|| "all".to_owned().try_into(), Ok).map_err(broken)?;
     let Name(_, name) = &name;
-    let unfit =
-        |_| invalid("on", format!("`{on}` does not fit the hosts of {name}: see `hearsay service status {name}`"));
+    let unfit = |_| {
+        invalid(
+            "on",
+            format!("`{on}` does not fit the hosts of {name}: see `hearsay service status {name}`"),
+        )
+    };
     let hosts = on.choose(own).map_err(unfit)?;
 
-    let command = json!(["bash", "-c", include_str!("logs.sh"), "bash", lines.to_string(), follow.to_string(), name]);
+    let command = json!([
+        "bash",
+        "-c",
+        include_str!("logs.sh"),
+        "bash",
+        lines.to_string(),
+        follow.to_string(),
+        name
+    ]);
     let stage = json!({
         "on": hosts.join(","), "exec": { "command": command }, "wait": "2s",
         "timeout": if follow { "1d" } else { "1m" },
     });
     let job = json!({ "name": format!("service logs {name}"), "keep_going": true, "stage": [stage] });
     let job = serde_json::from_value(job).map_err(broken)?;
-    jobs::submit(State(app), Extension(account), Parameters(Options { dry_run: false }), headers, Body(job)).await
+    jobs::submit(
+        State(app),
+        Extension(account),
+        Parameters(Options { dry_run: false }),
+        headers,
+        Body(job),
+    )
+    .await
 }

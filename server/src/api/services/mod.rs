@@ -38,7 +38,10 @@ pub(super) fn routes() -> Routes {
         ("/api/services/{cluster}/{name}/replace", change::route(Kind::Replace)),
         ("/api/services/{cluster}/{name}/restart", change::route(Kind::Restart)),
         ("/api/services/{cluster}/{name}/revert", change::route(Kind::Revert)),
-        ("/api/services/{cluster}/{name}/settings", change::route(Kind::Set).get(view::settings)),
+        (
+            "/api/services/{cluster}/{name}/settings",
+            change::route(Kind::Set).get(view::settings),
+        ),
         ("/api/services/{cluster}/{name}/shrink", change::route(Kind::Shrink)),
         ("/api/services/{cluster}/{name}/start", change::route(Kind::Start)),
         ("/api/services/{cluster}/{name}/stop", change::route(Kind::Stop)),
@@ -68,8 +71,9 @@ struct Rows {
 
 impl Rows {
     async fn read(app: &Arc<App>, account: &Account) -> Result<Self, Problem> {
-        let (mut services, mut hosts) =
-            app.read_in(Lane::List, |store| Ok((store.services()?, store.hosts()?))).await?;
+        let (mut services, mut hosts) = app
+            .read_in(Lane::List, |store| Ok((store.services()?, store.hosts()?)))
+            .await?;
         services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
         hosts.retain(|host| account.sees(host));
         Ok(Self { services, hosts })
@@ -77,9 +81,12 @@ impl Rows {
 
     /// Returns the service with this cluster and name, or a 404 error.
     fn find(&self, Name(cluster, name): &Name) -> Result<&Service, Problem> {
-        self.services.iter().find(|service| service.cluster == *cluster && service.name == *name).ok_or_else(|| {
-            let detail = format!("{cluster} has no service {name}: `hearsay service ls` lists the services");
-            Problem::new(404, "not found", detail)
-        })
+        self.services
+            .iter()
+            .find(|service| service.cluster == *cluster && service.name == *name)
+            .ok_or_else(|| {
+                let detail = format!("{cluster} has no service {name}: `hearsay service ls` lists the services");
+                Problem::new(404, "not found", detail)
+            })
     }
 }

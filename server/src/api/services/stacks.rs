@@ -55,7 +55,9 @@ impl App {
         let added = self.read(Store::stacks).await?;
         let is_taken = |manifest: &Manifest| added.iter().any(|stack| is_same_version(&stack.manifest, manifest));
         let builtin = builtin::all().iter().filter(|(stack, _)| !is_taken(&stack.manifest));
-        let all = builtin.map(|(stack, _)| (stack, true)).chain(added.iter().map(|stack| (stack, false)));
+        let all = builtin
+            .map(|(stack, _)| (stack, true))
+            .chain(added.iter().map(|stack| (stack, false)));
 
         let view = |(stack, builtin): (&Stack, bool)| View {
             manifest: stack.manifest.clone(),
@@ -76,13 +78,22 @@ impl App {
 
     /// Returns the stack that `text` names as `NAME` or `NAME=VERSION`. An unknown stack is a 400 error.
     pub(super) async fn stack(self: &Arc<Self>, text: &str) -> Result<Stack, Problem> {
-        self.find_stack(text).await?.ok_or_else(|| Problem::new(400, "not valid", no_stack(text)).at("stack"))
+        self.find_stack(text)
+            .await?
+            .ok_or_else(|| Problem::new(400, "not valid", no_stack(text)).at("stack"))
     }
 
     async fn find_stack(self: &Arc<Self>, text: &str) -> Result<Option<Stack>, Problem> {
-        let (name, version) = text.split_once('=').map_or((text, None), |(name, version)| (name, Some(version)));
+        let (name, version) = text
+            .split_once('=')
+            .map_or((text, None), |(name, version)| (name, Some(version)));
         let fits = |it: &View| it.manifest.name == name && version.map_or(it.latest, |own| it.manifest.version == own);
-        Ok(self.stacks().await?.into_iter().find(fits).map(|view| Stack::new(view.manifest, view.artifact)))
+        Ok(self
+            .stacks()
+            .await?
+            .into_iter()
+            .find(fits)
+            .map(|view| Stack::new(view.manifest, view.artifact)))
     }
 
     /// Reads a stack's artifact and compiles its templates. If the stack is invalid, the error points to the request's
@@ -154,21 +165,31 @@ pub(super) async fn add(
     let manifest = folder.manifest;
 
     let find = async || {
-        Ok::<_, Problem>(app.stacks().await?.into_iter().find(|view| is_same_version(&view.manifest, &manifest)))
+        Ok::<_, Problem>(
+            app.stacks()
+                .await?
+                .into_iter()
+                .find(|view| is_same_version(&view.manifest, &manifest)),
+        )
     };
     let Manifest { name, version, .. } = &manifest;
     let known = find().await?;
     // An added stack may hide the built-in stack of the same version, because users may have given that version to
     // their adapted copy before the built-in stack reached it. This cannot have happened with version 1.
-    let hides = known.as_ref().is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
+    let hides = known
+        .as_ref()
+        .is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
     if hides {
-        warnings.push(format!("this hides the built-in {name} {version}, but its services keep their files"));
+        warnings.push(format!(
+            "this hides the built-in {name} {version}, but its services keep their files"
+        ));
     }
 
     let is_new = known.is_none() || hides;
     if is_new {
         let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
-        app.ask(|reply| Message::Service(Request::AddStack(stack), reply)).await?;
+        app.ask(|reply| Message::Service(Request::AddStack(stack), reply))
+            .await?;
     }
 
     // Read the stack back, because a concurrent request may have added the same version first.
@@ -178,5 +199,8 @@ pub(super) async fn add(
     };
 
     info!(account = account.name, stack = name, version, "added a stack");
-    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(View { warnings, ..view })))
+    Ok((
+        if is_new { StatusCode::CREATED } else { StatusCode::OK },
+        Json(View { warnings, ..view }),
+    ))
 }

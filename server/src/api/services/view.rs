@@ -123,7 +123,19 @@ pub(super) struct Page {
 
 impl From<Operation> for OperationView {
     fn from(row: Operation) -> Self {
-        let Operation { id, cluster, service, kind, state, reason, author, manner, skipped, deferred, .. } = row;
+        let Operation {
+            id,
+            cluster,
+            service,
+            kind,
+            state,
+            reason,
+            author,
+            manner,
+            skipped,
+            deferred,
+            ..
+        } = row;
         Self {
             id,
             cluster,
@@ -137,7 +149,11 @@ impl From<Operation> for OperationView {
             manner,
             skipped,
             notes: row.notes,
-            unrestored: if state == update::State::Running { Vec::new() } else { row.debts },
+            unrestored: if state == update::State::Running {
+                Vec::new()
+            } else {
+                row.debts
+            },
             deferred,
             jobs: [id].into_iter().chain(row.rollbacks).collect(),
             created_at: row.created_at,
@@ -167,8 +183,16 @@ impl Rows {
     /// Builds the view of a member from its host's latest report.
     fn member(&self, app: &App, service: &Service, member: &Member) -> MemberView {
         let Member { host, role, id, address, joining, .. } = member.clone();
-        let row = self.hosts.iter().find(|row| row.name == host && row.cluster == service.cluster);
-        let is_connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).contains(&host);
+        let row = self
+            .hosts
+            .iter()
+            .find(|row| row.name == host && row.cluster == service.cluster);
+        let is_connected = app
+            .shared
+            .connected
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&host);
         let report = Report::of(row, is_connected, &service.name, member.folder());
         let stale = row.is_some() && service.differs(member, &report);
 
@@ -181,7 +205,19 @@ impl Rows {
         let Report { state, detail, .. } = report;
         let offset = service.offset(member);
         let storage = format!("services/{}/{}/storage", service.name, member.folder());
-        MemberView { host, role, id, address, state, detail, settings_version, stale, joining, storage, offset }
+        MemberView {
+            host,
+            role,
+            id,
+            address,
+            state,
+            detail,
+            settings_version,
+            stale,
+            joining,
+            storage,
+            offset,
+        }
     }
 
     async fn status(&self, app: &Arc<App>, service: &Service) -> Result<Status, Problem> {
@@ -219,14 +255,18 @@ impl App {
         let row = self.read(move |store| store.operation(id)).await?;
         let row = row.filter(|row| account.need(Role::Viewer, &row.cluster).is_ok());
         let detail = format!("job {id} is no operation of a service: `hearsay service history NAME` lists them");
-        row.map(OperationView::from).ok_or_else(|| Problem::new(404, "not found", detail))
+        row.map(OperationView::from)
+            .ok_or_else(|| Problem::new(404, "not found", detail))
     }
 
     /// Returns a settings version of a service.
     pub(super) async fn version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
         let cluster = service.cluster.clone();
         let name = service.name.clone();
-        let detail = format!("{name} has the settings versions 1 to {}, and no {number}", service.last_version);
+        let detail = format!(
+            "{name} has the settings versions 1 to {}, and no {number}",
+            service.last_version
+        );
         let versions = self.read(move |store| store.versions(&cluster, &name)).await?;
         let found = versions.into_iter().find(|version| version.number == number);
         found.ok_or_else(|| Problem::new(404, "not found", detail).at("version"))
@@ -265,7 +305,12 @@ pub(super) async fn settings(
 ) -> Result<Json<SettingsView>, Problem> {
     let rows = Rows::read(&app, &account).await?;
     let service = rows.find(&name)?;
-    Ok(Json((&app.version(service, version.unwrap_or(service.version().number)).await?).into()))
+    Ok(Json(
+        (&app
+            .version(service, version.unwrap_or(service.version().number))
+            .await?)
+            .into(),
+    ))
 }
 
 /// `GET /api/services/{cluster}/{name}/history`
@@ -277,7 +322,13 @@ pub(super) async fn history(
 ) -> Result<Json<Vec<OperationView>>, Problem> {
     let service = Rows::read(&app, &account).await?.find(&name)?.clone();
     let read = move |store: &Store| store.operations(&service, page.after, limit(page.limit));
-    Ok(Json(app.read_in(Lane::List, read).await?.into_iter().map(OperationView::from).collect()))
+    Ok(Json(
+        app.read_in(Lane::List, read)
+            .await?
+            .into_iter()
+            .map(OperationView::from)
+            .collect(),
+    ))
 }
 
 /// `GET /api/service-operations/{id}`
@@ -295,13 +346,20 @@ pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text:
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
 
     // None of these names can contain a character that needs escaping in a Prometheus label.
-    let health = running.flat_map(|it| it.members.iter().map(move |member| (it, member))).map(|(service, member)| {
-        let MemberView { host, role, state, .. } = rows.member(app, service, member);
-        let Service { cluster, name, .. } = service;
-        let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
-        (labels, usize::from(state == services::State::Healthy))
-    });
+    let health = running
+        .flat_map(|it| it.members.iter().map(move |member| (it, member)))
+        .map(|(service, member)| {
+            let MemberView { host, role, state, .. } = rows.member(app, service, member);
+            let Service { cluster, name, .. } = service;
+            let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
+            (labels, usize::from(state == services::State::Healthy))
+        });
 
-    gauge(text, "service_member_healthy", "1 if the host is connected and reports the member healthy.", health);
+    gauge(
+        text,
+        "service_member_healthy",
+        "1 if the host is connected and reports the member healthy.",
+        health,
+    );
     Ok(())
 }

@@ -45,7 +45,10 @@ pub(super) fn find(mut rest: &str) -> Found {
             // Some servers put the opening tag into the prompt, so everything before a lone closing tag was a thought.
             (found, rest) = (Found::default(), after);
             continue;
-        } else if rest.strip_prefix('{').is_some_and(|inside| inside.trim_start().starts_with('"')) {
+        } else if rest
+            .strip_prefix('{')
+            .is_some_and(|inside| inside.trim_start().starts_with('"'))
+        {
             let mut values = Deserializer::from_str(rest).into_iter::<Value>();
             if let Some(Ok(advice)) = values.next()
                 && advice["answer"].is_string()
@@ -77,9 +80,34 @@ mod tests {
         prop::collection::vec(prop::sample::select(pieces), 0..12).prop_map(|pieces| pieces.concat())
     }
 
-    const PROSE: &[&str] = &["Sure. ", "ü", "\n", "```", "```json\n", "{", "}", "{x}", "{\"a\":1}", "[", "<", "\\"];
+    const PROSE: &[&str] = &[
+        "Sure. ",
+        "ü",
+        "\n",
+        "```",
+        "```json\n",
+        "{",
+        "}",
+        "{x}",
+        "{\"a\":1}",
+        "[",
+        "<",
+        "\\",
+    ];
     const THOUGHT: &[&str] = &["hm ", "{", "\"", "{\"answer\":\"draft\",\"job\":{}}", "```", "ü"];
-    const ANY: &[&str] = &["<think>", "</think>", "[THINK]", "{", "}", "\"", "\\", "{\"answer\":", "\"ü\"", "```", " "];
+    const ANY: &[&str] = &[
+        "<think>",
+        "</think>",
+        "[THINK]",
+        "{",
+        "}",
+        "\"",
+        "\\",
+        "{\"answer\":",
+        "\"ü\"",
+        "```",
+        " ",
+    ];
 
     proptest! {
         #![proptest_config(ProptestConfig {

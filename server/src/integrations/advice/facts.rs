@@ -43,7 +43,12 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
     let name = account.name.clone();
     let filter = EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() };
     let read = move |store: &Store| {
-        Ok((store.hosts()?, store.components()?, store.services()?, store.events(&filter, EVENTS, &name)?))
+        Ok((
+            store.hosts()?,
+            store.components()?,
+            store.services()?,
+            store.events(&filter, EVENTS, &name)?,
+        ))
     };
     let (mut hosts, mut components, mut services, events) = app.read_in(Lane::List, read).await?;
 
@@ -55,12 +60,21 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
 
     sections.extend([
         Section::new("Hosts with problems", absent(app, &hosts)),
-        Section::new("Components that are not healthy", components.iter().map(component).collect()),
+        Section::new(
+            "Components that are not healthy",
+            components.iter().map(component).collect(),
+        ),
         Section::new("Services", members(app, &services, &hosts)),
-        Section::new(&format!("Events before {}, the newest first", wall()), events.iter().rev().map(event).collect()),
+        Section::new(
+            &format!("Events before {}, the newest first", wall()),
+            events.iter().rev().map(event).collect(),
+        ),
         Section::new(
             "All hosts",
-            hosts.iter().map(|host| format!("{} in cluster {}", host.name, host.cluster)).collect(),
+            hosts
+                .iter()
+                .map(|host| format!("{} in cluster {}", host.name, host.cluster))
+                .collect(),
         ),
     ]);
     Ok(sections)
@@ -68,7 +82,12 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
 
 /// Describes each host that is not connected, or that gossip considers dead.
 fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
-    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let connected = app
+        .shared
+        .connected
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
     let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
     let describe = |Host { name, seen_at, .. }: &Host| match (connected.contains(name), alive.get(name)) {
         (true, Some(false)) => Some(format!("{name}: connected, but dead in the gossip network")),
@@ -82,7 +101,12 @@ fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
 /// Describes each service in one line, followed by a line for each of its unhealthy members. Services that should be
 /// running and have problems come first.
 fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
-    let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let connected = app
+        .shared
+        .connected
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .clone();
     let describe = |service: &Service| {
         let Service { name, cluster, members, .. } = service;
         let problems = members.iter().filter_map(|Member { host, role, .. }| {
@@ -94,14 +118,23 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
 
         let stack = &service.version().recipe.stack.manifest.name;
         let count = members.len();
-        let wanted = if service.wanted == Wanted::Running { "should run" } else { "was stopped on purpose" };
+        let wanted = if service.wanted == Wanted::Running {
+            "should run"
+        } else {
+            "was stopped on purpose"
+        };
         let healthy = count - lines.len();
-        lines
-            .insert(0, format!("{name} ({stack}) in cluster {cluster} {wanted}: {healthy} of {count} members healthy"));
+        lines.insert(
+            0,
+            format!("{name} ({stack}) in cluster {cluster} {wanted}: {healthy} of {count} members healthy"),
+        );
         lines
     };
 
-    let mut described: Vec<_> = services.iter().map(|it| (it.wanted == Wanted::Running, describe(it))).collect();
+    let mut described: Vec<_> = services
+        .iter()
+        .map(|it| (it.wanted == Wanted::Running, describe(it)))
+        .collect();
     described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
     described.into_iter().flat_map(|(_, lines)| lines).collect()
 }
@@ -122,19 +155,40 @@ fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
 /// then running ones.
 async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<Section>, Problem> {
     let sight = app.check_job(account, id, Role::Viewer).await?;
-    let mut saved = app.read(move |store| store.job(id)).await?.ok_or_else(|| problem(no_job(id)))?;
-    saved.tasks.sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
+    let mut saved = app
+        .read(move |store| store.job(id))
+        .await?
+        .ok_or_else(|| problem(no_job(id)))?;
+    saved
+        .tasks
+        .sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
 
     let SavedJob { job, stages, tasks } = &saved;
-    let head = format!("{:?}: {} {}", job.name, job.state.name(), job.reason.as_deref().unwrap_or_default());
-    let stages = stages.iter().map(|stage| format!("stage {}: {}", stage.number, action(&stage.action)));
+    let head = format!(
+        "{:?}: {} {}",
+        job.name,
+        job.state.name(),
+        job.reason.as_deref().unwrap_or_default()
+    );
+    let stages = stages
+        .iter()
+        .map(|stage| format!("stage {}: {}", stage.number, action(&stage.action)));
     let tasks = tasks.iter().map(|Task { stage, host, state, reason, .. }| {
-        format!("stage {stage} on {host}: {} {}", state.name(), reason.as_deref().unwrap_or_default())
+        format!(
+            "stage {stage} on {host}: {} {}",
+            state.name(),
+            reason.as_deref().unwrap_or_default()
+        )
     });
-    let job = Section::new(&format!("Job {id}"), [head].into_iter().chain(stages).chain(tasks).collect());
+    let job = Section::new(
+        &format!("Job {id}"),
+        [head].into_iter().chain(stages).chain(tasks).collect(),
+    );
 
     let data = app.data.clone();
-    let tails = spawn_blocking(move || tails(&data, &saved, sight)).await.map_err(broken)?;
+    let tails = spawn_blocking(move || tails(&data, &saved, sight))
+        .await
+        .map_err(broken)?;
     let unreadable = |error| Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"));
     Ok([job].into_iter().chain(tails.map_err(unreadable)?).collect())
 }
@@ -151,8 +205,12 @@ fn action(action: &Action) -> String {
 
 /// Returns a section with the end of the output for each of the first few tasks that have output which `sight` permits.
 fn tails(data: &Path, saved: &SavedJob, sight: Sight) -> io::Result<Vec<Section>> {
-    let is_hidden =
-        |task: &Task| saved.stages.iter().any(|it| it.number == task.stage && sight.hides_output(&it.action));
+    let is_hidden = |task: &Task| {
+        saved
+            .stages
+            .iter()
+            .any(|it| it.number == task.stage && sight.hides_output(&it.action))
+    };
     let has_output = |task: &&Task| (task.log_bytes > 0 || task.state == State::Running) && !is_hidden(task);
 
     let tail = |task: &Task| {

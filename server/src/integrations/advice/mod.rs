@@ -46,11 +46,18 @@ pub(crate) struct Adviser {
 impl Adviser {
     pub(crate) fn new(model: &Model) -> Result<Self, Error> {
         if !(1..=prompt::NAME_MAX).contains(&model.name.len()) {
-            return Err(Error(format!("--llm-model needs the name of a model, of at most {} bytes", prompt::NAME_MAX)));
+            return Err(Error(format!(
+                "--llm-model needs the name of a model, of at most {} bytes",
+                prompt::NAME_MAX
+            )));
         }
 
         let endpoint = Endpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
-        Ok(Self { endpoint, name: model.name.clone(), room: Semaphore::new(OPEN_MAX) })
+        Ok(Self {
+            endpoint,
+            name: model.name.clone(),
+            room: Semaphore::new(OPEN_MAX),
+        })
     }
 
     /// Asks the model, and returns the response body of `POST /api/advice`. A dry run returns the request for the model
@@ -73,11 +80,25 @@ impl Adviser {
             return Ok(json!({ "request": request }));
         }
 
-        let busy = |_| Problem::new(429, "too many questions", format!("{OPEN_MAX} wait for the model: ask later"));
+        let busy = |_| {
+            Problem::new(
+                429,
+                "too many questions",
+                format!("{OPEN_MAX} wait for the model: ask later"),
+            )
+        };
         let _place = self.room.try_acquire().map_err(busy)?;
-        let advice = self.endpoint.complete(&request).await.and_then(|response| reply::read(&response));
+        let advice = self
+            .endpoint
+            .complete(&request)
+            .await
+            .and_then(|response| reply::read(&response));
         let Reply { answer, mut job } = advice.map_err(|reason| {
-            Problem::new(502, "no advice", format!("the model at {} {reason}", self.endpoint.server()))
+            Problem::new(
+                502,
+                "no advice",
+                format!("the model at {} {reason}", self.endpoint.server()),
+            )
         })?;
 
         if let Ok(Some(proposed)) = &job
@@ -107,6 +128,8 @@ async fn objection(app: &Arc<App>, account: &Account, job: &Value) -> Result<Opt
     };
     match plan.await {
         Err(problem) if problem.status == 503 => Err(problem),
-        plan => Ok(plan.err().map(|problem| format!("it fails a dry run: {}", problem.detail))),
+        plan => Ok(plan
+            .err()
+            .map(|problem| format!("it fails a dry run: {}", problem.detail))),
     }
 }

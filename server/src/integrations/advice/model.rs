@@ -39,10 +39,15 @@ pub(super) struct Endpoint {
 
 impl Endpoint {
     pub(super) fn new(model: &Model) -> Result<Self, String> {
-        let address = Address::parse(&model.url, "http", [80, 443], &["ca", "format", "api-version", "key-header"])?;
+        let address = Address::parse(
+            &model.url,
+            "http",
+            [80, 443],
+            &["ca", "format", "api-version", "key-header"],
+        )?;
         let ([server], None) = (&address.servers[..], &address.login) else {
             return Err(
-                "name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key".to_owned()
+                "name one server without a login, as in https://HOST/v1. HEARSAY_LLM_KEY has the key".to_owned(),
             );
         };
 
@@ -55,28 +60,52 @@ impl Endpoint {
         };
 
         let is_word = |text: &str| {
-            !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
+            !text.is_empty()
+                && text
+                    .bytes()
+                    .all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
         };
         let query = match option("api-version") {
             None => String::new(),
             Some(version) if is_word(version) => format!("?api-version={version}"),
             Some(_) => return Err("`api-version=` needs a version such as 2024-10-21".to_owned()),
         };
-        let path = format!("{}/chat/completions{query}", address.path.trim_end_matches("/chat/completions"));
-        let path =
-            path.parse().map_err(|_| "the path of the URL has a space or another character that it cannot have")?;
+        let path = format!(
+            "{}/chat/completions{query}",
+            address.path.trim_end_matches("/chat/completions")
+        );
+        let path = path
+            .parse()
+            .map_err(|_| "the path of the URL has a space or another character that it cannot have")?;
 
         // Only Azure has an `api-version` in its URLs. It needs the key in `api-key`, because it treats a bearer token
         // as a token of Entra ID.
         let name = option("key-header").unwrap_or(if query.is_empty() { "authorization" } else { "api-key" });
         let name =
             HeaderName::try_from(name).map_err(|_| "`key-header=` needs the name of a header, such as api-key")?;
-        let key = model.key.as_deref().map(str::trim).filter(|key| !key.is_empty()).map(|key| {
-            let value = HeaderValue::try_from(if name == AUTHORIZATION { format!("Bearer {key}") } else { key.into() });
-            value.map(|value| (key.to_owned(), name, value)).map_err(|_| "HEARSAY_LLM_KEY has a control character")
-        });
+        let key = model
+            .key
+            .as_deref()
+            .map(str::trim)
+            .filter(|key| !key.is_empty())
+            .map(|key| {
+                let value = HeaderValue::try_from(if name == AUTHORIZATION {
+                    format!("Bearer {key}")
+                } else {
+                    key.into()
+                });
+                value
+                    .map(|value| (key.to_owned(), name, value))
+                    .map_err(|_| "HEARSAY_LLM_KEY has a control character")
+            });
 
-        Ok(Self { server: server.clone(), tls: tls::config(&address)?, path, key: key.transpose()?, format })
+        Ok(Self {
+            server: server.clone(),
+            tls: tls::config(&address)?,
+            path,
+            key: key.transpose()?,
+            format,
+        })
     }
 
     pub(super) fn server(&self) -> &str {
@@ -100,9 +129,16 @@ impl Endpoint {
             )),
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != Format::Text => {
                 let message = self.explain(&body);
-                let next = if self.format == Format::JsonSchema { "json_object" } else { "text" };
+                let next = if self.format == Format::JsonSchema {
+                    "json_object"
+                } else {
+                    "text"
+                };
                 let remedy = format!("If it refuses the `response_format`, add ?format={next} to the server's --llm");
-                Err(format!("responds with {status}: {}. {remedy}", message.trim_end_matches('.')))
+                Err(format!(
+                    "responds with {status}: {}. {remedy}",
+                    message.trim_end_matches('.')
+                ))
             }
             _ => Err(format!("responds with {status}: {}", self.explain(&body))),
         }
@@ -114,14 +150,21 @@ impl Endpoint {
         if let Some((_, name, value)) = &self.key {
             head = head.header(name, value);
         }
-        let (head, body) = http::post(&self.server, self.tls.as_ref(), head, request.to_string()).await?.into_parts();
-        Ok((head.status, Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes()))
+        let (head, body) = http::post(&self.server, self.tls.as_ref(), head, request.to_string())
+            .await?
+            .into_parts();
+        Ok((
+            head.status,
+            Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes(),
+        ))
     }
 
     /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.
     fn explain(&self, body: &[u8]) -> String {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
-        let message = [&body["error"]["message"], &body["error"], &body["message"]].into_iter().find_map(Value::as_str);
+        let message = [&body["error"]["message"], &body["error"], &body["message"]]
+            .into_iter()
+            .find_map(Value::as_str);
         let mut message = printable(message.unwrap_or("check the server's --llm and --llm-model"));
         if let Some((key, ..)) = &self.key {
             message = message.replace(key, "…");

@@ -51,12 +51,19 @@ impl Section {
         // Each fact is put on one line, so that no part of it looks like a title.
         let clean = |line: String| text::clean(printable(&line).replace('\n', " ").trim_end(), LINE_MAX);
         let lines = lines.into_iter().map(|line| format!("- {}\n", clean(line))).collect();
-        Self { title: format!("{title}:\n"), lines, is_reversed: false }
+        Self {
+            title: format!("{title}:\n"),
+            lines,
+            is_reversed: false,
+        }
     }
 
     /// Creates a section from a task's output. When it is shortened, the last lines are kept.
     pub(super) fn tail(title: &str, output: &str) -> Self {
-        Self { is_reversed: true, ..Self::new(title, output.lines().rev().map(str::to_owned).collect()) }
+        Self {
+            is_reversed: true,
+            ..Self::new(title, output.lines().rev().map(str::to_owned).collect())
+        }
     }
 
     /// Renders the section with only its `count` most important lines.
@@ -67,7 +74,11 @@ impl Section {
             (more, _) => format!("- ({more} more)\n"),
         };
 
-        let mut lines: Vec<&str> = self.lines[..count].iter().chain([&omission]).map(String::as_str).collect();
+        let mut lines: Vec<&str> = self.lines[..count]
+            .iter()
+            .chain([&omission])
+            .map(String::as_str)
+            .collect();
         if self.is_reversed {
             lines.reverse();
         }
@@ -86,7 +97,9 @@ pub(super) fn question(text: &str) -> Result<String, String> {
     match cost(&question) {
         0 => Err("the question is empty: ask something, such as \"why did job 7 fail?\"".to_owned()),
         1..=QUESTION_MAX => Ok(question),
-        bytes => Err(format!("the question has {bytes} bytes, and may have {QUESTION_MAX}: shorten it")),
+        bytes => Err(format!(
+            "the question has {bytes} bytes, and may have {QUESTION_MAX}: shorten it"
+        )),
     }
 }
 
@@ -105,7 +118,11 @@ pub(super) fn request(model: &str, format: Format, question: &str, sections: &[S
         }
     }
 
-    let facts: String = sections.iter().zip(counts).map(|(section, count)| section.text(count)).collect();
+    let facts: String = sections
+        .iter()
+        .zip(counts)
+        .map(|(section, count)| section.text(count))
+        .collect();
     body(model, format, question, &facts)
 }
 
@@ -152,22 +169,43 @@ mod tests {
     #[test]
     fn the_shape_in_the_instructions_is_that_of_a_job() {
         let mut shape: Value = serde_json::from_str(INSTRUCTIONS.lines().next_back().unwrap()).unwrap();
-        assert_eq!(serde_json::from_value::<JobSpec>(shape["job"].take()).unwrap().job.stage.len(), 1);
+        assert_eq!(
+            serde_json::from_value::<JobSpec>(shape["job"].take())
+                .unwrap()
+                .job
+                .stage
+                .len(),
+            1
+        );
     }
 
     #[test]
     fn a_request_fits_its_limit_and_has_some_of_each_section() {
-        let lines = |word: &str| (0..5000).map(|i| format!("{word}{i} \"ä\"\u{1b}\n{}", "\\".repeat(i % 90))).collect();
+        let lines = |word: &str| {
+            (0..5000)
+                .map(|i| format!("{word}{i} \"ä\"\u{1b}\n{}", "\\".repeat(i % 90)))
+                .collect()
+        };
         let output = format!("{}last", "line\n".repeat(5000));
-        let sections = [Section::new("A", lines("a")), Section::new("B", lines("b")), Section::tail("C", &output)];
+        let sections = [
+            Section::new("A", lines("a")),
+            Section::new("B", lines("b")),
+            Section::tail("C", &output),
+        ];
 
-        let request =
-            request(&"m".repeat(NAME_MAX), Format::JsonSchema, &question(&"\"".repeat(1000)).unwrap(), &sections);
+        let request = request(
+            &"m".repeat(NAME_MAX),
+            Format::JsonSchema,
+            &question(&"\"".repeat(1000)).unwrap(),
+            &sections,
+        );
 
         assert!((REQUEST_MAX - 200..=REQUEST_MAX).contains(&request.to_string().len()));
         let text = request["messages"][1]["content"].as_str().unwrap();
         assert!(
-            ["A:\n- a0 \"ä\"\n", "- b9 ", " more)\n", "- line\n- last\n"].iter().all(|it| text.contains(it)),
+            ["A:\n- a0 \"ä\"\n", "- b9 ", " more)\n", "- line\n- last\n"]
+                .iter()
+                .all(|it| text.contains(it)),
             "{text}"
         );
         assert!(question(&"\"".repeat(1001)).is_err() && question(" \u{7}\n").is_err());

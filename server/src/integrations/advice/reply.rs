@@ -35,7 +35,10 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
     let content = content(&choice["message"]);
 
     if let ("", Some(message)) = (content.as_str(), response["error"]["message"].as_str()) {
-        return Err(format!("responds with an error: {}", text::clean(&printable(message), 300)));
+        return Err(format!(
+            "responds with an error: {}",
+            text::clean(&printable(message), 300)
+        ));
     }
     if !choice["message"].is_object() && !choice["finish_reason"].is_string() {
         return Err("does not respond with a chat completion: does --llm end with /v1?".to_owned());
@@ -51,9 +54,10 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
             return Err("was cut off by its content filter: ask in other words, or without --job".to_owned());
         }
         // The model apparently tried to propose a job, but its JSON is broken.
-        (None, _) if text.contains("\"stage\"") => {
-            (text.as_str(), Err("the reply is no valid JSON with `answer` and `job`: ask again".to_owned()))
-        }
+        (None, _) if text.contains("\"stage\"") => (
+            text.as_str(),
+            Err("the reply is no valid JSON with `answer` and `job`: ask again".to_owned()),
+        ),
         (None, _) => (text.as_str(), Ok(None)),
     };
 
@@ -67,14 +71,20 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
 /// Returns the text of a message, or its refusal if it has no text. The content may be a list of parts, of which the
 /// model's reasoning is skipped.
 fn content(message: &Value) -> String {
-    let parts = message["content"].as_array().map_or(std::slice::from_ref(&message["content"]), Vec::as_slice);
+    let parts = message["content"]
+        .as_array()
+        .map_or(std::slice::from_ref(&message["content"]), Vec::as_slice);
     let texts = parts.iter().filter_map(|part| match part["type"].as_str() {
         None | Some("text" | "output_text") => part.as_str().or(part["text"].as_str()),
         Some("refusal") => part["refusal"].as_str(),
         Some(_) => None,
     });
     let text: String = texts.collect();
-    if text.is_empty() { message["refusal"].as_str().unwrap_or_default().to_owned() } else { text }
+    if text.is_empty() {
+        message["refusal"].as_str().unwrap_or_default().to_owned()
+    } else {
+        text
+    }
 }
 
 /// Checks the `job` field of a reply. Returns `None` if no job is proposed, and the reason if the job must be dropped.
@@ -93,7 +103,9 @@ fn is_reviewable(value: &Value) -> bool {
     match value {
         Value::String(text) => !text.contains(is_unsafe),
         Value::Array(values) => values.iter().all(is_reviewable),
-        Value::Object(fields) => fields.iter().all(|(name, value)| !name.contains(is_unsafe) && is_reviewable(value)),
+        Value::Object(fields) => fields
+            .iter()
+            .all(|(name, value)| !name.contains(is_unsafe) && is_reviewable(value)),
         _ => true,
     }
 }
@@ -118,15 +130,24 @@ mod tests {
 
     /// Returns the reply that `ADVICE` should produce.
     fn advised() -> Reply {
-        Reply { answer: "a".to_owned(), job: Ok(Some(json!({ "name": "n" }))) }
+        Reply {
+            answer: "a".to_owned(),
+            job: Ok(Some(json!({ "name": "n" }))),
+        }
     }
 
     #[test]
     fn anything_that_a_model_writes_is_safe_to_show() {
-        assert_eq!(reply(r#"{"answer":"a\u001b[2J\r\nb\u202e","job":null}"#, "stop"), Ok(only("a[2J\nb")));
+        assert_eq!(
+            reply(r#"{"answer":"a\u001b[2J\r\nb\u202e","job":null}"#, "stop"),
+            Ok(only("a[2J\nb"))
+        );
         assert_eq!(reply("Restart it.", "stop"), Ok(only("Restart it.")));
         assert_eq!(reply("[1]", "stop"), Ok(only("[1]")));
-        assert_eq!(read(br#"{"error":{"message":"quota"}}"#).unwrap_err(), "responds with an error: quota");
+        assert_eq!(
+            read(br#"{"error":{"message":"quota"}}"#).unwrap_err(),
+            "responds with an error: quota"
+        );
         assert!(reply(r#"{"answer":" "}"#, "stop").is_err() && read(b"[]").is_err());
         assert!(read(b"<html>").unwrap_err().contains("/v1"));
     }
@@ -147,7 +168,10 @@ mod tests {
             assert_eq!(reply(text.replace("ADVICE", ADVICE), "stop"), Ok(advised()), "{text}");
         }
 
-        assert_eq!(reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop"), Ok(only("Restart it.")));
+        assert_eq!(
+            reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop"),
+            Ok(only("Restart it."))
+        );
         assert_eq!(reply("The log has <think>.", "stop"), Ok(only("The log has <think>.")));
     }
 
@@ -163,18 +187,37 @@ mod tests {
 
         assert_eq!(reply(parts, "stop"), Ok(advised()));
         assert_eq!(reply(json!([begin, { "text": end }]), "stop"), Ok(advised()));
-        assert_eq!(reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop"), Ok(only("No.")));
-        assert_eq!(read(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#), Ok(only("No.")));
+        assert_eq!(
+            reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop"),
+            Ok(only("No."))
+        );
+        assert_eq!(
+            read(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#),
+            Ok(only("No."))
+        );
     }
 
     #[test]
     fn a_response_that_ends_early_says_so() {
         let thinking = format!("<think>{ADVICE}");
-        for content in [json!(null), json!(""), json!([]), json!(r#"{"answer":"a"#), json!(thinking)] {
-            assert!(reply(content.clone(), "length").unwrap_err().contains("cut off"), "{content}");
+        for content in [
+            json!(null),
+            json!(""),
+            json!([]),
+            json!(r#"{"answer":"a"#),
+            json!(thinking),
+        ] {
+            assert!(
+                reply(content.clone(), "length").unwrap_err().contains("cut off"),
+                "{content}"
+            );
         }
 
-        assert!(reply(Value::Null, "content_filter").unwrap_err().contains("content filter"));
+        assert!(
+            reply(Value::Null, "content_filter")
+                .unwrap_err()
+                .contains("content filter")
+        );
         for content in [Value::Null, json!(thinking)] {
             assert!(reply(content, "stop").unwrap_err().contains("empty answer"));
         }

@@ -24,7 +24,13 @@ pub(crate) struct Folder(PathBuf);
 
 /// Treats "not found" as success.
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    result.or_else(|error| {
+        if error.kind() == ErrorKind::NotFound {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    })
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -79,7 +85,9 @@ impl Folder {
                 return Err(format!("{shown} is a file or a link, and must be a folder: remove it"));
             }
             if name == "work" && found.mode() & 0o077 != 0 {
-                return Err(format!("{shown} is open to other users, who could change jobs: chmod 2700 {shown}"));
+                return Err(format!(
+                    "{shown} is open to other users, who could change jobs: chmod 2700 {shown}"
+                ));
             }
         }
 
@@ -92,7 +100,10 @@ impl Folder {
 
     /// Returns the jobs in `work/`, the oldest first.
     pub(super) fn unfinished(&self) -> io::Result<Vec<Work>> {
-        let mut found: Vec<Work> = list(&self.0.join("work"))?.iter().filter_map(|file| Work::parse(file)).collect();
+        let mut found: Vec<Work> = list(&self.0.join("work"))?
+            .iter()
+            .filter_map(|file| Work::parse(file))
+            .collect();
         found.sort_by(|a, b| (a.marked_at, &a.name).cmp(&(b.marked_at, &b.name)));
         Ok(found)
     }
@@ -125,7 +136,8 @@ impl Folder {
         };
 
         let logs = list(&out)?.into_iter().filter(|file| {
-            file.strip_suffix(".log").is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
+            file.strip_suffix(".log")
+                .is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
         });
         logs.into_iter().try_for_each(|file| remove(&out.join(file)))
     }
@@ -168,7 +180,9 @@ impl Folder {
         let read = || {
             let kind = fs::symlink_metadata(&path)?;
             if !kind.is_file() || kind.nlink() > 1 {
-                return Ok(Content::wrong("the job is a link, a folder or a device: upload a plain file".to_owned()));
+                return Ok(Content::wrong(
+                    "the job is a link, a folder or a device: upload a plain file".to_owned(),
+                ));
             }
             Ok(Content::read(&read_plain(&path)?, work.format))
         };
@@ -202,7 +216,11 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn append(&self, file: &str, bytes: &[u8]) -> io::Result<()> {
-        OpenOptions::new().append(true).create(true).open(self.folder.join(file))?.write_all(bytes)
+        OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(self.folder.join(file))?
+            .write_all(bytes)
     }
 
     /// Moves the logs into `out/`, and `NAME.json` last, so that its presence shows that the result is complete.

@@ -52,7 +52,14 @@ pub(super) async fn run(inbox: Arc<Inbox>, folder: Folder) {
     part.retry(|| {
         let inbox = Arc::clone(&inbox);
         let folder = folder.clone();
-        Watcher { inbox, folder, open: BTreeSet::new(), results: JoinSet::new(), stuck: BTreeSet::new() }.run(&part)
+        Watcher {
+            inbox,
+            folder,
+            open: BTreeSet::new(),
+            results: JoinSet::new(),
+            stuck: BTreeSet::new(),
+        }
+        .run(&part)
     })
     .await;
 }
@@ -92,8 +99,10 @@ impl Watcher {
         }
 
         let random = secret::draw().map_err(|error| Trouble(error.to_string()))?;
-        let (work, result) =
-            blocking(&self.folder, move |folder| Ok(claim(folder, at, random, marked, is_open))).await?;
+        let (work, result) = blocking(&self.folder, move |folder| {
+            Ok(claim(folder, at, random, marked, is_open))
+        })
+        .await?;
         if let Err(error) = &result {
             warn!(marker, %error, "cannot handle a marker in the drop folder");
         }
@@ -108,7 +117,12 @@ impl Watcher {
     async fn submit(&mut self, work: Work) -> Result<(), Trouble> {
         let same = work.clone();
         let content = blocking(&self.folder, move |folder| Ok(folder.read(&same))).await?;
-        let message = Message { id: work.key.clone(), sent_at: work.marked_at, was_waiting: true, content };
+        let message = Message {
+            id: work.key.clone(),
+            sent_at: work.marked_at,
+            was_waiting: true,
+            content,
+        };
         let outcome = self.inbox.take(&message, None).await;
 
         let inbox = Arc::clone(&self.inbox);
@@ -116,7 +130,9 @@ impl Watcher {
         self.open.insert(work.name.clone());
         self.results.spawn(async move {
             let what = format!("write the result of {:?} into the drop folder", work.name);
-            Part::new(&inbox, what).retry(|| result::write(&inbox, &folder, &work, &outcome)).await;
+            Part::new(&inbox, what)
+                .retry(|| result::write(&inbox, &folder, &work, &outcome))
+                .await;
             work.name
         });
         Ok(())
@@ -132,7 +148,9 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
     let work = job.and_then(|(file, format)| {
         let work = Work::new(at, random, name.clone(), format);
         let claimed = folder.forget(&name).and_then(|()| folder.claim(&file, &work));
-        claimed.map(|()| work).map_err(|error| format!("the server cannot take in/{file}: {error}"))
+        claimed
+            .map(|()| work)
+            .map_err(|error| format!("the server cannot take in/{file}: {error}"))
     });
 
     let answered = match &work {
@@ -155,7 +173,9 @@ fn refused(detail: &str) -> Value {
 /// Returns whether the content of a result file is an error that `refused` has produced.
 fn is_refusal(result: &[u8]) -> bool {
     let result: Value = serde_json::from_slice(result).unwrap_or_default();
-    result["detail"].as_str().is_some_and(|detail| result == refused(detail))
+    result["detail"]
+        .as_str()
+        .is_some_and(|detail| result == refused(detail))
 }
 
 /// Runs blocking file IO on another thread, with a clone of `place` (a folder or a draft).

@@ -44,7 +44,9 @@ pub(super) fn marked(files: &[String]) -> Vec<Marked> {
     let parts = || files.iter().filter_map(|file| Some((file, file.rsplit_once('.')?)));
     let mut jobs = BTreeMap::<&str, Vec<_>>::new();
     for (file, (name, extension)) in parts() {
-        jobs.entry(name).or_default().extend(format(extension).map(|format| (file.clone(), format)));
+        jobs.entry(name)
+            .or_default()
+            .extend(format(extension).map(|format| (file.clone(), format)));
     }
 
     // Hidden files are ignored, because some clients upload under a hidden name first.
@@ -53,8 +55,12 @@ pub(super) fn marked(files: &[String]) -> Vec<Marked> {
         let job = match &jobs[name][..] {
             _ if name.len() > NAME_MAX => Err(format!("the name has more than {NAME_MAX} bytes: choose a shorter one")),
             [job] => Ok(job.clone()),
-            [] => Err(format!("there is no in/{name}.toml or in/{name}.json: upload the job first, then {marker}")),
-            _ => Err(format!("in/ has several jobs named {name}: remove all but one, then upload {marker} again")),
+            [] => Err(format!(
+                "there is no in/{name}.toml or in/{name}.json: upload the job first, then {marker}"
+            )),
+            _ => Err(format!(
+                "in/ has several jobs named {name}: remove all but one, then upload {marker} again"
+            )),
         };
         Marked { name: name.to_owned(), marker: marker.clone(), job }
     });
@@ -63,18 +69,33 @@ pub(super) fn marked(files: &[String]) -> Vec<Marked> {
 
 impl Work {
     pub(super) fn new(marked_at: Time, random: [u8; 16], name: String, format: Format) -> Self {
-        Self { key: format!("drop-{}-{:032x}", marked_at.0, u128::from_be_bytes(random)), marked_at, name, format }
+        Self {
+            key: format!("drop-{}-{:032x}", marked_at.0, u128::from_be_bytes(random)),
+            marked_at,
+            name,
+            format,
+        }
     }
 
     pub(super) fn parse(file: &str) -> Option<Self> {
         let (key, rest) = file.split_once('.')?;
         let (name, extension) = rest.rsplit_once('.')?;
         let marked_at = Time(key.strip_prefix("drop-")?.split_once('-')?.0.parse().ok()?);
-        Some(Self { key: key.to_owned(), marked_at, name: name.to_owned(), format: format(extension)? })
+        Some(Self {
+            key: key.to_owned(),
+            marked_at,
+            name: name.to_owned(),
+            format: format(extension)?,
+        })
     }
 
     pub(super) fn file(&self) -> String {
-        format!("{}.{}.{}", self.key, self.name, if self.format == Format::Json { "json" } else { "toml" })
+        format!(
+            "{}.{}.{}",
+            self.key,
+            self.name,
+            if self.format == Format::Json { "json" } else { "toml" }
+        )
     }
 }
 
@@ -86,8 +107,13 @@ mod tests {
     fn a_marker_needs_exactly_one_job() {
         let files = "a.b.TOML a.b.Ready unmarked.json none.ready two.json two.toml two.ready .part.ready ready";
         let found = marked(&files.split(' ').map(str::to_owned).collect::<Vec<_>>());
-        let [one, none, two] = &found[..] else { panic!("{found:?}") };
-        assert_eq!((one.name.as_str(), &one.job), ("a.b", &Ok(("a.b.TOML".to_owned(), Format::Toml))));
+        let [one, none, two] = &found[..] else {
+            panic!("{found:?}")
+        };
+        assert_eq!(
+            (one.name.as_str(), &one.job),
+            ("a.b", &Ok(("a.b.TOML".to_owned(), Format::Toml)))
+        );
         assert!(none.job.as_ref().unwrap_err().contains("no in/none.toml"));
         assert!(two.job.as_ref().unwrap_err().contains("several"));
     }

@@ -27,7 +27,11 @@ pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outc
             Ok(job) => job,
             Err(problem) if problem.status == 503 => return Err(problem.into()),
             Err(Problem { status, detail, .. }) => {
-                json!(Problem::new(status, "no result", format!("job {job} was accepted, but now {detail}")))
+                json!(Problem::new(
+                    status,
+                    "no result",
+                    format!("job {job} was accepted, but now {detail}")
+                ))
             }
         },
         Outcome::Refused(problem) => json!(problem),
@@ -40,8 +44,12 @@ pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outc
     };
 
     let work = work.clone();
-    blocking(folder, move |folder| draft.publish(&work.name, &result.to_string()).and_then(|()| folder.release(&work)))
-        .await
+    blocking(folder, move |folder| {
+        draft
+            .publish(&work.name, &result.to_string())
+            .and_then(|()| folder.release(&work))
+    })
+    .await
 }
 
 /// Copies the output of a job into the draft of its result until the job ends. Returns the ended job as the API shows
@@ -52,7 +60,10 @@ async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Re
         tail.wait().await;
         let items = tail.poll().await?;
         let name = name.to_owned();
-        let copied = blocking(draft, move |draft| items.iter().try_for_each(|item| copy(draft, &name, item))).await;
+        let copied = blocking(draft, move |draft| {
+            items.iter().try_for_each(|item| copy(draft, &name, item))
+        })
+        .await;
         copied.map_err(|trouble| Problem::new(503, "not saved", trouble))?;
     }
 

@@ -46,7 +46,9 @@ impl Content {
         match fields.remove("key") {
             None | Some(Value::Null) => Self { key: None, wish: wish(fields) },
             Some(Value::String(key)) if is_key(&key) => Self { key: Some(key), wish: wish(fields) },
-            Some(_) => Self::wrong(format!("`key` must be a text of 1 to {KEY_MAX} printable ASCII characters")),
+            Some(_) => Self::wrong(format!(
+                "`key` must be a text of 1 to {KEY_MAX} printable ASCII characters"
+            )),
         }
     }
 
@@ -67,35 +69,49 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
         return Err(Problem::new(413, "too long", detail));
     }
 
-    let text = base::text::decode(bytes)
-        .map_err(|error| not_valid(format_args!("the message is not UTF-8 at line {}: save it as such", error.line)))?;
+    let text = base::text::decode(bytes).map_err(|error| {
+        not_valid(format_args!(
+            "the message is not UTF-8 at line {}: save it as such",
+            error.line
+        ))
+    })?;
     let value = match format {
         Format::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
         // Report only the message and the line number. The full error would quote the line, which may hold a secret.
         Format::Toml => toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-            format!("the message is not TOML: {} at line {}", error.message(), before.matches('\n').count() + 1)
+            format!(
+                "the message is not TOML: {} at line {}",
+                error.message(),
+                before.matches('\n').count() + 1
+            )
         }),
     };
 
     match value.map_err(not_valid)? {
         Value::Object(fields) => Ok(fields),
-        _ => Err(not_valid("the message is not a JSON object: send one job, such as {\"stage\":[…]}")),
+        _ => Err(not_valid(
+            "the message is not a JSON object: send one job, such as {\"stage\":[…]}",
+        )),
     }
 }
 
 fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {
     if let Some(job) = fields.remove("cancel") {
         let wrong = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
-        return job.as_u64().filter(|_| fields.is_empty()).map(Wish::Cancel).ok_or_else(wrong);
+        return job
+            .as_u64()
+            .filter(|_| fields.is_empty())
+            .map(Wish::Cancel)
+            .ok_or_else(wrong);
     }
 
-    serde_path_to_error::deserialize(Value::Object(fields)).map(Wish::Submit).map_err(|error| {
-        match error.path().to_string().as_str() {
+    serde_path_to_error::deserialize(Value::Object(fields))
+        .map(Wish::Submit)
+        .map_err(|error| match error.path().to_string().as_str() {
             "." => not_valid(error.inner()),
             path => not_valid(format_args!("{path}: {}", error.inner())),
-        }
-    })
+        })
 }
 
 #[cfg(test)]
@@ -106,12 +122,20 @@ mod tests {
     fn a_job_means_the_same_however_it_was_saved() {
         let json = br#"{"key":"k","stage":[{"on":"h1","exec":{"script":"a\nb\n"}}]}"#;
         let expected = Content::read(json, Format::Json);
-        assert!(matches!((expected.key.as_deref(), &expected.wish), (Some("k"), Ok(Wish::Submit(_)))));
+        assert!(matches!(
+            (expected.key.as_deref(), &expected.wish),
+            (Some("k"), Ok(Wish::Submit(_)))
+        ));
 
         let toml = "key = 'k'\n[[stage]]\non = 'h1'\nexec.script = '''\na\nb\n'''\n";
         let windows = format!("\u{feff}{}", toml.replace('\n', "\r\n"));
         let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in [toml.as_bytes(), windows.as_bytes(), toml.replace('\n', "\r").as_bytes(), &utf16] {
+        for bytes in [
+            toml.as_bytes(),
+            windows.as_bytes(),
+            toml.replace('\n', "\r").as_bytes(),
+            &utf16,
+        ] {
             assert_eq!(Content::read(bytes, Format::Toml), expected);
         }
     }
@@ -119,8 +143,16 @@ mod tests {
     #[test]
     fn a_refusal_names_the_place_and_keeps_the_key() {
         for (message, key, detail) in [
-            (&b"{\"key\":\"k\",\"stage\":[{\"on\":\"h1\",\"exe\":1}]}"[..], Some("k"), "stage[0].exe: unknown field"),
-            (b"{\"key\":\"k\",\"cancel\":7,\"on\":\"h1\"}", Some("k"), "`cancel` takes"),
+            (
+                &b"{\"key\":\"k\",\"stage\":[{\"on\":\"h1\",\"exe\":1}]}"[..],
+                Some("k"),
+                "stage[0].exe: unknown field",
+            ),
+            (
+                b"{\"key\":\"k\",\"cancel\":7,\"on\":\"h1\"}",
+                Some("k"),
+                "`cancel` takes",
+            ),
             (b"{\"key\":7,\"cancel\":7}", None, "`key` must be"),
             (b"{\"key\":", None, "not JSON"),
             (b"", None, "not JSON"),
@@ -130,10 +162,18 @@ mod tests {
         ] {
             let Content { key: found, wish } = Content::read(message, Format::Json);
             let problem = wish.unwrap_err();
-            assert!(found.as_deref() == key && problem.detail.contains(detail), "{found:?}: {problem:?}");
+            assert!(
+                found.as_deref() == key && problem.detail.contains(detail),
+                "{found:?}: {problem:?}"
+            );
         }
 
-        let problem = Content::read(b"name = 'a'\nkey = secret", Format::Toml).wish.unwrap_err();
-        assert!(problem.detail.ends_with("at line 2") && !problem.detail.contains("secret"), "{problem:?}");
+        let problem = Content::read(b"name = 'a'\nkey = secret", Format::Toml)
+            .wish
+            .unwrap_err();
+        assert!(
+            problem.detail.ends_with("at line 2") && !problem.detail.contains("secret"),
+            "{problem:?}"
+        );
     }
 }

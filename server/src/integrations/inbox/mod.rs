@@ -72,8 +72,18 @@ impl Inbox {
         account: String,
         max_age: Option<Duration>,
     ) -> Result<Arc<Self>, Error> {
-        let rules = Rules { since: wall(), restored: Time(0), max_age: max_age.unwrap_or(MAX_AGE) };
-        let mut inbox = Self { app: Arc::clone(app), source, account, rules, turn: Mutex::new(()) };
+        let rules = Rules {
+            since: wall(),
+            restored: Time(0),
+            max_age: max_age.unwrap_or(MAX_AGE),
+        };
+        let mut inbox = Self {
+            app: Arc::clone(app),
+            source,
+            account,
+            rules,
+            turn: Mutex::new(()),
+        };
         let failed = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
 
         let positions = inbox.positions().await.map_err(failed)?;
@@ -89,7 +99,10 @@ impl Inbox {
         }
 
         if let Err(problem) = inbox.author().await {
-            warn!("--{source}-account: {}. Until then all messages are refused", problem.detail);
+            warn!(
+                "--{source}-account: {}. Until then all messages are refused",
+                problem.detail
+            );
         }
 
         // Register the source, so that the API lists it from the start.
@@ -101,11 +114,17 @@ impl Inbox {
     #[cfg(any(feature = "kafka", feature = "redis"))]
     pub(super) fn report_loss(&self, detail: &str) {
         warn!("{detail}");
-        self.app.sources.change(self.source, |source| source.on_loss(wall(), detail));
+        self.app
+            .sources
+            .change(self.source, |source| source.on_loss(wall(), detail));
     }
 
     pub(super) fn position(&self, name: &str, value: impl std::fmt::Display) -> Position {
-        Position { source: self.source, name: name.to_owned(), value: Some(value.to_string()) }
+        Position {
+            source: self.source,
+            name: name.to_owned(),
+            value: Some(value.to_string()),
+        }
     }
 
     pub(super) async fn positions(&self) -> Result<BTreeMap<String, String>, Problem> {
@@ -117,7 +136,9 @@ impl Inbox {
         if positions.is_empty() {
             return Ok(());
         }
-        self.ask(|reply| driver::inbox::Message::Save(positions, reply)).await.map(drop)
+        self.ask(|reply| driver::inbox::Message::Save(positions, reply))
+            .await
+            .map(drop)
     }
 
     /// Returns the source's account with its current roles.
@@ -129,8 +150,16 @@ impl Inbox {
     async fn author(&self) -> Result<Account, Problem> {
         let name = self.account.clone();
         let account = self.account().await?;
-        if self.app.read(move |store| store.accounts(Some(&name))).await?.is_empty() {
-            let remedy = format!("`hearsay account add {} --role operator --no-password` adds it", self.account);
+        if self
+            .app
+            .read(move |store| store.accounts(Some(&name)))
+            .await?
+            .is_empty()
+        {
+            let remedy = format!(
+                "`hearsay account add {} --role operator --no-password` adds it",
+                self.account
+            );
             let detail = format!("there is no account {}: {remedy}", self.account);
             return Err(refusal(403, &detail));
         }
@@ -150,7 +179,12 @@ impl Inbox {
             match self.attempt(message, position.as_ref()).await {
                 Ok(outcome) => return outcome,
                 Err(problem) if !std::mem::replace(&mut has_warned, true) => {
-                    warn!(source = self.source, key = message.key(), "a message has to wait: {}", problem.detail);
+                    warn!(
+                        source = self.source,
+                        key = message.key(),
+                        "a message has to wait: {}",
+                        problem.detail
+                    );
                 }
                 Err(_) => {}
             }
@@ -166,8 +200,12 @@ impl Inbox {
         let author = self.account.clone();
         let id = message.id.clone();
         let key = message.key().to_owned();
-        let read =
-            move |store: &Store| Ok(Known { job: store.request(&author, &key)?, answer: store.answer(source, &id)? });
+        let read = move |store: &Store| {
+            Ok(Known {
+                job: store.request(&author, &key)?,
+                answer: store.answer(source, &id)?,
+            })
+        };
         let known = self.app.read(read).await?;
 
         let result = match self.rules.decide(wall(), message, known) {
@@ -202,8 +240,19 @@ impl Inbox {
         let JobSpec { mut job, options, .. } = spec.clone();
         self.app.admit(&self.author().await?, &mut job).await?;
 
-        let job = Box::new((Submission { author: self.account.clone(), job, key: Some(key), former: None }, options));
-        match self.ask(|reply| driver::inbox::Message::Submit(job, position.cloned(), reply)).await? {
+        let job = Box::new((
+            Submission {
+                author: self.account.clone(),
+                job,
+                key: Some(key),
+                former: None,
+            },
+            options,
+        ));
+        match self
+            .ask(|reply| driver::inbox::Message::Submit(job, position.cloned(), reply))
+            .await?
+        {
             engine::Answer::Job(job) => Ok(job),
             other => Err(refusal(500, &format!("the engine has answered a job with {other:?}"))),
         }
@@ -213,7 +262,9 @@ impl Inbox {
     async fn repeat(&self, message: &Message, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
         self.app.check_job(&self.account().await?, job, Role::Viewer).await?;
         let detail = format!("the key belongs to job {job}: nothing new starts");
-        self.answer(message, Some(job), 202, detail, position).await.map(|()| job)
+        self.answer(message, Some(job), 202, detail, position)
+            .await
+            .map(|()| job)
     }
 
     /// Cancels a job. The position is saved in a separate transaction, because cancelling twice after a crash does no
@@ -236,8 +287,17 @@ impl Inbox {
     ) -> Result<(), Problem> {
         let key = message.key().to_owned();
         let who = self.account.clone();
-        let answer = Answer { source: self.source, message: message.id.clone(), key, job, status, detail };
-        self.ask(|reply| driver::inbox::Message::Answer(who, answer, position.cloned(), reply)).await.map(drop)
+        let answer = Answer {
+            source: self.source,
+            message: message.id.clone(),
+            key,
+            job,
+            status,
+            detail,
+        };
+        self.ask(|reply| driver::inbox::Message::Answer(who, answer, position.cloned(), reply))
+            .await
+            .map(drop)
     }
 
     async fn ask(

@@ -119,13 +119,22 @@ mod tests {
     use super::super::Format;
     use super::*;
 
-    const RULES: Rules = Rules { since: Time(1_000_000), restored: Time(0), max_age: Duration::from_secs(600) };
+    const RULES: Rules = Rules {
+        since: Time(1_000_000),
+        restored: Time(0),
+        max_age: Duration::from_secs(600),
+    };
     const NOW: Time = Time(2_000_000);
     const REBOOT: &str = r#"{"key":"k","command":"reboot","on":"h1"}"#;
 
     fn message(text: &str, sent_at: u64) -> Message {
         let content = Content::read(text.as_bytes(), Format::Json);
-        Message { id: "m".to_owned(), sent_at: Time(sent_at), was_waiting: false, content }
+        Message {
+            id: "m".to_owned(),
+            sent_at: Time(sent_at),
+            was_waiting: false,
+            content,
+        }
     }
 
     fn refused(message: &Message, known: Known) -> String {
@@ -138,7 +147,10 @@ mod tests {
     #[test]
     fn only_a_recent_message_acts() {
         for sent_at in [1_400_000, 2_600_000] {
-            assert!(matches!(RULES.decide(NOW, &message(REBOOT, sent_at), Known::default()), Decision::Submit(..)));
+            assert!(matches!(
+                RULES.decide(NOW, &message(REBOOT, sent_at), Known::default()),
+                Decision::Submit(..)
+            ));
         }
         assert!(refused(&message(REBOOT, 1_399_999), Known::default()).contains("more than 10m ago"));
         assert!(refused(&message(r#"{"cancel":7}"#, 0), Known::default()).contains("more than 10m ago"));
@@ -148,28 +160,42 @@ mod tests {
     #[test]
     fn only_what_waited_before_the_first_start_is_skipped() {
         let skips = |sent_at, was_waiting| RULES.skips(&Message { was_waiting, ..message(REBOOT, sent_at) });
-        assert_eq!([skips(999_999, true), skips(1_000_000, true), skips(999_999, false)], [true, false, false]);
+        assert_eq!(
+            [skips(999_999, true), skips(1_000_000, true), skips(999_999, false)],
+            [true, false, false]
+        );
     }
 
     #[test]
     fn a_message_from_before_a_restore_is_refused() {
         let rules = Rules { restored: NOW, ..RULES };
         let before = message(REBOOT, NOW.0 - 1);
-        assert!(matches!(rules.decide(NOW, &before, Known::default()), Decision::Refuse(_)));
-        assert!(matches!(rules.decide(NOW, &message(REBOOT, NOW.0), Known::default()), Decision::Submit(..)));
+        assert!(matches!(
+            rules.decide(NOW, &before, Known::default()),
+            Decision::Refuse(_)
+        ));
+        assert!(matches!(
+            rules.decide(NOW, &message(REBOOT, NOW.0), Known::default()),
+            Decision::Submit(..)
+        ));
     }
 
     #[test]
     fn a_key_starts_one_job() {
         let first = message(REBOOT, NOW.0);
-        let Decision::Submit(_, hash) = RULES.decide(NOW, &first, Known::default()) else { panic!() };
+        let Decision::Submit(_, hash) = RULES.decide(NOW, &first, Known::default()) else {
+            panic!()
+        };
         let known = || Known { job: Some((7, hash.clone())), answer: None };
 
         assert_eq!(RULES.decide(NOW, &message(REBOOT, 0), known()), Decision::Repeat(7));
         assert!(refused(&message(&REBOOT.replace("h1", "h2"), NOW.0), known()).contains("belongs to job 7"));
 
         // A message with the default key that already has a job is the same message, read again.
-        assert_eq!(RULES.decide(NOW, &message("changed", 0), known()), Decision::Done(Ok(7)));
+        assert_eq!(
+            RULES.decide(NOW, &message("changed", 0), known()),
+            Decision::Done(Ok(7))
+        );
     }
 
     #[test]
@@ -177,7 +203,14 @@ mod tests {
         let id = "m".to_owned();
         let key = "k".to_owned();
         let detail = "no host h1".to_owned();
-        let answer = Some(Answer { source: "redis", message: id, key, job: None, status: 400, detail });
+        let answer = Some(Answer {
+            source: "redis",
+            message: id,
+            key,
+            job: None,
+            status: 400,
+            detail,
+        });
         let message = message(REBOOT, NOW.0);
 
         let decision = RULES.decide(NOW, &message, Known { job: None, answer });

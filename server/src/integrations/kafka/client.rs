@@ -81,7 +81,11 @@ impl Client {
     /// # Errors
     /// The URL is wrong, or its `ca` cannot be read.
     pub fn new(url: &str) -> Result<Self, Error> {
-        Ok(Self { cluster: Cluster::parse(url).map_err(Error)?, link: None, offsets: Vec::new() })
+        Ok(Self {
+            cluster: Cluster::parse(url).map_err(Error)?,
+            link: None,
+            offsets: Vec::new(),
+        })
     }
 
     /// Sets the position from which [`receive`](Self::receive) reads.
@@ -93,7 +97,11 @@ impl Client {
         let mut offsets = Vec::new();
         for partition in &link.read {
             let end = partition.stable_end().await?;
-            let next = if start == Start::Now { end } else { partition.oldest().await? };
+            let next = if start == Start::Now {
+                end
+            } else {
+                partition.oldest().await?
+            };
             offsets.push((partition.topic, partition.number, next, end));
         }
 
@@ -167,7 +175,11 @@ impl Client {
 
         let mut read = Vec::new();
         for topic in [Topic::Status, Topic::Logs] {
-            read.extend(layout[&topic].iter().map(|&number| Partition::new(&connection, topic, number)));
+            read.extend(
+                layout[&topic]
+                    .iter()
+                    .map(|&number| Partition::new(&connection, topic, number)),
+            );
         }
         let [tasks, commands] = [Topic::Tasks, Topic::Commands].map(|topic| Producer::new(&connection, topic, &[0]));
         Ok(Link { tasks, commands, read })
@@ -205,6 +217,8 @@ impl fmt::Display for Client {
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("brokers", &self.cluster.brokers).finish_non_exhaustive()
+        f.debug_struct("Client")
+            .field("brokers", &self.cluster.brokers)
+            .finish_non_exhaustive()
     }
 }

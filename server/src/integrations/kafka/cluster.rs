@@ -43,18 +43,33 @@ impl Cluster {
         }
 
         let prefix = address.options.get("prefix").cloned().unwrap_or_default();
-        if prefix.len() > PREFIX_MAX || !prefix.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it)) {
-            return Err(format!("`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`"));
+        if prefix.len() > PREFIX_MAX
+            || !prefix
+                .bytes()
+                .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
+        {
+            return Err(format!(
+                "`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`"
+            ));
         }
 
-        let mechanism = |name: &String| Mechanism::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
+        let mechanism = |name: &String| {
+            Mechanism::ALL
+                .into_iter()
+                .find(|it| it.name().eq_ignore_ascii_case(name))
+        };
         let login = match (address.options.get("sasl").map(mechanism), address.login.clone()) {
             (None, None) => None,
             (Some(Some(mechanism)), Some((user, password))) => Some(Login { mechanism, user, password }),
             _ => return Err("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512".to_owned()),
         };
 
-        Ok(Self { tls: tls::config(&address)?, brokers: address.servers, prefix, login })
+        Ok(Self {
+            tls: tls::config(&address)?,
+            brokers: address.servers,
+            prefix,
+            login,
+        })
     }
 
     pub(super) fn name(&self, topic: Topic) -> String {
@@ -77,9 +92,17 @@ mod tests {
         let cluster = Cluster::parse("kafka://ci:p%40ss@b1,b2:1?sasl=SCRAM-SHA-512&prefix=ops.").unwrap();
         assert_eq!(cluster.brokers, ["b1:9092", "b2:1"]);
         assert_eq!(cluster.name(Topic::Commands), "ops.admin_commands");
-        assert!(cluster.login.is_some_and(|it| it.mechanism == Mechanism::ScramSha512 && it.password == "p@ss"));
+        assert!(
+            cluster
+                .login
+                .is_some_and(|it| it.mechanism == Mechanism::ScramSha512 && it.password == "p@ss")
+        );
 
-        for url in ["kafka://ci:x@b1", "kafka://b1?sasl=plain", "kafka://ci:x@b1?sasl=gssapi"] {
+        for url in [
+            "kafka://ci:x@b1",
+            "kafka://b1?sasl=plain",
+            "kafka://ci:x@b1?sasl=gssapi",
+        ] {
             assert!(Cluster::parse(url).err().unwrap().contains("a login needs"), "{url}");
         }
     }

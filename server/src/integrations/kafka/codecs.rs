@@ -19,14 +19,19 @@ pub(super) fn decompress(codec: i16, data: Bytes) -> io::Result<Bytes> {
         2 => snappy(&data),
         3 => read(lz4_flex::frame::FrameDecoder::new(&data[..])),
         4 => read(zstd::Decoder::with_buffer(&data[..])?),
-        _ => Err(io::Error::other(format!("its compression has the unknown number {codec}"))),
+        _ => Err(io::Error::other(format!(
+            "its compression has the unknown number {codec}"
+        ))),
     };
     records.map(Bytes::from)
 }
 
 fn check_length(length: usize) -> io::Result<()> {
     if length > BYTES_MAX {
-        return Err(io::Error::other(format!("it expands to more than {} MiB: send smaller batches", BYTES_MAX >> 20)));
+        return Err(io::Error::other(format!(
+            "it expands to more than {} MiB: send smaller batches",
+            BYTES_MAX >> 20
+        )));
     }
     Ok(())
 }
@@ -45,7 +50,10 @@ fn snappy(data: &[u8]) -> io::Result<Vec<u8>> {
 
     while !blocks.is_empty() {
         let length = blocks.try_get_u32()? as usize;
-        append_block(&mut records, blocks.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?)?;
+        append_block(
+            &mut records,
+            blocks.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?,
+        )?;
     }
     Ok(records)
 }

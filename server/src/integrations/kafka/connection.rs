@@ -87,7 +87,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Connection {
     /// Creates a connection. Sockets are opened only when they are needed.
     pub(super) fn new(cluster: &Cluster) -> Arc<Self> {
-        Arc::new(Self { cluster: cluster.clone(), known: Mutex::default(), pools: Mutex::default() })
+        Arc::new(Self {
+            cluster: cluster.clone(),
+            known: Mutex::default(),
+            pools: Mutex::default(),
+        })
     }
 
     pub(super) fn name(&self, topic: Topic) -> String {
@@ -106,7 +110,12 @@ impl Connection {
 
     /// Sends a request to a broker over a pooled socket. `build` creates the request for the API version that is used.
     pub(super) async fn call<R: Api>(&self, broker: &str, build: impl Fn(i16) -> R) -> Result<R::Response, Failure> {
-        let new = || Arc::new(Pool { permits: Semaphore::new(WIRES_MAX), idle: Mutex::default() });
+        let new = || {
+            Arc::new(Pool {
+                permits: Semaphore::new(WIRES_MAX),
+                idle: Mutex::default(),
+            })
+        };
         let pool = Arc::clone(lock(&self.pools).entry(broker.to_owned()).or_insert_with(new));
         let _permit = pool.permits.acquire().await;
 
@@ -114,17 +123,27 @@ impl Connection {
         let silent = || Trouble(format!("no response within {} s", CALL_MAX.as_secs()));
         // Errors name the broker, unless it is the URL's only one, because callers already name the brokers of the URL.
         let is_only = self.cluster.brokers == [broker];
-        let named = |trouble| if is_only { trouble } else { Trouble(format!("{broker}: {trouble}")) };
+        let named = |trouble| {
+            if is_only {
+                trouble
+            } else {
+                Trouble(format!("{broker}: {trouble}"))
+            }
+        };
 
         let mut wire = match pool.take() {
             Some(wire) => wire,
             None => {
                 let opened = timeout_at(deadline, Wire::open(&self.cluster, broker)).await;
-                opened.unwrap_or_else(|_| Err(silent())).map_err(|trouble| Failure::Elsewhere(named(trouble)))?
+                opened
+                    .unwrap_or_else(|_| Err(silent()))
+                    .map_err(|trouble| Failure::Elsewhere(named(trouble)))?
             }
         };
 
-        let response = timeout_at(deadline, wire.call(build)).await.unwrap_or_else(|_| Err(silent()));
+        let response = timeout_at(deadline, wire.call(build))
+            .await
+            .unwrap_or_else(|_| Err(silent()));
         if wire.is_usable() {
             lock(&pool.idle).push(wire);
         }
@@ -139,7 +158,9 @@ impl Connection {
     /// Asks several brokers for metadata, with staggered starts, and returns the first response.
     async fn metadata(&self, topics: &[Topic], may_create: bool) -> Result<MetadataResponse, Trouble> {
         let build = |version| {
-            let topics = topics.iter().map(|&it| MetadataRequestTopic::default().with_name(Some(self.topic_name(it))));
+            let topics = topics
+                .iter()
+                .map(|&it| MetadataRequestTopic::default().with_name(Some(self.topic_name(it))));
             let request = MetadataRequest::default().with_topics(Some(topics.collect()));
             // Before version 4, the request cannot forbid the creation of topics.
             request.with_allow_auto_topic_creation(may_create || version < 4)
@@ -165,7 +186,13 @@ impl Connection {
     fn take_turn(&self) -> Vec<String> {
         let mut known = lock(&self.known);
         let mut brokers = self.cluster.brokers.clone();
-        brokers.extend(known.brokers.values().filter(|it| !self.cluster.brokers.contains(it)).cloned());
+        brokers.extend(
+            known
+                .brokers
+                .values()
+                .filter(|it| !self.cluster.brokers.contains(it))
+                .cloned(),
+        );
 
         let first = known.turn % brokers.len();
         known.turn = known.turn.wrapping_add(1);
@@ -186,37 +213,61 @@ impl Connection {
             let name = self.topic_name(topic);
             for found in metadata.topics.iter().filter(|it| it.name.as_ref() == Some(&name)) {
                 if found.error_code == ResponseError::TopicAuthorizationFailed.code() {
-                    return Err(Trouble(format!("the login may not use the topic {}: see the ACLs", name.0)));
+                    return Err(Trouble(format!(
+                        "the login may not use the topic {}: see the ACLs",
+                        name.0
+                    )));
                 }
-                leaders.extend(found.partitions.iter().map(|it| ((topic, it.partition_index), it.leader_id.0)));
+                leaders.extend(
+                    found
+                        .partitions
+                        .iter()
+                        .map(|it| ((topic, it.partition_index), it.leader_id.0)),
+                );
             }
         }
 
         let mut layout = Layout::new();
-        leaders.keys().for_each(|&(topic, number)| layout.entry(topic).or_default().push(number));
+        leaders
+            .keys()
+            .for_each(|&(topic, number)| layout.entry(topic).or_default().push(number));
 
         let address = |host: &str, port| match host.parse::<std::net::Ipv6Addr>() {
             Ok(_) => format!("[{host}]:{port}"),
             Err(_) => format!("{host}:{port}"),
         };
-        let brokers: BTreeMap<_, _> =
-            metadata.brokers.iter().map(|it| (it.node_id.0, address(&it.host, it.port))).collect();
+        let brokers: BTreeMap<_, _> = metadata
+            .brokers
+            .iter()
+            .map(|it| (it.node_id.0, address(&it.host, it.port)))
+            .collect();
 
         lock(&self.pools).retain(|it, _| brokers.values().chain(&self.cluster.brokers).any(|broker| broker == it));
         let mut known = lock(&self.known);
-        *known = Known { brokers, controller: metadata.controller_id.0, leaders, turn: known.turn };
+        *known = Known {
+            brokers,
+            controller: metadata.controller_id.0,
+            leaders,
+            turn: known.turn,
+        };
         Ok(layout)
     }
 
     /// Creates a topic with one partition, so that its messages stay in order, and with the broker's default number of
     /// replicas.
     pub(super) async fn create(&self, topic: Topic) -> Result<(), Trouble> {
-        let Err(trouble) = self.ask_controller_for(topic).await else { return Ok(()) };
+        let Err(trouble) = self.ask_controller_for(topic).await else {
+            return Ok(());
+        };
 
         // Some brokers create a topic only when it is first used. Such a topic has no leader at first.
         let is_coming = |code| code == 0 || code == ResponseError::LeaderNotAvailable.code();
         let metadata = self.metadata(&[topic], true).await?;
-        if metadata.topics.iter().any(|it| is_coming(it.error_code)) { Ok(()) } else { Err(trouble) }
+        if metadata.topics.iter().any(|it| is_coming(it.error_code)) {
+            Ok(())
+        } else {
+            Err(trouble)
+        }
     }
 
     /// Asks the controller to create a topic. A topic that already exists counts as success.
@@ -229,14 +280,20 @@ impl Connection {
         let build = |version| {
             // Before Kafka 2.4, a request cannot ask for the default number of replicas with -1.
             let replicas = if version >= 4 { -1 } else { brokers.min(3) as i16 };
-            let topic = CreatableTopic::default().with_name(self.topic_name(topic)).with_num_partitions(1);
+            let topic = CreatableTopic::default()
+                .with_name(self.topic_name(topic))
+                .with_num_partitions(1);
             let topics = vec![topic.with_replication_factor(replicas)];
-            CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(BROKER_MAX)
+            CreateTopicsRequest::default()
+                .with_topics(topics)
+                .with_timeout_ms(BROKER_MAX)
         };
 
         let controller = controller.ok_or_else(|| Trouble("the cluster has no controller".to_owned()))?;
         let results = self.call(&controller, build).await?.topics;
-        let mut new = results.iter().filter(|it| it.error_code != ResponseError::TopicAlreadyExists.code());
+        let mut new = results
+            .iter()
+            .filter(|it| it.error_code != ResponseError::TopicAlreadyExists.code());
         new.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
     }
 }

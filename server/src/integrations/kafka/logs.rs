@@ -59,7 +59,9 @@ mod base64_text {
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        STANDARD.decode(String::deserialize(deserializer)?).map_err(de::Error::custom)
+        STANDARD
+            .decode(String::deserialize(deserializer)?)
+            .map_err(de::Error::custom)
     }
 }
 
@@ -89,7 +91,14 @@ impl Progress {
         *place = (!last).then_some(end);
         // Drop the leading bytes that have already been written.
         data.drain(..data.len() - end.saturating_sub(written.max(offset)) as usize);
-        Some(Log { job, stage, host, offset: offset.max(written), data, last })
+        Some(Log {
+            job,
+            stage,
+            host,
+            offset: offset.max(written),
+            data,
+            last,
+        })
     }
 }
 
@@ -108,17 +117,32 @@ struct Writer<'a> {
 /// a failure.
 pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "logs").await?;
-    let mut writer = Writer { inbox, producer, part, jobs: BTreeMap::new(), unsaved: BTreeMap::new() };
+    let mut writer = Writer {
+        inbox,
+        producer,
+        part,
+        jobs: BTreeMap::new(),
+        unsaved: BTreeMap::new(),
+    };
     for (name, value) in inbox.positions().await? {
         if let Some(job) = name.strip_prefix(JOB).and_then(|job| job.parse().ok()) {
-            writer.add(job, serde_json::from_str(&value).unwrap_or_default(), true).await?;
+            writer
+                .add(job, serde_json::from_str(&value).unwrap_or_default(), true)
+                .await?;
         }
     }
 
     let mut save_at = Instant::now();
     loop {
-        for started in outbox.read().await?.into_iter().filter(|status| status.what == "job.started") {
-            writer.add(started.job.unwrap_or_default(), Progress::default(), false).await?;
+        for started in outbox
+            .read()
+            .await?
+            .into_iter()
+            .filter(|status| status.what == "job.started")
+        {
+            writer
+                .add(started.job.unwrap_or_default(), Progress::default(), false)
+                .await?;
         }
 
         let is_busy = writer.round().await?;
@@ -127,7 +151,9 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
         }
 
         if !writer.unsaved.is_empty() && Instant::now() >= save_at {
-            inbox.save(writer.positions().chain([outbox.position()]).collect()).await?;
+            inbox
+                .save(writer.positions().chain([outbox.position()]).collect())
+                .await?;
             save_at = Instant::now() + SAVE;
         }
 
@@ -143,14 +169,17 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
 /// Returns `None` instead of an error if the job is gone, or the source's account may no longer see it. A temporary
 /// failure (503) stays an error.
 fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
-    result.map(Some).or_else(|problem| if problem.status == 503 { Err(problem) } else { Ok(None) })
+    result
+        .map(Some)
+        .or_else(|problem| if problem.status == 503 { Err(problem) } else { Ok(None) })
 }
 
 impl Writer<'_> {
     /// Starts following a job. `is_saved` says that the database already has a position for it.
     async fn add(&mut self, job: JobId, progress: Progress, is_saved: bool) -> Result<(), Trouble> {
         self.unsaved.insert(job, is_saved);
-        self.jobs.extend(unless_gone(Tail::open(self.inbox, job).await)?.map(|tail| (job, (tail, progress))));
+        self.jobs
+            .extend(unless_gone(Tail::open(self.inbox, job).await)?.map(|tail| (job, (tail, progress))));
         Ok(())
     }
 
@@ -168,9 +197,15 @@ impl Writer<'_> {
 
             is_busy = true;
             self.unsaved.entry(job).or_insert(true);
-            let pieces: Vec<_> = items.into_iter().flatten().filter_map(|item| progress.advance(job, item)).collect();
+            let pieces: Vec<_> = items
+                .into_iter()
+                .flatten()
+                .filter_map(|item| progress.advance(job, item))
+                .collect();
             if !pieces.is_empty() {
-                self.producer.write(pieces.into_iter().map(|piece| (Some(job), piece)).collect()).await?;
+                self.producer
+                    .write(pieces.into_iter().map(|piece| (Some(job), piece)).collect())
+                    .await?;
                 self.part.succeed();
             }
         }
@@ -182,14 +217,19 @@ impl Writer<'_> {
     /// Takes the positions that have changed. The position of an ended job has no value, which deletes it. A job that
     /// started and ended between two saves needs no position.
     fn positions(&mut self) -> impl Iterator<Item = Position> {
-        std::mem::take(&mut self.unsaved).into_iter().filter_map(|(job, is_saved)| {
-            let value = self.jobs.get(&job).map(|(_, progress)| serde_json::json!(progress).to_string());
-            (is_saved || value.is_some()).then(|| Position {
-                source: self.inbox.source,
-                name: format!("{JOB}{job}"),
-                value,
+        std::mem::take(&mut self.unsaved)
+            .into_iter()
+            .filter_map(|(job, is_saved)| {
+                let value = self
+                    .jobs
+                    .get(&job)
+                    .map(|(_, progress)| serde_json::json!(progress).to_string());
+                (is_saved || value.is_some()).then(|| Position {
+                    source: self.inbox.source,
+                    name: format!("{JOB}{job}"),
+                    value,
+                })
             })
-        })
     }
 }
 
@@ -202,19 +242,33 @@ mod tests {
     #[test]
     fn output_continues_at_the_saved_offsets() {
         let mut progress: Progress = serde_json::from_str(r#"{"1":{"h1":2,"h2":null}}"#).unwrap();
-        let output =
-            |host: &str, offset, data: &str| Item::Output { stage: 1, host: host.into(), offset, data: data.into() };
+        let output = |host: &str, offset, data: &str| Item::Output {
+            stage: 1,
+            host: host.into(),
+            offset,
+            data: data.into(),
+        };
         let ended = |host: &str, started_at: Option<u64>| {
             let task = json!({"job":7,"stage":1,"host":host,"state":"FAILED","log_bytes":20,"started_at":started_at});
             Item::Task(serde_json::from_value(task).unwrap())
         };
 
-        let items = [output("h1", 0, "a"), output("h1", 1, "bcd"), output("h1", 9, "x"), output("h2", 0, "y")];
-        let items = items.into_iter().chain([ended("h1", Some(1)), ended("h2", Some(1)), ended("h3", None)]);
+        let items = [
+            output("h1", 0, "a"),
+            output("h1", 1, "bcd"),
+            output("h1", 9, "x"),
+            output("h2", 0, "y"),
+        ];
+        let items = items
+            .into_iter()
+            .chain([ended("h1", Some(1)), ended("h2", Some(1)), ended("h3", None)]);
         let pieces: Vec<Log> = items.filter_map(|item| progress.advance(7, item)).collect();
 
         let piece = |offset, data, last| json!({"job":7,"stage":1,"host":"h1","offset":offset,"data":data,"last":last});
-        assert_eq!(json!(pieces), json!([piece(2, "Y2Q=", false), piece(9, "eA==", false), piece(20, "", true)]));
+        assert_eq!(
+            json!(pieces),
+            json!([piece(2, "Y2Q=", false), piece(9, "eA==", false), piece(20, "", true)])
+        );
         assert_eq!(json!(progress), json!({"1":{"h1":null,"h2":null}}));
     }
 }

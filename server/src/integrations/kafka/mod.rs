@@ -68,7 +68,12 @@ async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, whole: &Part) -> Result<()
         for (&topic, numbers) in &layout {
             let is_read = matches!(topic, Topic::Tasks | Topic::Commands);
             for numbers in numbers.chunks(if is_read { 1 } else { numbers.len() }) {
-                parts.spawn(serve_part(Arc::clone(inbox), Arc::clone(&connection), topic, numbers.to_vec()));
+                parts.spawn(serve_part(
+                    Arc::clone(inbox),
+                    Arc::clone(&connection),
+                    topic,
+                    numbers.to_vec(),
+                ));
             }
         }
 
@@ -113,7 +118,9 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
 async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
-        producer.write(outbox.next(part).await?.into_iter().map(|it| (it.job, it)).collect()).await?;
+        producer
+            .write(outbox.next(part).await?.into_iter().map(|it| (it.job, it)).collect())
+            .await?;
         inbox.save(vec![outbox.position()]).await?;
         part.succeed();
     }
@@ -122,7 +129,12 @@ async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -
 /// Returns the partitions of all four topics, and first creates the topics that are missing. If some remain missing,
 /// the error names them.
 async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
-    let missing = |layout: &Layout| Topic::ALL.into_iter().filter(|it| !layout.contains_key(it)).collect::<Vec<_>>();
+    let missing = |layout: &Layout| {
+        Topic::ALL
+            .into_iter()
+            .filter(|it| !layout.contains_key(it))
+            .collect::<Vec<_>>()
+    };
     let mut layout = connection.layout().await?;
     let mut refusal = None;
     for topic in missing(&layout) {
@@ -136,10 +148,16 @@ async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
         }
     }
 
-    let names: Vec<String> = missing(&layout).into_iter().map(|topic| connection.name(topic)).collect();
+    let names: Vec<String> = missing(&layout)
+        .into_iter()
+        .map(|topic| connection.name(topic))
+        .collect();
     if names.is_empty() {
         return Ok(layout);
     }
     let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |trouble| trouble.0);
-    Err(Trouble(format!("create the topics {}, or allow the server to do so ({cause})", names.join(", "))))
+    Err(Trouble(format!(
+        "create the topics {}, or allow the server to do so ({cause})",
+        names.join(", ")
+    )))
 }

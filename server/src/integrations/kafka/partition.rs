@@ -101,7 +101,10 @@ impl Partition {
             }
 
             if !self.connection.layout().await?.contains_key(&self.topic) {
-                return Err(Trouble(format!("there is no topic {}", self.connection.name(self.topic))));
+                return Err(Trouble(format!(
+                    "there is no topic {}",
+                    self.connection.name(self.topic)
+                )));
             }
         }
     }
@@ -124,13 +127,22 @@ impl Partition {
     /// Asks the leader for an offset. In the protocol, the `time` -2 means the oldest offset, and -1 means the end.
     async fn offset(&self, time: i64, isolation: i8) -> Result<i64, Trouble> {
         let request = || {
-            let partition = ListOffsetsPartition::default().with_partition_index(self.number).with_timestamp(time);
+            let partition = ListOffsetsPartition::default()
+                .with_partition_index(self.number)
+                .with_timestamp(time);
             let topic = ListOffsetsTopic::default().with_name(self.connection.topic_name(self.topic));
-            let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(isolation);
+            let request = ListOffsetsRequest::default()
+                .with_replica_id((-1).into())
+                .with_isolation_level(isolation);
             request.with_topics(vec![topic.with_partitions(vec![partition])])
         };
         let read = |response: ListOffsetsResponse| {
-            let found = response.topics.iter().flat_map(|it| &it.partitions).next().ok_or_else(left_out)?;
+            let found = response
+                .topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .next()
+                .ok_or_else(left_out)?;
             check_leader(found.error_code, None).map(|()| found.offset)
         };
 
@@ -149,7 +161,10 @@ impl Partition {
             }
 
             let aborted = data.aborted_transactions.into_iter().flatten();
-            let aborted = aborted.map(|it| Aborted { producer: it.producer_id.0, first_offset: it.first_offset });
+            let aborted = aborted.map(|it| Aborted {
+                producer: it.producer_id.0,
+                first_offset: it.first_offset,
+            });
             let page = match data.records.filter(|records| !records.is_empty()) {
                 Some(records) => spawn_blocking(move || batches::read(records, offset, aborted.collect())).await?,
                 None => Page { entries: Vec::new(), next: offset },
@@ -172,20 +187,28 @@ impl Partition {
     /// Sends a fetch for at most `bytes` bytes, and repeats it while the broker throttles the client.
     async fn fetch_up_to(&self, offset: i64, bytes: i32, wait_ms: i32) -> Result<PartitionData, Trouble> {
         let request = || {
-            let partition = FetchPartition::default().with_partition(self.number).with_fetch_offset(offset);
+            let partition = FetchPartition::default()
+                .with_partition(self.number)
+                .with_fetch_offset(offset);
             let topic = FetchTopic::default().with_topic(self.connection.topic_name(self.topic));
             FetchRequest::default()
                 .with_isolation_level(READ_COMMITTED)
                 .with_max_wait_ms(wait_ms)
                 .with_min_bytes(1)
                 .with_max_bytes(bytes)
-                .with_topics(vec![topic.with_partitions(vec![partition.with_partition_max_bytes(bytes)])])
+                .with_topics(vec![
+                    topic.with_partitions(vec![partition.with_partition_max_bytes(bytes)]),
+                ])
         };
 
         let read = |response: FetchResponse| {
             check(response.error_code, None)?;
             let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
-            match data.as_ref().map(|it| it.error_code).filter(|&code| code != OffsetOutOfRange.code()) {
+            match data
+                .as_ref()
+                .map(|it| it.error_code)
+                .filter(|&code| code != OffsetOutOfRange.code())
+            {
                 // This error is not retried here, because the topic may be created again, and the reader must then
                 // check its position.
                 Some(code) if code == UnknownTopicOrPartition.code() => check(code, None)?,

@@ -62,8 +62,15 @@ fn key(job: Option<JobId>, is_compacted: bool, unique: &str) -> String {
 
 impl Producer {
     pub(super) fn new(connection: &Arc<Connection>, topic: Topic, numbers: &[i32]) -> Self {
-        let partitions = numbers.iter().map(|&number| Partition::new(connection, topic, number)).collect();
-        Self { partitions, is_compacted: false, ask_at: Instant::now() }
+        let partitions = numbers
+            .iter()
+            .map(|&number| Partition::new(connection, topic, number))
+            .collect();
+        Self {
+            partitions,
+            is_compacted: false,
+            ask_at: Instant::now(),
+        }
     }
 
     /// Writes each message as JSON to the partition of its job, or to the first partition if it has no job, and waits
@@ -86,7 +93,9 @@ impl Producer {
             sorted.entry(self.index(job)).or_default().push((key, value));
         }
 
-        let writes = sorted.into_iter().map(|(index, records)| write(&self.partitions[index], records));
+        let writes = sorted
+            .into_iter()
+            .map(|(index, records)| write(&self.partitions[index], records));
         Ok(try_join_all(writes).await?.first().copied())
     }
 
@@ -106,11 +115,21 @@ impl Producer {
                 .with_configuration_keys(None);
             DescribeConfigsRequest::default().with_resources(vec![resource])
         };
-        let result = partition.ask(request, |mut response| Ok(response.results.pop())).await.ok().flatten();
+        let result = partition
+            .ask(request, |mut response| Ok(response.results.pop()))
+            .await
+            .ok()
+            .flatten();
 
-        let is_refused = result.as_ref().is_some_and(|it| it.error_code == TopicAuthorizationFailed.code());
+        let is_refused = result
+            .as_ref()
+            .is_some_and(|it| it.error_code == TopicAuthorizationFailed.code());
         self.ask_at = Instant::now() + if is_refused { REFUSAL_AGE } else { POLICY_AGE };
-        if let Some(policy) = result.iter().flat_map(|it| &it.configs).find(|it| it.name.as_str() == POLICY) {
+        if let Some(policy) = result
+            .iter()
+            .flat_map(|it| &it.configs)
+            .find(|it| it.name.as_str() == POLICY)
+        {
             self.is_compacted = policy.value.as_ref().is_some_and(|it| it.contains("compact"));
         }
     }
@@ -137,14 +156,21 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
     let last = batch.len() as i64 - 1;
     let batch = encode(batch, i64::try_from(wall().0).unwrap_or_default())?;
     let request = || {
-        let data = PartitionProduceData::default().with_index(partition.number).with_records(Some(batch.clone()));
+        let data = PartitionProduceData::default()
+            .with_index(partition.number)
+            .with_records(Some(batch.clone()));
         let topic = TopicProduceData::default().with_name(partition.connection.topic_name(partition.topic));
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(BROKER_MAX);
         request.with_topic_data(vec![topic.with_partition_data(vec![data])])
     };
 
     let read = |response: ProduceResponse| {
-        let result = response.responses.iter().flat_map(|it| &it.partition_responses).next().ok_or_else(left_out)?;
+        let result = response
+            .responses
+            .iter()
+            .flat_map(|it| &it.partition_responses)
+            .next()
+            .ok_or_else(left_out)?;
         check_leader(result.error_code, result.error_message.as_ref()).map(|()| result.base_offset.saturating_add(last))
     };
 

@@ -70,10 +70,16 @@ impl Login {
 
         let challenge = str::from_utf8(challenge).unwrap_or_default();
         let field = |name| challenge.split(',').find_map(|field| field.strip_prefix(name));
-        let nonces = field("r=").filter(|it| it.starts_with(nonce)).ok_or("its challenge lacks our nonce")?;
-        let salt = field("s=").and_then(|it| STANDARD.decode(it).ok()).ok_or("its challenge has no salt")?;
+        let nonces = field("r=")
+            .filter(|it| it.starts_with(nonce))
+            .ok_or("its challenge lacks our nonce")?;
+        let salt = field("s=")
+            .and_then(|it| STANDARD.decode(it).ok())
+            .ok_or("its challenge has no salt")?;
         let iterations = field("i=").and_then(|it| it.parse::<NonZeroU32>().ok());
-        let iterations = iterations.filter(|it| it.get() <= ITERATIONS_MAX).ok_or("it asks for too many iterations")?;
+        let iterations = iterations
+            .filter(|it| it.get() <= ITERATIONS_MAX)
+            .ok_or("it asks for too many iterations")?;
 
         let sign = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(mac, key), text.as_bytes()).as_ref().to_vec();
         let mut salted = vec![0; mac.digest_algorithm().output_len()];
@@ -105,7 +111,11 @@ mod tests {
     use super::*;
 
     fn login(mechanism: Mechanism, user: &str) -> Login {
-        Login { mechanism, user: user.to_owned(), password: "pencil".to_owned() }
+        Login {
+            mechanism,
+            user: user.to_owned(),
+            password: "pencil".to_owned(),
+        }
     }
 
     /// The expected values are from Python's `hashlib` and `hmac`.
@@ -141,7 +151,13 @@ mod tests {
             (b"r=ours1,s=c2FsdA==,i=0", "iterations"),
             (b"r=ours1,s=c2FsdA==,i=4000000000", "iterations"),
         ] {
-            assert!(login(Mechanism::ScramSha256, "ci").prove("ours", challenge).err().unwrap().contains(reason));
+            assert!(
+                login(Mechanism::ScramSha256, "ci")
+                    .prove("ours", challenge)
+                    .err()
+                    .unwrap()
+                    .contains(reason)
+            );
         }
     }
 }

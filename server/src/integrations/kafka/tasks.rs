@@ -37,13 +37,18 @@ impl Last {
     /// Parses a saved position, which has the form `OFFSET TIME`.
     fn parse(text: &str) -> Option<Self> {
         let (offset, time) = text.split_once(' ')?;
-        Some(Self { offset: offset.parse().ok()?, time: Time(time.parse().ok()?) })
+        Some(Self {
+            offset: offset.parse().ok()?,
+            time: Time(time.parse().ok()?),
+        })
     }
 
     /// Returns whether `entries`, fetched from this record's offset, have a different record at that offset. The
     /// partition has then been replaced.
     fn is_lost(self, entries: &[Entry]) -> bool {
-        entries.first().is_some_and(|it| it.offset == self.offset && !self.fits(it))
+        entries
+            .first()
+            .is_some_and(|it| it.offset == self.offset && !self.fits(it))
     }
 
     /// Returns whether `entry` can be this record, judging by its timestamp.
@@ -154,7 +159,17 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
             };
 
             let id = format!("{}{}", id_without_time(&topic, number, offset), time.0);
-            inbox.take(&Message { id, sent_at: time, was_waiting: offset < waiting, content }, Some(position)).await;
+            inbox
+                .take(
+                    &Message {
+                        id,
+                        sent_at: time,
+                        was_waiting: offset < waiting,
+                        content,
+                    },
+                    Some(position),
+                )
+                .await;
             unsaved = None;
         }
 
@@ -176,7 +191,14 @@ mod tests {
     #[test]
     fn a_topic_that_was_made_anew_is_noticed() {
         let last = Last::parse("5 1000").unwrap();
-        let entry = |offset, time| [Entry { offset, time: Time(time), created_at: Time(7), body: Body::Hidden }];
+        let entry = |offset, time| {
+            [Entry {
+                offset,
+                time: Time(time),
+                created_at: Time(7),
+                body: Body::Hidden,
+            }]
+        };
 
         assert!(!last.is_lost(&entry(5, 1000)));
         assert!(!last.is_lost(&entry(7, 2000)), "compaction leaves holes");

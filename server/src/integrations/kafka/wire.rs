@@ -76,8 +76,13 @@ pub(super) struct Wire {
 
 /// Converts the error code of a response and the broker's explanation into an error. The code 0 means success.
 pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
-    let Some(error) = ResponseError::try_from_code(code) else { return Ok(()) };
-    let message = message.filter(|it| !it.is_empty()).map(|it| format!(": {it}")).unwrap_or_default();
+    let Some(error) = ResponseError::try_from_code(code) else {
+        return Ok(());
+    };
+    let message = message
+        .filter(|it| !it.is_empty())
+        .map(|it| format!(": {it}"))
+        .unwrap_or_default();
     Err(Trouble(format!("{error}{message}")))
 }
 
@@ -93,11 +98,19 @@ impl Wire {
             renew_at: None,
         };
 
-        let hint = if cluster.tls.is_none() { ". Is it a broker, and does it need TLS, with kafkas://?" } else { "" };
+        let hint = if cluster.tls.is_none() {
+            ". Is it a broker, and does it need TLS, with kafkas://?"
+        } else {
+            ""
+        };
         let response = wire.call(|_| ApiVersionsRequest::default()).await;
         let response = response.map_err(|trouble| Trouble(format!("{trouble}{hint}")))?;
         check(response.error_code, None)?;
-        wire.versions = response.api_keys.iter().map(|it| (it.api_key, it.min_version..=it.max_version)).collect();
+        wire.versions = response
+            .api_keys
+            .iter()
+            .map(|it| (it.api_key, it.min_version..=it.max_version))
+            .collect();
 
         if let Some(login) = &cluster.login {
             let failed = |trouble| Trouble(format!("cannot log in with {}: {trouble}", login.mechanism.name()));
@@ -120,10 +133,15 @@ impl Wire {
     /// Sends the request that `build` returns for the highest version that both sides know.
     pub(super) async fn call<R: Api>(&mut self, build: impl FnOnce(i16) -> R) -> Result<R::Response, Trouble> {
         let theirs = self.versions.get(&R::KEY);
-        let Some(version) = R::USABLE.rev().find(|version| theirs.is_some_and(|it| it.contains(version))) else {
+        let Some(version) = R::USABLE
+            .rev()
+            .find(|version| theirs.is_some_and(|it| it.contains(version)))
+        else {
             let name = R::NAME;
             let (min, max) = R::USABLE.into_inner();
-            return Err(Trouble(format!("the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4")));
+            return Err(Trouble(format!(
+                "the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4"
+            )));
         };
 
         let wrong = |error: &dyn Display| Trouble(format!("{} or its response is malformed: {error}", R::NAME));
@@ -135,8 +153,12 @@ impl Wire {
             .with_client_id(Some("hearsay".into()));
         // `exchange` fills these four bytes with the length.
         let mut frame = vec![0; 4];
-        header.encode(&mut frame, R::header_version(version)).map_err(|error| wrong(&error))?;
-        build(version).encode(&mut frame, version).map_err(|error| wrong(&error))?;
+        header
+            .encode(&mut frame, R::header_version(version))
+            .map_err(|error| wrong(&error))?;
+        build(version)
+            .encode(&mut frame, version)
+            .map_err(|error| wrong(&error))?;
 
         self.is_in_step = false;
         let mut frame = self.exchange(frame).await?;
@@ -163,23 +185,37 @@ impl Wire {
         };
 
         if length > FRAME_MAX {
-            return Err(Trouble(format!("the response claims {length} bytes, more than {FRAME_MAX}")));
+            return Err(Trouble(format!(
+                "the response claims {length} bytes, more than {FRAME_MAX}"
+            )));
         }
 
         let mut response = Vec::new();
-        (&mut self.stream).take(length.into()).read_to_end(&mut response).await?;
-        if response.len() < length as usize { Err(closed()) } else { Ok(response.into()) }
+        (&mut self.stream)
+            .take(length.into())
+            .read_to_end(&mut response)
+            .await?;
+        if response.len() < length as usize {
+            Err(closed())
+        } else {
+            Ok(response.into())
+        }
     }
 
     async fn log_in(&mut self, login: &Login) -> Result<(), Trouble> {
         let greeting = self.call(|_| SaslHandshakeRequest::default().with_mechanism(login.mechanism.name().into()));
         let greeting = greeting.await?;
         let offered: Vec<&str> = greeting.mechanisms.iter().map(StrBytes::as_str).collect();
-        check(greeting.error_code, Some(&format!("the broker offers [{}]", offered.join(", ")).into()))?;
+        check(
+            greeting.error_code,
+            Some(&format!("the broker offers [{}]", offered.join(", ")).into()),
+        )?;
 
         let nonce = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
         let challenge = self.authenticate(login.first(&nonce)).await?;
-        if let Some(proof) = login.prove(&nonce, &challenge).map_err(|reason| Trouble(reason.to_owned()))?
+        if let Some(proof) = login
+            .prove(&nonce, &challenge)
+            .map_err(|reason| Trouble(reason.to_owned()))?
             && !proof.is_confirmed_by(&self.authenticate(proof.message.clone()).await?)
         {
             return Err(Trouble("the broker has not confirmed the password".to_owned()));
@@ -191,7 +227,9 @@ impl Wire {
     /// Sends one SASL message and returns the broker's reply.
     async fn authenticate(&mut self, message: String) -> Result<Bytes, Trouble> {
         let sent_at = Instant::now();
-        let response = self.call(|_| SaslAuthenticateRequest::default().with_auth_bytes(message.into())).await?;
+        let response = self
+            .call(|_| SaslAuthenticateRequest::default().with_auth_bytes(message.into()))
+            .await?;
         check(response.error_code, response.error_message.as_ref())?;
 
         let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|&it| it > 0);

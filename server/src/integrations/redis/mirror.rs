@@ -73,18 +73,32 @@ impl Mirror {
         let app = &inbox.app;
         let account = inbox.account().await?;
         let name = inbox.account.clone();
-        let (hosts, queue) =
-            app.read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?))).await?;
-        let connected = app.shared.connected.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (hosts, queue) = app
+            .read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?)))
+            .await?;
+        let connected = app
+            .shared
+            .connected
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
 
         let hosts = hosts.into_iter().filter(|host| account.sees(host)).map(|host| {
-            let facts =
-                if host.facts.is_empty() { "{}".to_owned() } else { crate::api::hosts::shown_facts(&host).to_string() };
+            let facts = if host.facts.is_empty() {
+                "{}".to_owned()
+            } else {
+                crate::api::hosts::shown_facts(&host).to_string()
+            };
             let fields = [
                 ("cluster", host.cluster),
                 ("connected", connected.contains(&host.name).to_string()),
-                ("alive", alive.get(&host.name).map_or_else(|| "unknown".to_owned(), bool::to_string)),
+                (
+                    "alive",
+                    alive
+                        .get(&host.name)
+                        .map_or_else(|| "unknown".to_owned(), bool::to_string),
+                ),
                 ("facts", facts),
             ];
             (host.name, fields)
@@ -102,9 +116,18 @@ impl Mirror {
             commands.cmd("DEL").arg(format!("{prefix}host:{name}"));
         }
 
-        for (name, fields) in self.hosts.iter().filter(|&(name, new)| is_complete || old.hosts.get(name) != Some(new)) {
+        for (name, fields) in self
+            .hosts
+            .iter()
+            .filter(|&(name, new)| is_complete || old.hosts.get(name) != Some(new))
+        {
             let key = format!("{prefix}host:{name}");
-            commands.cmd("HSET").arg(&key).arg(&fields[..]).cmd("EXPIRE").arg((&key, EXPIRY));
+            commands
+                .cmd("HSET")
+                .arg(&key)
+                .arg(&fields[..])
+                .cmd("EXPIRE")
+                .arg((&key, EXPIRY));
         }
 
         if is_complete || self.queue != old.queue {
@@ -112,7 +135,12 @@ impl Mirror {
             commands.cmd("DEL").arg(&key);
             if !self.queue.is_empty() {
                 let members: Vec<_> = self.queue.iter().map(|&job| (job, job)).collect();
-                commands.cmd("ZADD").arg(&key).arg(members).cmd("EXPIRE").arg((&key, EXPIRY));
+                commands
+                    .cmd("ZADD")
+                    .arg(&key)
+                    .arg(members)
+                    .cmd("EXPIRE")
+                    .arg((&key, EXPIRY));
             }
         }
 
@@ -126,13 +154,20 @@ mod tests {
 
     fn mirror(hosts: &[(&str, &str)], queue: &[JobId]) -> Mirror {
         let host = |&(name, value): &(&str, &str)| (name.into(), ["a", "b", "c", "d"].map(|it| (it, value.into())));
-        Mirror { hosts: hosts.iter().map(host).collect(), queue: queue.to_vec() }
+        Mirror {
+            hosts: hosts.iter().map(host).collect(),
+            queue: queue.to_vec(),
+        }
     }
 
     /// Returns the commands as plain words, without the framing of the Redis protocol.
     fn words(commands: &Pipeline) -> String {
         let packed = String::from_utf8(commands.get_packed_pipeline()).unwrap();
-        packed.lines().filter(|line| !line.starts_with(['*', '$'])).collect::<Vec<_>>().join(" ")
+        packed
+            .lines()
+            .filter(|line| !line.starts_with(['*', '$']))
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]

@@ -43,18 +43,34 @@ impl From<RedisError> for Trouble {
 impl Redis {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let address = Address::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
-        let [server] = &address.servers[..] else { return Err("name one server, the primary".to_owned()) };
+        let [server] = &address.servers[..] else {
+            return Err("name one server, the primary".to_owned());
+        };
 
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse::<u32>);
         let database = database.map_err(|_| "the path of the URL must be the number of a database, such as /0")?;
 
         let mut login = RedisConnectionInfo::default().set_db(database.into());
         if let Some((user, password)) = &address.login {
-            login = if user.is_empty() { login } else { login.set_username(user) }.set_password(password);
+            login = if user.is_empty() {
+                login
+            } else {
+                login.set_username(user)
+            }
+            .set_password(password);
         }
 
-        let prefix = address.options.get("prefix").map_or("hearsay:", String::as_str).to_owned();
-        Ok(Self { server: server.clone(), tls: tls::config(&address)?, login, prefix })
+        let prefix = address
+            .options
+            .get("prefix")
+            .map_or("hearsay:", String::as_str)
+            .to_owned();
+        Ok(Self {
+            server: server.clone(),
+            tls: tls::config(&address)?,
+            login,
+            prefix,
+        })
     }
 
     /// Returns `name` with the configured prefix.
@@ -66,7 +82,11 @@ impl Redis {
         let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
 
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_MAX));
-        let greeted = timeout(RESPONSE_MAX, MultiplexedConnection::new_with_config(&self.login, stream, config)).await;
+        let greeted = timeout(
+            RESPONSE_MAX,
+            MultiplexedConnection::new_with_config(&self.login, stream, config),
+        )
+        .await;
         let silent = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
         let (connection, driver) = greeted.map_err(silent)??;
 
@@ -81,8 +101,12 @@ impl Redis {
 /// Each part has its own connection, because reading blocks a connection, and so that a failing part leaves the others
 /// working.
 pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
-    let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")]
-        .map(|(verb, name)| Part::new(&inbox, format!("{verb} {} in Redis at {}", redis.key(name), redis.server)));
+    let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")].map(|(verb, name)| {
+        Part::new(
+            &inbox,
+            format!("{verb} {} in Redis at {}", redis.key(name), redis.server),
+        )
+    });
     tokio::join!(
         read.retry(|| tasks::read(&inbox, &redis, &read)),
         write.retry(|| write_status(&inbox, &redis, &write)),
@@ -98,7 +122,10 @@ async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<
         let mut commands = redis::pipe();
         for status in outbox.next(part).await? {
             let json = serde_json::to_string(&status).map_err(|error| Trouble(error.to_string()))?;
-            commands.cmd("XADD").arg(redis.key("status")).arg(("MAXLEN", "~", STATUS_MAX, "*", "status", json));
+            commands
+                .cmd("XADD")
+                .arg(redis.key("status"))
+                .arg(("MAXLEN", "~", STATUS_MAX, "*", "status", json));
         }
 
         if commands.exec_async(&mut connection).await.is_err() {

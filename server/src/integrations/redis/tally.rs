@@ -43,7 +43,10 @@ impl Tally {
     pub(super) fn new(position: Option<Id>, facts: Option<Facts>) -> Self {
         match position {
             Some(id) => Self { id, count: None },
-            None => Self { id: Id::default(), count: facts.map_or(Some(0), Facts::removed) },
+            None => Self {
+                id: Id::default(),
+                count: facts.map_or(Some(0), Facts::removed),
+            },
         }
     }
 
@@ -64,13 +67,22 @@ impl Tally {
 
         // Skip the entries that are already counted, because some are read again after a restart.
         let read = &read[read.partition_point(|&id| id <= self.id)..];
-        if facts.last < self.id || facts.added.zip(self.count).is_some_and(|it| it.0 < it.1 + read.len() as u64) {
+        if facts.last < self.id
+            || facts
+                .added
+                .zip(self.count)
+                .is_some_and(|it| it.0 < it.1 + read.len() as u64)
+        {
             // The stream was replaced. Part of the new stream may have been counted already, so the count is unknown.
             *self = Self { id: Id::default(), count: None };
         }
 
         let Self { id: before, count } = *self;
-        self.id = if facts.length == 0 { facts.last } else { read.last().copied().unwrap_or(before) };
+        self.id = if facts.length == 0 {
+            facts.last
+        } else {
+            read.last().copied().unwrap_or(before)
+        };
         let is_gone = |&id: &Id| facts.first.is_none_or(|first| id < first);
         let is_complete = self.id == facts.last;
 
@@ -102,7 +114,12 @@ impl Facts {
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.id, self.count.map_or_else(|| "?".to_owned(), |count| count.to_string()))
+        write!(
+            f,
+            "{} {}",
+            self.id,
+            self.count.map_or_else(|| "?".to_owned(), |count| count.to_string())
+        )
     }
 }
 
@@ -130,12 +147,24 @@ mod tests {
     #[test]
     fn only_entries_that_were_not_read_are_lost() {
         let mut tally = Tally::new(None, stream(3, 4));
-        assert_eq!(tally.add(&ids(3..=4), stream(3, 4)), None, "trimmed before the first start");
+        assert_eq!(
+            tally.add(&ids(3..=4), stream(3, 4)),
+            None,
+            "trimmed before the first start"
+        );
         assert_eq!(tally.add(&ids(5..=5), stream(5, 5)), None, "MAXLEN 1");
-        assert_eq!(tally.add(&ids(6..=7), stream(8, 9)), None, "trimmed just after the read");
+        assert_eq!(
+            tally.add(&ids(6..=7), stream(8, 9)),
+            None,
+            "trimmed just after the read"
+        );
 
         tally = Tally::parse(&tally.to_string()).unwrap();
-        assert_eq!(tally.add(&ids(7..=8), stream(7, 20)), None, "read again after a restart");
+        assert_eq!(
+            tally.add(&ids(7..=8), stream(7, 20)),
+            None,
+            "read again after a restart"
+        );
         assert_eq!(tally.add(&ids(12..=13), stream(12, 20)), Some(Loss::Entries(3)));
         assert_eq!(tally.add(&ids(14..=20), stream(12, 20)), None);
         assert_eq!(tally.add(&[], stream(23, 22)), Some(Loss::Entries(2)), "MAXLEN 0");

@@ -29,7 +29,9 @@ type Streams = Option<Vec<(Value, Vec<(String, Vec<Vec<u8>>)>)>>;
 
 impl Id {
     pub(super) fn parse(text: &str) -> Result<Self, Trouble> {
-        let id = text.split_once('-').and_then(|(time, count)| Some(Self(time.parse().ok()?, count.parse().ok()?)));
+        let id = text
+            .split_once('-')
+            .and_then(|(time, count)| Some(Self(time.parse().ok()?, count.parse().ok()?)));
         id.ok_or_else(|| Trouble(format!("{text:?} is not the ID of an entry")))
     }
 }
@@ -69,7 +71,10 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
         read.arg(("COUNT", COUNT, "BLOCK", BLOCK, "STREAMS", &stream, after.to_string()));
         let streams: Streams = read.query_async(&mut connection).await?;
         let entries: Vec<_> = streams.into_iter().flatten().flat_map(|(_, entries)| entries).collect();
-        let ids = entries.iter().map(|(id, _)| Id::parse(id)).collect::<Result<Vec<_>, _>>()?;
+        let ids = entries
+            .iter()
+            .map(|(id, _)| Id::parse(id))
+            .collect::<Result<Vec<_>, _>>()?;
 
         let facts = facts(&mut connection, &stream).await?;
         let before = tally;
@@ -94,7 +99,12 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
             after = id;
             let id = format!("redis-{after}");
             let was_waiting = Some(after) <= waiting;
-            let message = Message { id, sent_at: Time(after.0), was_waiting, content: content(&fields) };
+            let message = Message {
+                id,
+                sent_at: Time(after.0),
+                was_waiting,
+                content: content(&fields),
+            };
             inbox.take(&message, Some(inbox.position(&name, after))).await;
         }
     }
@@ -124,7 +134,10 @@ async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<O
         return Ok(None);
     }
 
-    let facts: HashMap<String, Value> = redis::cmd("XINFO").arg(("STREAM", stream)).query_async(connection).await?;
+    let facts: HashMap<String, Value> = redis::cmd("XINFO")
+        .arg(("STREAM", stream))
+        .query_async(connection)
+        .await?;
     let id = |value: Option<&Value>| match value? {
         Value::BulkString(id) => Id::parse(&String::from_utf8_lossy(id)).ok(),
         _ => None,
@@ -136,7 +149,10 @@ async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<O
     let lacks = |name| Trouble(format!("XINFO STREAM has no {name}"));
 
     Ok(Some(Facts {
-        first: id(facts.get("first-entry").and_then(Value::as_sequence).and_then(<[Value]>::first)),
+        first: id(facts
+            .get("first-entry")
+            .and_then(Value::as_sequence)
+            .and_then(<[Value]>::first)),
         last: id(facts.get("last-generated-id")).ok_or_else(|| lacks("last-generated-id"))?,
         length: number("length").ok_or_else(|| lacks("length"))?,
         added: number("entries-added"),

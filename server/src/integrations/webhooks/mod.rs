@@ -65,7 +65,12 @@ pub(crate) async fn run(app: Arc<App>) {
         while tasks.try_join_next().is_some() {}
 
         for (name, webhook) in wanted {
-            let start = || (webhook.clone(), tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone())));
+            let start = || {
+                (
+                    webhook.clone(),
+                    tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone())),
+                )
+            };
             running.entry(name.clone()).or_insert_with(start);
         }
 
@@ -79,7 +84,10 @@ pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), 
     let now = wall();
     let id = format!("msg_{}_test_{}", webhook.id, now.0);
     let body = Notice::test(now, &webhook.name, who);
-    Receiver::new(webhook)?.send(&id, &body.body(webhook.text_only)).await.map_err(|failure| failure.detail)?;
+    Receiver::new(webhook)?
+        .send(&id, &body.body(webhook.text_only))
+        .await
+        .map_err(|failure| failure.detail)?;
     app.webhooks.change(&webhook.name, |health| health.on_success("test"));
     Ok(())
 }
@@ -89,7 +97,9 @@ pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), 
 async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     let Some(webhook) = webhook else {
         let detail = "the key that decrypts its settings is missing: see the server's log, or remove and add it";
-        return app.webhooks.change(&name, |health| health.on_failure(wall(), PART, detail));
+        return app
+            .webhooks
+            .change(&name, |health| health.on_failure(wall(), PART, detail));
     };
 
     let mut sender = Sender { app, webhook, pause: None };
@@ -113,7 +123,10 @@ impl Sender {
     async fn follow(&mut self) -> Result<std::convert::Infallible, Problem> {
         let receiver = Receiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
         let positions = self.app.read(|store| store.positions(SOURCE)).await?;
-        let mut saved = positions.get(&self.webhook.id).and_then(|number| number.parse().ok()).unwrap_or(0);
+        let mut saved = positions
+            .get(&self.webhook.id)
+            .and_then(|number| number.parse().ok())
+            .unwrap_or(0);
         let mut outbox = Outbox::new(&self.app, SOURCE, None, &self.webhook.id, saved);
 
         loop {
@@ -137,7 +150,9 @@ impl Sender {
 
     /// Sends an event repeatedly until the receiver accepts it. Returns false if the event is not one for this webhook.
     async fn deliver(&mut self, receiver: &Receiver, event: &Event) -> Result<bool, Problem> {
-        let Some(kind) = Kind::of(event).filter(|kind| self.webhook.events.contains(kind)) else { return Ok(false) };
+        let Some(kind) = Kind::of(event).filter(|kind| self.webhook.events.contains(kind)) else {
+            return Ok(false);
+        };
         let same = event.clone();
         let Some(notice) = self.app.read(move |store| Notice::read(store, kind, &same)).await? else {
             return Ok(false);
@@ -151,14 +166,19 @@ impl Sender {
         }
 
         self.recover();
-        self.app.webhooks.change(&self.webhook.name, |health| health.on_success(PART));
+        self.app
+            .webhooks
+            .change(&self.webhook.name, |health| health.on_success(PART));
         Ok(true)
     }
 
     /// Saves the position after `event`, and returns `event`.
     async fn save(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
         let positions = vec![outbox.position_at(event)];
-        self.app.ask(|reply| Message::Inbox(driver::inbox::Message::Save(positions, reply))).await.map(|_| event)
+        self.app
+            .ask(|reply| Message::Inbox(driver::inbox::Message::Save(positions, reply)))
+            .await
+            .map(|_| event)
     }
 
     /// Reports a failure, and waits until the next attempt is due.
@@ -167,9 +187,13 @@ impl Sender {
         if self.pause.is_none() {
             warn!("the webhook {name} fails, and keeps trying: {detail}");
         }
-        self.app.webhooks.change(name, |health| health.on_failure(wall(), PART, &detail));
+        self.app
+            .webhooks
+            .change(name, |health| health.on_failure(wall(), PART, &detail));
 
-        let pause = *self.pause.insert(self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2)));
+        let pause = *self
+            .pause
+            .insert(self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2)));
         sleep(pause.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX))).await;
     }
 
@@ -177,7 +201,9 @@ impl Sender {
     fn recover(&mut self) {
         if self.pause.take().is_some() {
             info!("the webhook {} works again", self.webhook.name);
-            self.app.webhooks.change(&self.webhook.name, |health| health.on_end(PART));
+            self.app
+                .webhooks
+                .change(&self.webhook.name, |health| health.on_end(PART));
         }
     }
 }

@@ -41,8 +41,14 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 6] =
-        [Self::JobFailed, Self::BatchFailed, Self::Rollback, Self::Unhealthy, Self::HostLost, Self::Skipped];
+    pub(super) const ALL: [Self; 6] = [
+        Self::JobFailed,
+        Self::BatchFailed,
+        Self::Rollback,
+        Self::Unhealthy,
+        Self::HostLost,
+        Self::Skipped,
+    ];
 
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -81,7 +87,12 @@ pub(super) struct Notice {
 impl Notice {
     pub(super) fn test(at: Time, webhook: &str, who: &str) -> Self {
         let text = format!("{who} is testing the webhook {webhook}");
-        Self { kind: "webhook.test", at, text, data: json!({ "webhook": webhook }) }
+        Self {
+            kind: "webhook.test",
+            at,
+            text,
+            data: json!({ "webhook": webhook }),
+        }
     }
 
     /// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
@@ -99,22 +110,34 @@ impl Notice {
             Kind::BatchFailed => {
                 // The detail begins with `batch NUMBER:`.
                 let batch = [word(), word()][1].parse::<u64>().unwrap_or(0);
-                (format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"), json!({ "batch": batch }))
+                (
+                    format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
+                    json!({ "batch": batch }),
+                )
             }
             Kind::Rollback => rollback(store, noun, job, &event.who)?,
             Kind::Unhealthy if noun == "service" => {
                 let name = word();
                 let role = word();
                 let text = format!("The {role} of the service {name} is {verb} on {host}");
-                (text, json!({ "service": name, "role": role, "state": verb, "host": host }))
+                (
+                    text,
+                    json!({ "service": name, "role": role, "state": verb, "host": host }),
+                )
             }
             Kind::Unhealthy => {
                 let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
                 let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
                 let text = format!("The component {name} {version} is {verb} on {host}");
-                (text, json!({ "component": name, "version": version, "state": verb, "host": host }))
+                (
+                    text,
+                    json!({ "component": name, "version": version, "state": verb, "host": host }),
+                )
             }
-            Kind::HostLost => (format!("The host {host} is lost: {}", event.detail), json!({ "host": host })),
+            Kind::HostLost => (
+                format!("The host {host} is lost: {}", event.detail),
+                json!({ "host": host }),
+            ),
             Kind::Skipped => {
                 let text = format!("Schedule {}", event.detail);
                 (text, json!({ "schedule": word(), "detail": event.detail }))
@@ -128,7 +151,11 @@ impl Notice {
     /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
     pub(super) fn body(&self, text_only: bool) -> String {
         // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
-        let text = self.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        let text = self
+            .text
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
         let text = text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
 
         if text_only {
@@ -141,7 +168,9 @@ impl Notice {
 
 /// Returns the text and the data of the notice about a failed job.
 fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
-    let Some(job) = store.job_row(id)? else { return Ok((format!("Job {id} failed"), json!({ "job": id }))) };
+    let Some(job) = store.job_row(id)? else {
+        return Ok((format!("Job {id} failed"), json!({ "job": id })));
+    };
 
     // A name that was generated from the command may contain secrets, and is withheld. The job of a schedule never has
     // such a name, since its name comes from a job file or from the API.
@@ -160,7 +189,10 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         Some((named, more @ [_, ..])) => format!(" on {} and {} more", named.join(", "), more.len()),
         _ => format!(" on {}", hosts.join(", ")),
     };
-    let origin = schedule.as_ref().map(|name| format!(" in the schedule {name}")).unwrap_or_default();
+    let origin = schedule
+        .as_ref()
+        .map(|name| format!(" in the schedule {name}"))
+        .unwrap_or_default();
     let text = format!("Job {id}{title} of {}{origin} failed{place}", job.author);
 
     let data = json!({
@@ -190,22 +222,37 @@ fn is_made_from_command(name: &str, command: &[String]) -> bool {
     let name = name.trim();
     let fits = |source: &str| source == name || may_be_cut && source.starts_with(name);
 
-    [words.as_str(), shell_line, first_line].into_iter().map(str::trim).any(fits)
+    [words.as_str(), shell_line, first_line]
+        .into_iter()
+        .map(str::trim)
+        .any(fits)
 }
 
 /// Returns the text and the data of the notice about a rollback. `noun` is the first part of the event's kind, such as
 /// `service` or `patch`.
 fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
     let (name, subject) = if noun == "service" {
-        let name = store.operation(id)?.map(|operation| operation.service).unwrap_or_default();
+        let name = store
+            .operation(id)?
+            .map(|operation| operation.service)
+            .unwrap_or_default();
         (name.clone(), format!("Change {id} of the service {name}"))
     } else {
         let name = store.name_of_update(id)?.unwrap_or_default();
-        (name.clone(), if noun == "patch" { format!("Patch {id}") } else { format!("Update {id} of {name}") })
+        (
+            name.clone(),
+            if noun == "patch" {
+                format!("Patch {id}")
+            } else {
+                format!("Update {id} of {name}")
+            },
+        )
     };
 
     let requested_by = Some(who).filter(|&who| who != "server");
-    let cause = requested_by.map(|who| format!(" at the request of {who}")).unwrap_or_default();
+    let cause = requested_by
+        .map(|who| format!(" at the request of {who}"))
+        .unwrap_or_default();
     let data = json!({ "kind": noun, "id": id, "name": name, "requested_by": requested_by });
     Ok((format!("{subject} is being rolled back{cause}"), data))
 }
@@ -231,12 +278,28 @@ mod tests {
         for (what, detail, expected) in [
             ("job.ended", "FAILED: secret", Some("Job 7 failed")),
             ("job.ended", "CANCELED: FAILED", None),
-            ("batch.ended", "batch 3: FAILED, secret", Some("Batch 3 failed: `hearsay batch show 3` has its items")),
+            (
+                "batch.ended",
+                "batch 3: FAILED, secret",
+                Some("Batch 3 failed: `hearsay batch show 3` has its items"),
+            ),
             ("batch.ended", "batch 3: SUCCESSFUL", None),
-            ("patch.rolling_back", "secret", Some("Patch 7 is being rolled back at the request of olga")),
-            ("component.unhealthy", "web 1:2.0: secret", Some("The component web 1:2.0 is unhealthy on h1")),
+            (
+                "patch.rolling_back",
+                "secret",
+                Some("Patch 7 is being rolled back at the request of olga"),
+            ),
+            (
+                "component.unhealthy",
+                "web 1:2.0: secret",
+                Some("The component web 1:2.0 is unhealthy on h1"),
+            ),
             ("component.healthy", "web 2", None),
-            ("service.inconsistent", "zk server: secret", Some("The server of the service zk is inconsistent on h1")),
+            (
+                "service.inconsistent",
+                "zk server: secret",
+                Some("The server of the service zk is inconsistent on h1"),
+            ),
             ("host.lost", "not connected", Some("The host h1 is lost: not connected")),
             ("host.dead", "", None),
         ] {
@@ -265,6 +328,9 @@ mod tests {
     #[test]
     fn a_name_mentions_nobody_in_a_chat() {
         let body = Notice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
-        assert_eq!(body, "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}");
+        assert_eq!(
+            body,
+            "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}"
+        );
     }
 }

@@ -55,8 +55,17 @@ fn split(url: &str) -> Result<(Address, &str), String> {
 /// Returns the scheme and the server of a URL, without a default port. The result is empty for an invalid URL.
 pub(super) fn origin(url: &str) -> String {
     let write = |(address, _): (Address, _)| {
-        let (scheme, usual_port) = if address.is_tls { ("https", ":443") } else { ("http", ":80") };
-        format!("{scheme}://{}", address.servers[0].strip_suffix(usual_port).unwrap_or(&address.servers[0]))
+        let (scheme, usual_port) = if address.is_tls {
+            ("https", ":443")
+        } else {
+            ("http", ":80")
+        };
+        format!(
+            "{scheme}://{}",
+            address.servers[0]
+                .strip_suffix(usual_port)
+                .unwrap_or(&address.servers[0])
+        )
     };
     split(url).map(write).unwrap_or_default()
 }
@@ -68,7 +77,9 @@ impl Receiver {
         }
 
         let (address, path) = split(&webhook.url)?;
-        let [server] = &address.servers[..] else { return Err("the URL names several servers: name one".to_owned()) };
+        let [server] = &address.servers[..] else {
+            return Err("the URL names several servers: name one".to_owned());
+        };
         let slash = if path.starts_with('/') { "" } else { "/" };
         let path = format!("{slash}{path}").parse().ok().filter(|_| path.is_ascii());
         let path = path.ok_or("the URL has a space or another character that it cannot have: write it as %XX")?;
@@ -79,11 +90,16 @@ impl Receiver {
             (None, _) => tls::config(&address).map_err(|error| error.replace("?ca=FILE", "--ca FILE"))?,
         };
 
-        let key = STANDARD.decode(webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret)).ok();
+        let key = STANDARD
+            .decode(webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret))
+            .ok();
         let key = key.filter(|key| (24..=64).contains(&key.len()));
         let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
 
-        let login = address.login.as_ref().map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
+        let login = address
+            .login
+            .as_ref()
+            .map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
         let login = login.map(|login| format!("Basic {login}"));
         let key = hmac::Key::new(HMAC_SHA256, &key);
         Ok(Self { server: server.clone(), tls, path, login, key })
@@ -103,9 +119,19 @@ impl Receiver {
         }
 
         let failed = |detail| Failure { detail, retry_after: None };
-        let response = timeout(TIMEOUT, http::post(&self.server, self.tls.as_ref(), head, body.to_owned())).await;
+        let response = timeout(
+            TIMEOUT,
+            http::post(&self.server, self.tls.as_ref(), head, body.to_owned()),
+        )
+        .await;
         let response = response
-            .map_err(|_| failed(format!("{} has not responded within {} s", self.server, TIMEOUT.as_secs())))?
+            .map_err(|_| {
+                failed(format!(
+                    "{} has not responded within {} s",
+                    self.server,
+                    TIMEOUT.as_secs()
+                ))
+            })?
             .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
 
         let remedy = match response.status() {
@@ -115,8 +141,14 @@ impl Receiver {
             StatusCode::NOT_FOUND | StatusCode::GONE => ": check the URL",
             _ => "",
         };
-        let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let retry_after = response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.parse().ok());
         let detail = format!("{} responds with {}{remedy}", self.server, response.status());
-        Err(Failure { detail, retry_after: retry_after.map(Duration::from_secs) })
+        Err(Failure {
+            detail,
+            retry_after: retry_after.map(Duration::from_secs),
+        })
     }
 }

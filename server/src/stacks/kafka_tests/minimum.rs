@@ -31,7 +31,8 @@ impl Pair {
     /// Simulates a start of the first broker with the value `in_file` in its configuration. `in_effect` has the values
     /// that it reports, one per request.
     fn start_with(&self, in_file: u32, in_effect: &[u32]) {
-        self.broker.write("config/server.properties", &format!("min.insync.replicas={in_file}\n"));
+        self.broker
+            .write("config/server.properties", &format!("min.insync.replicas={in_file}\n"));
         report(&self.own, 4, in_file, in_effect);
     }
 
@@ -41,7 +42,10 @@ impl Pair {
         self.broker.write("root/calls", "");
 
         let alter = "--alter --entity-type brokers --entity-default --add-config min.insync.replicas=";
-        calls.lines().map(|call| call.split_once(alter).unwrap().1.parse().unwrap()).collect()
+        calls
+            .lines()
+            .map(|call| call.split_once(alter).unwrap().1.parse().unwrap())
+            .collect()
     }
 }
 
@@ -54,7 +58,11 @@ fn report(node: &Node, id: i32, in_file: u32, in_effect: &[u32]) {
 
     let response = |&in_effect: &u32| {
         let in_effect = value(in_effect);
-        let synonyms = format!("00000003 {key} {in_effect} 03 {key} {} 04 {key} {} 05", value(in_file), value(1));
+        let synonyms = format!(
+            "00000003 {key} {in_effect} 03 {key} {} 04 {key} {} 05",
+            value(in_file),
+            value(1)
+        );
         format!("00000001 00000000 00000001 0000 ffff 04 {id} 00000001 {key} {in_effect} 00 03 00 {synonyms}")
     };
     let responses: Vec<String> = in_effect.iter().map(response).collect();
@@ -69,7 +77,12 @@ fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it
 
     report(&pair.other, 5, 2, &[2]);
     pair.start_with(3, &[2]);
-    pair.broker.expect_in("set", "check", 0, "broker; min.insync.replicas is 2 in the cluster, and 3 in its files");
+    pair.broker.expect_in(
+        "set",
+        "check",
+        0,
+        "broker; min.insync.replicas is 2 in the cluster, and 3 in its files",
+    );
     assert!(pair.take_updates().is_empty());
 
     // Now this broker is the last to change. It reports the new default only after a delay.
@@ -89,7 +102,12 @@ fn a_broker_whose_files_have_not_changed_leaves_the_default_alone() {
     let pair = Pair::new();
 
     pair.start_with(2, &[1]);
-    pair.broker.expect_in("set", "check", 0, "min.insync.replicas is 1 in the cluster, and 2 in its files");
+    pair.broker.expect_in(
+        "set",
+        "check",
+        0,
+        "min.insync.replicas is 1 in the cluster, and 2 in its files",
+    );
     assert!(pair.take_updates().is_empty());
 }
 
@@ -99,13 +117,21 @@ fn a_minimum_that_does_not_take_effect_fails_the_operation() {
     report(&pair.other, 5, 3, &[1]);
     pair.start_with(3, &[1]);
 
-    pair.broker.expect_in("set", "check", 124, "is 1 on this broker, although the cluster's default was set to 3");
+    pair.broker.expect_in(
+        "set",
+        "check",
+        124,
+        "is 1 on this broker, although the cluster's default was set to 3",
+    );
     pair.broker.tool_prints("configs", "", 1);
-    pair.broker.expect_in("set", "check", 124, "kafka-configs.sh exited with code 1");
-    pair.broker.expect("check", 0, "is 1 in the cluster, and 3 in its files");
+    pair.broker
+        .expect_in("set", "check", 124, "kafka-configs.sh exited with code 1");
+    pair.broker
+        .expect("check", 0, "is 1 in the cluster, and 3 in its files");
 
     let (dead, _connection) = closed_port();
-    pair.own.respond(BROKERS, &[&metadata(CLUSTER, &[(4, pair.own.port), (5, dead)], &[])]);
+    pair.own
+        .respond(BROKERS, &[&metadata(CLUSTER, &[(4, pair.own.port), (5, dead)], &[])]);
     pair.broker.expect_in("set", "check", 124, "does not respond");
 }
 
@@ -114,7 +140,8 @@ fn a_lower_minimum_applies_before_the_first_broker_stops_and_ends_if_it_never_do
     let pair = Pair::new();
     report(&pair.other, 5, 3, &[3]);
     pair.broker.write("root/applied-minimum", "3\n");
-    pair.broker.tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
+    pair.broker
+        .tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
 
     pair.start_with(3, &[3, 2]);
     pair.broker.expect_in("set", "safe", 0, "");

@@ -70,7 +70,10 @@ struct Node {
 impl Node {
     fn new() -> Self {
         let listener = TcpListener::bind((HOST, 0)).unwrap();
-        let node = Self { port: listener.local_addr().unwrap().port(), responses: Arc::default() };
+        let node = Self {
+            port: listener.local_addr().unwrap().port(),
+            responses: Arc::default(),
+        };
         let responses = Arc::clone(&node.responses);
 
         thread::spawn(move || {
@@ -84,7 +87,10 @@ impl Node {
 
     /// Sets the responses to `request`, in order. For an empty response, the node stays silent.
     fn respond(&self, request: &str, responses: &[&str]) {
-        self.responses.lock().unwrap().insert(bytes(request), responses.iter().copied().map(bytes).collect());
+        self.responses
+            .lock()
+            .unwrap()
+            .insert(bytes(request), responses.iter().copied().map(bytes).collect());
     }
 }
 
@@ -117,13 +123,23 @@ struct Member {
 impl Member {
     fn new(role: &'static str, port: u16, variables: &str) -> Self {
         let member = Self { folder: tempfile::tempdir().unwrap(), role };
-        assert!(Command::new("bash").args(["-ec", SETUP]).current_dir(member.path("")).status().unwrap().success());
+        assert!(
+            Command::new("bash")
+                .args(["-ec", SETUP])
+                .current_dir(member.path(""))
+                .status()
+                .unwrap()
+                .success()
+        );
 
         let common = format!("CLUSTER_ID={CLUSTER}\nHEAP=1g\nADDRESS={HOST}\nPORT={port}\nENDPOINT={HOST}:{port}");
         member.write("config/env", &format!("{common}\n{variables}\n"));
 
         member.tool("server-start", r#"tail -n 1 "$1""#);
-        member.tool("storage", r#"data=$(sed -n 's/^log.dirs=//p' "$5"); mkdir "$data"; : >"$data/meta.properties""#);
+        member.tool(
+            "storage",
+            r#"data=$(sed -n 's/^log.dirs=//p' "$5"); mkdir "$data"; : >"$data/meta.properties""#,
+        );
         member
     }
 
@@ -139,7 +155,11 @@ impl Member {
     fn controller_among(ports: [u16; 3], id: i32) -> Self {
         let [first, second, third] = ports;
         let controllers = format!("'1 {HOST} {first}' '2 {HOST} {second}' '3 {HOST} {third}'");
-        Self::new("controller", ports[id as usize - 1], &format!("ID={id}\nVOTERS=3\nCONTROLLERS=({controllers})"))
+        Self::new(
+            "controller",
+            ports[id as usize - 1],
+            &format!("ID={id}\nVOTERS=3\nCONTROLLERS=({controllers})"),
+        )
     }
 
     fn path(&self, path: &str) -> PathBuf {
@@ -174,15 +194,24 @@ impl Member {
         let mut command = Command::new("bash");
         command.env("HEARSAY_OPERATION", operation).env("HEARSAY_USER", "");
         command.arg(format!("{STACK}/{}/{script}.sh", self.role));
-        command.env("PATH", format!("{}:{}", self.path("path").display(), std::env::var("PATH").unwrap()));
-        command.env("HEARSAY_STACK", STACK).env("HEARSAY_SERVICE", "k").env("HEARSAY_NEXT_CONFIG", self.path("next"));
+        command.env(
+            "PATH",
+            format!("{}:{}", self.path("path").display(), std::env::var("PATH").unwrap()),
+        );
+        command
+            .env("HEARSAY_STACK", STACK)
+            .env("HEARSAY_SERVICE", "k")
+            .env("HEARSAY_NEXT_CONFIG", self.path("next"));
         for folder in ["config", "root", "storage", "package"] {
             command.env(format!("HEARSAY_{}", folder.to_uppercase()), self.path(folder));
         }
 
         let output = command.output().unwrap();
         let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
-        assert!(output.status.code() == Some(code) && text.trim_end().ends_with(end), "{code}, {end}: {output:?}");
+        assert!(
+            output.status.code() == Some(code) && text.trim_end().ends_with(end),
+            "{code}, {end}: {output:?}"
+        );
     }
 }
 
@@ -197,11 +226,17 @@ fn closed_port() -> (u16, (TcpStream, TcpListener)) {
 /// Decodes a hexadecimal message.
 fn bytes(message: &str) -> Vec<u8> {
     let digits = message.replace(' ', "");
-    (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap()).collect()
+    (0..digits.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
+        .collect()
 }
 
 fn hex(text: &str) -> String {
-    text.bytes().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+    text.bytes()
+        .map(|byte| format!("{byte:02x}"))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 /// Encodes a `STRING` of Kafka's protocol.
@@ -215,11 +250,19 @@ fn compact(text: &str) -> String {
 }
 
 fn array<T>(items: &[T], encode: impl Fn(&T) -> String) -> String {
-    format!("{:08x} {}", items.len(), items.iter().map(encode).collect::<Vec<_>>().join(" "))
+    format!(
+        "{:08x} {}",
+        items.len(),
+        items.iter().map(encode).collect::<Vec<_>>().join(" ")
+    )
 }
 
 fn compact_array<T>(items: &[T], encode: impl Fn(&T) -> String) -> String {
-    format!("{:02x} {}", items.len() + 1, items.iter().map(encode).collect::<Vec<_>>().join(" "))
+    format!(
+        "{:02x} {}",
+        items.len() + 1,
+        items.iter().map(encode).collect::<Vec<_>>().join(" ")
+    )
 }
 
 /// A partition: the broker IDs of its leader, of its replicas, and of its in-sync replicas.
@@ -228,12 +271,17 @@ type Partition<'a> = (i32, &'a [i32], &'a [i32]);
 /// Returns a Metadata v2 response with `brokers`, each an ID and a port, and with the topic `a`.
 fn metadata(cluster: &str, brokers: &[(i32, u16)], partitions: &[Partition<'_>]) -> String {
     let ids = |ids: &[i32]| array(ids, |id| format!("{id:08x}"));
-    let brokers = array(brokers, |(id, port)| format!("{id:08x} {} {port:08x} ffff", string(HOST)));
+    let brokers = array(brokers, |(id, port)| {
+        format!("{id:08x} {} {port:08x} ffff", string(HOST))
+    });
     let partitions = array(partitions, |&(leader, replicas, in_sync)| {
         format!("0000 00000000 {leader:08x} {} {}", ids(replicas), ids(in_sync))
     });
 
-    format!("00000001 {brokers} {} 00000004 00000001 0000 000161 00 {partitions}", string(cluster))
+    format!(
+        "00000001 {brokers} {} 00000004 00000001 0000 000161 00 {partitions}",
+        string(cluster)
+    )
 }
 
 /// Returns a DescribeConfigs v1 response with `min.insync.replicas` of the topic `a`.
@@ -245,7 +293,10 @@ fn minimum(value: &str) -> String {
 /// Returns a DescribeCluster v1 response, which lists only controller 2.
 fn controllers(error: i16, cluster: &str, leader: i32, port: u16) -> String {
     let node = format!("00000002 {} {port:08x} 00 00", compact(HOST));
-    format!("00000001 00 00000000 {error:04x} 00 02 {} {leader:08x} 02 {node} 80000000 00", compact(cluster))
+    format!(
+        "00000001 00 00000000 {error:04x} 00 02 {} {leader:08x} 02 {node} 80000000 00",
+        compact(cluster)
+    )
 }
 
 /// Returns a DescribeQuorum v2 response from the leader, node 2. Each voter is an ID, the end of its log and the time
@@ -268,7 +319,10 @@ fn quorum_with_directories(error: i16, voters: &[Replica], observers: &[Replica]
 
     let partition = format!("00000000 {error:04x} 01 00000002 00000007 {END:016x} {voters} {observers} 00");
     let node = format!("00000002 02 {} {} 23e9 00 00", compact("CONTROLLER"), compact(HOST));
-    format!("00000001 00 0000 01 02 {} 02 {partition} 00 02 {node} 00", compact("__cluster_metadata"))
+    format!(
+        "00000001 00 0000 01 02 {} 02 {partition} 00 02 {node} 00",
+        compact("__cluster_metadata")
+    )
 }
 
 /// Returns the output of `kafka-topics.sh --describe` for a topic with one partition.
@@ -332,8 +386,13 @@ fn a_healthy_broker_is_listed_at_its_port_in_its_cluster() {
 #[test]
 fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
     let node = Node::new();
-    let partitions: [Partition<'_>; 5] =
-        [(4, &[4, 5], &[4]), (-1, &[4, 5], &[5]), (4, &[4, 5, 6], &[4, 6]), (4, &[4], &[4]), (-1, &[5], &[5])];
+    let partitions: [Partition<'_>; 5] = [
+        (4, &[4, 5], &[4]),
+        (-1, &[4, 5], &[5]),
+        (4, &[4, 5, 6], &[4, 6]),
+        (4, &[4], &[4]),
+        (-1, &[5], &[5]),
+    ];
     let response = metadata(CLUSTER, &[(4, node.port)], &partitions);
     node.respond(BROKERS, &[&response]);
     node.respond(PARTITIONS, &[&response]);
@@ -369,13 +428,19 @@ fn a_response_that_is_not_understood_is_left_to_the_tools() {
         broker.expect("check", 1, "kafka-broker-api-versions.sh exited with code 99");
     }
 
-    broker.tool_prints("broker-api-versions", &format!("{HOST}:{} (id: 4 rack: null) -> (\n", node.port), 0);
+    broker.tool_prints(
+        "broker-api-versions",
+        &format!("{HOST}:{} (id: 4 rack: null) -> (\n", node.port),
+        0,
+    );
     broker.expect("check", 0, "broker");
 
     let controller = Member::controller(node.port, 1);
     let header = "NodeId\tDirectoryId\tLogEndOffset\tLag\tLastFetchTimestamp\tLastCaughtUpTimestamp\tStatus\t\n";
     let rows = [(2, "Leader"), (1, "Follower"), (4, "Observer")];
-    let rows = rows.map(|(id, status)| format!("{id}     \t{:A<22}\t9\t0\t{NOW}\t{NOW}\t{status}\t\n", "")).concat();
+    let rows = rows
+        .map(|(id, status)| format!("{id}     \t{:A<22}\t9\t0\t{NOW}\t{NOW}\t{status}\t\n", ""))
+        .concat();
     controller.tool_prints("metadata-quorum", &format!("WARN one\n{header}{rows}WARN two\n"), 0);
     controller.expect("check", 0, "follower");
     controller.expect("safe", 1, "1 others keep up");
@@ -389,7 +454,13 @@ fn a_controller_asks_the_leader_who_keeps_up() {
     let second = Member::controller(node.port, 2);
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, leader.port)]);
     // The first response has the error 6 (`NOT_LEADER_OR_FOLLOWER`), as during an election.
-    leader.respond(QUORUM, &[&quorum(6, &[]), &quorum(0, &[(1, END - 3, NOW - 400), (2, END, NOW), (3, END, NOW)])]);
+    leader.respond(
+        QUORUM,
+        &[
+            &quorum(6, &[]),
+            &quorum(0, &[(1, END - 3, NOW - 400), (2, END, NOW), (3, END, NOW)]),
+        ],
+    );
 
     first.expect("check", 0, "follower");
     first.expect("safe", 0, "");
@@ -445,12 +516,30 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
     }
 
     for (output, reason) in [
-        (topic("a", two, "4,5", "5,4"), format!("a has 2 replicas and {two}: lower that, or {remedy}")),
-        (format!("{good}{internal}"), format!("3 replicas and min.insync.replicas=3: lower that, or {remedy}")),
-        (topic("a", "", "4", "4"), format!("a has a partition on this broker alone: {remedy}")),
-        (topic("a", two, "5,6,7", "5,6"), "1 partition is under-replicated".to_owned()),
-        (topic("a", two, "5,6", "").replace("Leader: 4", "Leader: none"), "1 partition is offline".to_owned()),
-        (good.replace("PartitionCount: 1", "PartitionCount: 2"), "all partitions of a".to_owned()),
+        (
+            topic("a", two, "4,5", "5,4"),
+            format!("a has 2 replicas and {two}: lower that, or {remedy}"),
+        ),
+        (
+            format!("{good}{internal}"),
+            format!("3 replicas and min.insync.replicas=3: lower that, or {remedy}"),
+        ),
+        (
+            topic("a", "", "4", "4"),
+            format!("a has a partition on this broker alone: {remedy}"),
+        ),
+        (
+            topic("a", two, "5,6,7", "5,6"),
+            "1 partition is under-replicated".to_owned(),
+        ),
+        (
+            topic("a", two, "5,6", "").replace("Leader: 4", "Leader: none"),
+            "1 partition is offline".to_owned(),
+        ),
+        (
+            good.replace("PartitionCount: 1", "PartitionCount: 2"),
+            "all partitions of a".to_owned(),
+        ),
         (good.replace("Isr", "InSync"), "all partitions of a".to_owned()),
         ("WARN something\n".to_owned(), "printed: WARN something".to_owned()),
     ] {
@@ -468,7 +557,10 @@ fn the_minimum_of_the_broker_that_takes_over_counts() {
     let other = Node::new();
     let broker = Member::broker(node.port);
     let partitions: [Partition<'_>; 1] = [(4, &[4, 5], &[4, 5])];
-    node.respond(PARTITIONS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &partitions)]);
+    node.respond(
+        PARTITIONS,
+        &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &partitions)],
+    );
     for asked in [&node, &other] {
         asked.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &[])]);
     }
@@ -513,6 +605,10 @@ fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
     // If the script does not understand the response, it falls back on Kafka's own tool.
     node.respond(BROKERS, &["00"]);
     let listed = format!("{HOST}:{dead} (id: 5 rack: null)");
-    broker.tool_prints("broker-api-versions", &format!("{listed} -> ERROR: DisconnectException\n"), 0);
+    broker.tool_prints(
+        "broker-api-versions",
+        &format!("{listed} -> ERROR: DisconnectException\n"),
+        0,
+    );
     broker.expect("safe", 1, &format!("the broker {listed} does not respond"));
 }

@@ -19,7 +19,10 @@ fn formatted_controller() -> (Member, Node) {
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
 
     let controller = Member::controller(node.port, 1);
-    controller.write("storage/kafka/meta.properties", &format!("directory.id={}\n", uuid(NEW_DIRECTORY)));
+    controller.write(
+        "storage/kafka/meta.properties",
+        &format!("directory.id={}\n", uuid(NEW_DIRECTORY)),
+    );
     (controller, node)
 }
 
@@ -38,7 +41,10 @@ fn uuid(value: u128) -> String {
 fn a_controller_does_not_stop_beside_a_dead_one_whose_last_fetch_is_recent() {
     let node = Node::new();
     node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
-    node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW - 500)])]);
+    node.respond(
+        QUORUM,
+        &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW - 500)])],
+    );
 
     let (dead, _connection) = closed_port();
     Member::controller_among([node.port; 3], 1).expect("safe", 0, "");
@@ -48,7 +54,10 @@ fn a_controller_does_not_stop_beside_a_dead_one_whose_last_fetch_is_recent() {
 #[test]
 fn an_emptied_controller_that_only_observes_names_the_steps_of_its_repair() {
     let (controller, node) = formatted_controller();
-    let add = format!("--command-config {} add-controller", controller.path("root/server.properties").display());
+    let add = format!(
+        "--command-config {} add-controller",
+        controller.path("root/server.properties").display()
+    );
     let observer = (1, NEW_DIRECTORY, END, NOW);
 
     list(&node, &[(1, FORMER_DIRECTORY, END, NOW)], &[observer]);
@@ -82,12 +91,21 @@ fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
     // The port is refused for a stopped controller, even if its health checks have not seen the upgrade.
     let refusal = format!("at port {}, not 1: keep controller_port as it was", node.port);
     let election = "storage/kafka/__cluster_metadata-0/quorum-state";
-    controller.write("root/server.properties", &format!("listeners=CONTROLLER://[::1]:{}\n", node.port));
-    controller.write(election, r#"{"leaderId":2,"leaderEpoch":8,"votedId":-1,"data_version":1}"#);
+    controller.write(
+        "root/server.properties",
+        &format!("listeners=CONTROLLER://[::1]:{}\n", node.port),
+    );
+    controller.write(
+        election,
+        r#"{"leaderId":2,"leaderEpoch":8,"votedId":-1,"data_version":1}"#,
+    );
     install_with_other_port(1, &refusal);
 
     // For a running controller that has had no election since the upgrade, the health check records the port.
-    controller.write(election, r#"{"leaderId":2,"leaderEpoch":7,"votedId":-1,"data_version":0}"#);
+    controller.write(
+        election,
+        r#"{"leaderId":2,"leaderEpoch":7,"votedId":-1,"data_version":0}"#,
+    );
     install_with_other_port(0, "");
     list(&node, &[(1, NEW_DIRECTORY, END, NOW)], &[]);
     controller.expect("check", 0, "follower");

@@ -73,7 +73,11 @@ impl Postgres {
                 "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE granted AND locktype = 'advisory'
                  AND objid = {LOCK} AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
             ))?;
-            return Err(if holder.is_empty() { error } else { Failure(format!("{holder} uses it: stop that server")) });
+            return Err(if holder.is_empty() {
+                error
+            } else {
+                Failure(format!("{holder} uses it: stop that server"))
+            });
         }
 
         Ok(postgres)
@@ -122,8 +126,12 @@ impl Postgres {
         self.with(async |client| {
             // Each request is sent when it is first polled, so they stay in order. After a failure, COMMIT rolls back.
             let begin = begin_reading();
-            let (begun, answer, ended) =
-                join3(client.batch_execute(&begin), request(client), client.batch_execute("COMMIT")).await;
+            let (begun, answer, ended) = join3(
+                client.batch_execute(&begin),
+                request(client),
+                client.batch_execute("COMMIT"),
+            )
+            .await;
             begun.and(answer).and_then(|answer| ended.map(|()| answer))
         })
     }
@@ -131,8 +139,9 @@ impl Postgres {
     /// Runs `work` with the client, and blocks until it is done. Fails if the connection is lost.
     fn with<T>(&self, work: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         let client = self.client.borrow();
-        let (runtime, client) =
-            client.as_ref().ok_or_else(|| Failure("the connection to the database is lost".to_owned()))?;
+        let (runtime, client) = client
+            .as_ref()
+            .ok_or_else(|| Failure("the connection to the database is lost".to_owned()))?;
         Ok(runtime.block_on(work(client))?)
     }
 
@@ -141,7 +150,9 @@ impl Postgres {
         let statements = self.waiting.take();
         self.with(async |client| {
             let send = async |(sql, values): &(String, Vec<Value>)| {
-                client.execute_typed(sql, &values.iter().map(typed).collect::<Vec<_>>()).await
+                client
+                    .execute_typed(sql, &values.iter().map(typed).collect::<Vec<_>>())
+                    .await
             };
             let mut sent: Vec<Pin<Box<_>>> = statements.iter().map(|statement| Box::pin(send(statement))).collect();
             let mut failure = None;
@@ -155,7 +166,11 @@ impl Postgres {
                     }
                     poll => poll.is_pending(),
                 });
-                if sent.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+                if sent.is_empty() {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
             })
             .await;
 
@@ -180,7 +195,11 @@ fn typed(value: &Value) -> (&(dyn ToSql + Sync), Type) {
 impl Connection for Postgres {
     fn begin(&self) -> Result<()> {
         self.in_transaction.set(true);
-        let begun = if self.is_reader { self.batch(&begin_reading()) } else { self.batch("BEGIN") };
+        let begun = if self.is_reader {
+            self.batch(&begin_reading())
+        } else {
+            self.batch("BEGIN")
+        };
         begun.inspect_err(|_| self.roll_back())
     }
 
@@ -214,7 +233,12 @@ impl Connection for Postgres {
                     _ => Value::Text(row.try_get(i)?),
                 })
             };
-            row.columns().iter().enumerate().map(value).collect::<Result<_>>().map(Row)
+            row.columns()
+                .iter()
+                .enumerate()
+                .map(value)
+                .collect::<Result<_>>()
+                .map(Row)
         };
         rows.iter().map(read).collect()
     }
@@ -225,7 +249,11 @@ impl Connection for Postgres {
         }
 
         self.waiting.borrow_mut().push((sql.replace('?', "$"), params.to_vec()));
-        if self.waiting.borrow().len() < BATCH { Ok(()) } else { self.flush() }
+        if self.waiting.borrow().len() < BATCH {
+            Ok(())
+        } else {
+            self.flush()
+        }
     }
 
     fn compact(&self, tables: &[&str]) -> Result<()> {
@@ -277,7 +305,9 @@ mod tests {
     #[test]
     #[ignore = "needs .ci/postgres"]
     fn a_reader_cannot_write_and_leaves_its_session_as_it_was() {
-        let url = std::env::var("HEARSAY_TEST_DATABASE").unwrap().replacen("/?", "/postgres?", 1);
+        let url = std::env::var("HEARSAY_TEST_DATABASE")
+            .unwrap()
+            .replacen("/?", "/postgres?", 1);
         let reader = Postgres::open_reader(&url).unwrap();
         let write = "CREATE TABLE refused (a BIGINT)";
         let is_refused = |result: Result<()>| result.is_err_and(|error| error.0.contains("read-only transaction"));
@@ -295,7 +325,9 @@ mod tests {
     #[test]
     fn a_silent_listener_is_given_up() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let error = Postgres::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap())).err().unwrap();
+        let error = Postgres::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap()))
+            .err()
+            .unwrap();
         assert!(error.0.starts_with("no answer within 10 s"), "{error}");
     }
 }

@@ -22,7 +22,10 @@ pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
             "it is behind a pooler in transaction mode: connect directly, or set pool_mode = session in PgBouncer"
                 .into(),
         )),
-        Err(_) => Err(Failure(format!("it did not answer a statement within {} s", HANDSHAKE.as_secs()))),
+        Err(_) => Err(Failure(format!(
+            "it did not answer a statement within {} s",
+            HANDSHAKE.as_secs()
+        ))),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Encodes Kafka record batches byte by byte, following the section "Message Format" of Kafka's documentation. The mock
 //! broker and the unit tests of the server's decoder both use it.
 
-#![allow(dead_code, reason = "the tests of the decoder and those of the server each use a part")]
+#![allow(
+    dead_code,
+    reason = "the tests of the decoder and those of the server each use a part"
+)]
 
 /// The attribute bit which says that the broker has set the batch's time.
 pub(crate) const LOG_APPEND_TIME: i16 = 0x08;
@@ -55,11 +58,20 @@ fn sized(bytes: Option<&[u8]>) -> Vec<u8> {
 pub(crate) fn seal(offset: i64, rest: &[u8]) -> Vec<u8> {
     // The constant is the reflected polynomial of CRC-32C.
     let step = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
-    let crc = !rest.iter().fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step));
+    let crc = !rest
+        .iter()
+        .fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step));
 
     // The length also covers the leader epoch (4 bytes), the magic byte (1) and the checksum (4).
     let length = rest.len() as i32 + 9;
-    [&offset.to_be_bytes()[..], &length.to_be_bytes(), &[0, 0, 0, 0, 2], &crc.to_be_bytes(), rest].concat()
+    [
+        &offset.to_be_bytes()[..],
+        &length.to_be_bytes(),
+        &[0, 0, 0, 0, 2],
+        &crc.to_be_bytes(),
+        rest,
+    ]
+    .concat()
 }
 
 impl Record {
@@ -67,7 +79,9 @@ impl Record {
         let mut bytes = [vec![0], varint(self.time_delta), varint(self.offset_delta)].concat();
         bytes.extend([sized(self.key.as_deref()), sized(self.value.as_deref())].concat());
         bytes.extend(varint(self.headers.len() as i64));
-        self.headers.iter().for_each(|&(name, value)| bytes.extend([sized(Some(name)), sized(value)].concat()));
+        self.headers
+            .iter()
+            .for_each(|&(name, value)| bytes.extend([sized(Some(name)), sized(value)].concat()));
         sized(Some(&bytes))
     }
 }
@@ -75,13 +89,28 @@ impl Record {
 impl Batch {
     /// Returns a batch outside any transaction, with one record for each value.
     pub(crate) fn new(time: i64, values: impl IntoIterator<Item = impl Into<Vec<u8>>>) -> Self {
-        let record = |(value, offset_delta)| Record { offset_delta, value: Some(value), ..Record::default() };
+        let record = |(value, offset_delta)| Record {
+            offset_delta,
+            value: Some(value),
+            ..Record::default()
+        };
         let records: Vec<_> = values.into_iter().map(Into::into).zip(0..).map(record).collect();
-        Self { attributes: 0, last_delta: records.len() as i32 - 1, time, max_time: time, producer: -1, records }
+        Self {
+            attributes: 0,
+            last_delta: records.len() as i32 - 1,
+            time,
+            max_time: time,
+            producer: -1,
+            records,
+        }
     }
 
     pub(crate) fn in_transaction_of(self, producer: i64) -> Self {
-        Self { attributes: self.attributes | TRANSACTIONAL, producer, ..self }
+        Self {
+            attributes: self.attributes | TRANSACTIONAL,
+            producer,
+            ..self
+        }
     }
 
     /// Returns the control batch that commits or aborts the transaction of `producer`. The key of its record holds a

@@ -35,10 +35,28 @@ use super::log::Log;
 /// DescribeConfigs (32) and SaslAuthenticate (36).
 pub(super) type Versions = [(i16, i16, i16); 9];
 
-pub(super) const KAFKA_2_0: Versions =
-    [(0, 0, 6), (1, 0, 8), (2, 0, 3), (3, 0, 6), (17, 0, 1), (18, 0, 2), (19, 0, 3), (32, 0, 2), (36, 0, 0)];
-pub(super) const KAFKA_4_0: Versions =
-    [(0, 3, 12), (1, 4, 17), (2, 1, 10), (3, 0, 13), (17, 0, 1), (18, 0, 4), (19, 2, 7), (32, 1, 4), (36, 0, 2)];
+pub(super) const KAFKA_2_0: Versions = [
+    (0, 0, 6),
+    (1, 0, 8),
+    (2, 0, 3),
+    (3, 0, 6),
+    (17, 0, 1),
+    (18, 0, 2),
+    (19, 0, 3),
+    (32, 0, 2),
+    (36, 0, 0),
+];
+pub(super) const KAFKA_4_0: Versions = [
+    (0, 3, 12),
+    (1, 4, 17),
+    (2, 1, 10),
+    (3, 0, 13),
+    (17, 0, 1),
+    (18, 0, 4),
+    (19, 2, 7),
+    (32, 1, 4),
+    (36, 0, 2),
+];
 
 /// The state that both brokers share.
 #[derive(Default)]
@@ -66,7 +84,9 @@ pub(super) struct Kafka(Arc<Mutex<State>>);
 /// Decodes a request, passes it to `respond`, and returns the encoded response.
 fn answer<Q: Decodable, A: Encodable>(mut request: Bytes, version: i16, respond: impl FnOnce(Q) -> A) -> Vec<u8> {
     let mut response = Vec::new();
-    respond(Q::decode(&mut request, version).unwrap()).encode(&mut response, version).unwrap();
+    respond(Q::decode(&mut request, version).unwrap())
+        .encode(&mut response, version)
+        .unwrap();
     assert!(request.is_empty());
     response
 }
@@ -124,9 +144,13 @@ impl Kafka {
             let header = decode_request_header_from_buffer(&mut frame).ok()?;
             let key = ApiKey::try_from(header.request_api_key).unwrap();
 
-            let body = self.state().respond(node, key, header.request_api_version, frame, &mut logged_in_at)?;
+            let body = self
+                .state()
+                .respond(node, key, header.request_api_version, frame, &mut logged_in_at)?;
 
-            let head = [body.len() as i32 + 4, header.correlation_id].map(i32::to_be_bytes).concat();
+            let head = [body.len() as i32 + 4, header.correlation_id]
+                .map(i32::to_be_bytes)
+                .concat();
             stream.write_all(&[head, body].concat()).await.ok()?;
             stream.flush().await.ok()?;
         }
@@ -144,9 +168,16 @@ impl State {
         body: Bytes,
         login: &mut Option<Instant>,
     ) -> Option<Vec<u8>> {
-        let is_known = self.versions.iter().any(|it| it.0 == key as i16 && (it.1..=it.2).contains(&version));
-        let is_allowed = matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
-            || self.login.is_none_or(|(_, lifetime)| login.is_some_and(|at| at.elapsed() < lifetime));
+        let is_known = self
+            .versions
+            .iter()
+            .any(|it| it.0 == key as i16 && (it.1..=it.2).contains(&version));
+        let is_allowed = matches!(
+            key,
+            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
+        ) || self
+            .login
+            .is_none_or(|(_, lifetime)| login.is_some_and(|at| at.elapsed() < lifetime));
         if self.is_down || !is_known || !is_allowed {
             return None;
         }
@@ -154,13 +185,22 @@ impl State {
         Some(match key {
             ApiKey::ApiVersions => answer(body, version, |_: kafka::ApiVersionsRequest| {
                 let api = |(key, min, max)| {
-                    ApiVersion::default().with_api_key(key).with_min_version(min).with_max_version(max)
+                    ApiVersion::default()
+                        .with_api_key(key)
+                        .with_min_version(min)
+                        .with_max_version(max)
                 };
                 kafka::ApiVersionsResponse::default().with_api_keys(self.versions.map(api).into())
             }),
             ApiKey::SaslHandshake => answer(body, version, |request: kafka::SaslHandshakeRequest| {
-                let code = if request.mechanism.as_str() == "PLAIN" { 0 } else { UnsupportedSaslMechanism.code() };
-                kafka::SaslHandshakeResponse::default().with_error_code(code).with_mechanisms(vec!["PLAIN".into()])
+                let code = if request.mechanism.as_str() == "PLAIN" {
+                    0
+                } else {
+                    UnsupportedSaslMechanism.code()
+                };
+                kafka::SaslHandshakeResponse::default()
+                    .with_error_code(code)
+                    .with_mechanisms(vec!["PLAIN".into()])
             }),
             ApiKey::SaslAuthenticate => answer(body, version, |it| self.authenticate(&it, login)),
             ApiKey::Metadata => answer(body, version, |it| self.metadata(it)),
@@ -176,7 +216,11 @@ impl State {
     /// Returns the log of a topic, or Kafka's error code if the topic is unknown or `node` is not its leader.
     fn log(&mut self, node: i32, name: &str) -> Result<&mut Log, i16> {
         let log = self.topics.get_mut(name).ok_or(UnknownTopicOrPartition.code())?;
-        if node == self.leader { Ok(log) } else { Err(NotLeaderOrFollower.code()) }
+        if node == self.leader {
+            Ok(log)
+        } else {
+            Err(NotLeaderOrFollower.code())
+        }
     }
 
     fn authenticate(
@@ -207,7 +251,9 @@ impl State {
             if !self.topics.contains_key(it.name.unwrap().as_str()) {
                 return topic.with_error_code(UnknownTopicOrPartition.code());
             }
-            topic.with_partitions(vec![MetadataResponsePartition::default().with_leader_id(self.leader.into())])
+            topic.with_partitions(vec![
+                MetadataResponsePartition::default().with_leader_id(self.leader.into()),
+            ])
         });
 
         let response = kafka::MetadataResponse::default().with_controller_id(1.into());
@@ -239,7 +285,11 @@ impl State {
         let topic = &request.topics[0];
         let result = ListOffsetsPartitionResponse::default();
         // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records.
-        let result = match (self.log(node, &topic.name), topic.partitions[0].timestamp, request.isolation_level) {
+        let result = match (
+            self.log(node, &topic.name),
+            topic.partitions[0].timestamp,
+            request.isolation_level,
+        ) {
             (Err(code), ..) => result.with_error_code(code),
             (Ok(log), -2, _) => result.with_offset(log.start),
             (Ok(log), _, 0) => result.with_offset(log.end),
@@ -273,7 +323,11 @@ impl State {
         assert!(bytes.is_empty() && request.acks == -1, "one batch, for all replicas");
 
         let mut batch = Batch::new(records[0].timestamp, records.iter().map(|it| it.value.clone().unwrap()));
-        batch.records.iter_mut().zip(&records).for_each(|(copy, it)| copy.key = it.key.clone().map(Vec::from));
+        batch
+            .records
+            .iter_mut()
+            .zip(&records)
+            .for_each(|(copy, it)| copy.key = it.key.clone().map(Vec::from));
 
         let result = match self.log(node, &topic.name) {
             Ok(log) if log.is_compacted && records.iter().any(|it| it.key.is_none()) => {

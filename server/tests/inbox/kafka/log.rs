@@ -33,7 +33,10 @@ impl Log {
         let offset = self.end;
         if batch.attributes & CONTROL != 0 {
             // A key of four zero bytes marks an abort.
-            let first = self.open.remove(&batch.producer).filter(|_| batch.records[0].key == Some(vec![0; 4]));
+            let first = self
+                .open
+                .remove(&batch.producer)
+                .filter(|_| batch.records[0].key == Some(vec![0; 4]));
             self.aborted.extend(first.map(|first| (batch.producer, first, offset)));
         } else if batch.attributes & TRANSACTIONAL != 0 {
             self.open.entry(batch.producer).or_insert(offset);
@@ -73,17 +76,25 @@ impl Log {
         }
         if self.lagging_fetches > 0 {
             self.lagging_fetches -= 1;
-            return PartitionData::default().with_high_watermark(0).with_last_stable_offset(0);
+            return PartitionData::default()
+                .with_high_watermark(0)
+                .with_last_stable_offset(0);
         }
 
         let end = if is_committed { self.stable_end() } else { self.end };
-        let batches = self.batches.range(..end).filter(|&(base, it)| base + i64::from(it.last_delta) >= offset);
+        let batches = self
+            .batches
+            .range(..end)
+            .filter(|&(base, it)| base + i64::from(it.last_delta) >= offset);
         let parts = batches.zip([usize::MAX, usize::MAX, 40]);
         let records = parts.flat_map(|((&base, batch), length)| batch.encode(base).into_iter().take(length));
 
         let aborted = self.aborted.iter().filter(|it| is_committed && it.2 >= offset);
-        let aborted =
-            aborted.map(|it| AbortedTransaction::default().with_producer_id(it.0.into()).with_first_offset(it.1));
+        let aborted = aborted.map(|it| {
+            AbortedTransaction::default()
+                .with_producer_id(it.0.into())
+                .with_first_offset(it.1)
+        });
 
         PartitionData::default()
             .with_high_watermark(self.end)

@@ -64,7 +64,9 @@ impl Kafka {
 
     /// Appends batches to the topic `tasks`.
     fn send(&self, batches: impl IntoIterator<Item = Batch>) {
-        self.topic("tasks", |log| batches.into_iter().for_each(|batch| _ = log.append(batch)));
+        self.topic("tasks", |log| {
+            batches.into_iter().for_each(|batch| _ = log.append(batch))
+        });
     }
 
     /// Waits for the server's answer to `key`, and returns all answers so far, separated by spaces. An answer is the
@@ -76,11 +78,13 @@ impl Kafka {
             all.sort_by_key(|it| it["event"].as_u64());
             all.dedup();
 
-            let answers = all.iter().filter_map(|it| match (it["what"].as_str()?, it["key"].as_str().unwrap_or("?")) {
-                ("job.submitted", key) => Some(key.to_owned()),
-                (what @ ("refused" | "repeated"), key) => Some(format!("{what}:{key}")),
-                _ => None,
-            });
+            let answers = all
+                .iter()
+                .filter_map(|it| match (it["what"].as_str()?, it["key"].as_str().unwrap_or("?")) {
+                    ("job.submitted", key) => Some(key.to_owned()),
+                    (what @ ("refused" | "repeated"), key) => Some(format!("{what}:{key}")),
+                    _ => None,
+                });
             answers.collect::<Vec<_>>().join(" ")
         };
 
@@ -90,7 +94,10 @@ impl Kafka {
     /// Waits until the server fetches at the end of the committed records of `tasks`, which shows that it has handled
     /// them all.
     async fn until_read(&self) {
-        until_async("the fetch", async || self.topic("tasks", |log| log.fetched == log.stable_end())).await;
+        until_async("the fetch", async || {
+            self.topic("tasks", |log| log.fetched == log.stable_end())
+        })
+        .await;
     }
 }
 
@@ -119,15 +126,31 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     let abort = |it| Batch::marker(now(), it, false);
 
     // The keys `c1` to `c4` belong to committed transactions, and `no1` to `no5` to aborted ones.
-    kafka.send([of(1, "no1"), of(2, "c1 c2"), of(1, "no2 no3"), jobs("plain"), commit(2), of(2, "c3")]);
-    kafka.send([of(1, "no4"), jobs("behind"), abort(1), of(1, "c4"), of(3, "no5"), commit(1)]);
+    kafka.send([
+        of(1, "no1"),
+        of(2, "c1 c2"),
+        of(1, "no2 no3"),
+        jobs("plain"),
+        commit(2),
+        of(2, "c3"),
+    ]);
+    kafka.send([
+        of(1, "no4"),
+        jobs("behind"),
+        abort(1),
+        of(1, "c4"),
+        of(3, "no5"),
+        commit(1),
+    ]);
     // The second transaction of producer 2 is still open, so the server's position stays inside the aborted transaction
     // of producer 1.
     assert_eq!(kafka.answers_up_to("plain").await, "c1 c2 plain");
     kafka.until_read().await;
     assert_eq!(site.jobs().await, 3);
 
-    let site = site.restart(data.path(), kafka.options(), || kafka.send([commit(2), abort(3)])).await;
+    let site = site
+        .restart(data.path(), kafka.options(), || kafka.send([commit(2), abort(3)]))
+        .await;
     assert_eq!(kafka.answers_up_to("c4").await, "c1 c2 plain c3 behind c4");
     kafka.until_read().await;
 
@@ -144,7 +167,10 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
 #[tokio::test]
 async fn a_transaction_from_before_the_first_start_is_skipped() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
-    kafka.send([Batch { time: now() - 1000, ..jobs("early").in_transaction_of(1) }]);
+    kafka.send([Batch {
+        time: now() - 1000,
+        ..jobs("early").in_transaction_of(1)
+    }]);
     let (site, _data) = kafka.site().await;
 
     kafka.send([Batch::marker(now(), 1, true), jobs("new")]);
@@ -197,7 +223,10 @@ async fn compacted_topics_take_and_keep_all_messages() {
         kafka.topic(name, |log| (log.compact(), log.end += 3));
     }
     let after = read_all(&mut client).await;
-    assert!(before.iter().all(|it| after.contains(it)), "{before:?} became {after:?}");
+    assert!(
+        before.iter().all(|it| after.contains(it)),
+        "{before:?} became {after:?}"
+    );
 }
 
 #[tokio::test]
@@ -254,7 +283,11 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
 
     // After this change, the saved position holds the producer's time of a record that has the broker's time. Release
     // a4a1164 saved positions in that form.
-    let stamp = || kafka.topic("tasks", |log| log.batches.values_mut().for_each(|it| it.attributes = LOG_APPEND_TIME));
+    let stamp = || {
+        kafka.topic("tasks", |log| {
+            log.batches.values_mut().for_each(|it| it.attributes = LOG_APPEND_TIME)
+        })
+    };
     let site = site.restart(data.path(), kafka.options(), stamp).await;
     kafka.send([jobs("next")]);
     assert_eq!(kafka.answers_up_to("next").await, "a refused:old next");
@@ -279,12 +312,19 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
     // The topic is replaced by a new one, which has a transaction marker at the server's saved position.
     let renew = || {
         kafka.topic("tasks", |log| *log = Log::default());
-        kafka.send([jobs("b1").in_transaction_of(1), Batch::marker(now(), 1, true), jobs("b2")]);
+        kafka.send([
+            jobs("b1").in_transaction_of(1),
+            Batch::marker(now(), 1, true),
+            jobs("b2"),
+        ]);
     };
     let site = site.restart(data.path(), kafka.options(), renew).await;
     assert_eq!(kafka.answers_up_to("b2").await, "a1 a2 b1 b2");
     let loss = &site.until_source_is("kafka", "healthy").await["loss"];
-    assert_eq!(loss["detail"], "the position 1 in tasks/0 is gone: continuing from the oldest, 0");
+    assert_eq!(
+        loss["detail"],
+        "the position 1 in tasks/0 is gone: continuing from the oldest, 0"
+    );
 
     // The server creates a deleted topic again.
     kafka.state().topics.remove("tasks");
@@ -324,10 +364,24 @@ async fn an_outage_shows_in_the_health() {
 
     kafka.state().is_down = true;
     let failing = site.until_source_is("kafka", "failing").await;
-    assert!(failing["problem"]["detail"].as_str().unwrap().contains("has closed the connection"), "{failing}");
+    assert!(
+        failing["problem"]["detail"]
+            .as_str()
+            .unwrap()
+            .contains("has closed the connection"),
+        "{failing}"
+    );
     // Only an account with a role in all clusters sees the detail of a problem.
-    let seen = site.admin.log_in("ci", "password of ci").await.get("/api/sources").await;
-    assert_eq!((&seen[0]["state"], &seen[0]["problem"]["detail"]), (&json!("failing"), &Value::Null));
+    let seen = site
+        .admin
+        .log_in("ci", "password of ci")
+        .await
+        .get("/api/sources")
+        .await;
+    assert_eq!(
+        (&seen[0]["state"], &seen[0]["problem"]["detail"]),
+        (&json!("failing"), &Value::Null)
+    );
 
     kafka.state().is_down = false;
     assert_eq!(site.until_source_is("kafka", "healthy").await["problem"], Value::Null);
@@ -340,10 +394,17 @@ async fn an_outage_shows_in_the_health() {
 fn acceptor(authority: &Path) -> TlsAcceptor {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let text = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, made.cert.der());
-    std::fs::write(authority, format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")).unwrap();
+    std::fs::write(
+        authority,
+        format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"),
+    )
+    .unwrap();
 
     let config = ServerConfig::builder_with_provider(server_base::certificate::provider());
-    let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let config = config
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let key = made.signing_key.serialize_der().try_into().unwrap();
     Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key).unwrap()).into()
 }
@@ -363,11 +424,19 @@ async fn a_login_over_tls_is_renewed_before_it_expires() {
     let url = format!("kafkas://ci:secret@{address}?sasl=plain&ca={ca}");
 
     for (url, reason) in [
-        (url.replace("secret", "guess"), "cannot log in with PLAIN: SaslAuthenticationFailed: Invalid"),
+        (
+            url.replace("secret", "guess"),
+            "cannot log in with PLAIN: SaslAuthenticationFailed: Invalid",
+        ),
         (url.replace("plain", "scram-sha-256"), "the broker offers [PLAIN]"),
         (kafka.url(), "does it need TLS"),
     ] {
-        let error = Client::new(&url).unwrap().start(Start::Now).await.unwrap_err().to_string();
+        let error = Client::new(&url)
+            .unwrap()
+            .start(Start::Now)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(reason), "{error}");
     }
 

@@ -42,7 +42,11 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     let root = Target::find(&put.file.to)?;
     let is_new = stored::is_missing(&root.path);
     if is_new && !root.folder().is_dir() && !(put.parents && put.file.dry_run) {
-        return Err(format!("there is no folder {}: create it first, or add --parents", root.folder().display()).into());
+        return Err(format!(
+            "there is no folder {}: create it first, or add --parents",
+            root.folder().display()
+        )
+        .into());
     }
     if !is_new && !root.path.is_dir() {
         return Err(format!("{to} is no folder: name another path").into());
@@ -57,7 +61,15 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     let unpacked = Unpacked::fetch(put, task)?;
     let from = unpacked.0.join("content");
     let mode = put.file.mode_bits()?;
-    let survey = Survey { from: &from, to: &root.path, mode, preserve: put.preserve, owner, exclusions, deletes };
+    let survey = Survey {
+        from: &from,
+        to: &root.path,
+        mode,
+        preserve: put.preserve,
+        owner,
+        exclusions,
+        deletes,
+    };
 
     if put.file.dry_run {
         report(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
@@ -68,7 +80,10 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
         && match plan::create_folder(&root.path, unpacked.top_mode(), owner) {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
-            created => created.and_then(|()| root.sync()).map(|()| true).map_err(|error| cannot_write(to, &error))?,
+            created => created
+                .and_then(|()| root.sync())
+                .map(|()| true)
+                .map_err(|error| cannot_write(to, &error))?,
         };
 
     // After a failure, a destination that was created here is removed again if it is empty.
@@ -111,7 +126,9 @@ fn cannot_write(path: &str, error: &io::Error) -> String {
 fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), Stop> {
     let to = &put.file.to;
     let anchor = anchor(survey.to);
-    let lock = wait_for_lock(&anchor, task, |journal| plan::end_abandoned(&anchor, journal, &mut false))?;
+    let lock = wait_for_lock(&anchor, task, |journal| {
+        plan::end_abandoned(&anchor, journal, &mut false)
+    })?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
 
     let differences = survey.differences(task)?;
@@ -119,7 +136,10 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
     let plan =
         Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
 
-    if let Err(stop) = plan.install(survey, &differences, task).and_then(|()| check(&put.file, task)) {
+    if let Err(stop) = plan
+        .install(survey, &differences, task)
+        .and_then(|()| check(&put.file, task))
+    {
         let end = match plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning)) {
             Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
             Err(error) => format!("cannot bring back {to}: {error}"),
@@ -127,7 +147,10 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
         return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
     }
 
-    let committed = plan.commit(&anchor).and_then(|()| lock.release()).and_then(|()| anchor.sync());
+    let committed = plan
+        .commit(&anchor)
+        .and_then(|()| lock.release())
+        .and_then(|()| anchor.sync());
     committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
     report(&differences, &surplus, is_new, false, task);
     Ok(())
@@ -138,14 +161,20 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
     for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         let slash = if *is_folder { "/" } else { "" };
-        task.say(&format!("{} {path}{slash}", if is_dry_run { "delete " } else { "deleted" }));
+        task.say(&format!(
+            "{} {path}{slash}",
+            if is_dry_run { "delete " } else { "deleted" }
+        ));
     }
     if surplus.len() > NAMED_MAX {
         task.say(&format!("and {} more", surplus.len() - NAMED_MAX));
     }
 
     if is_dry_run {
-        differences.iter().take(NAMED_MAX).for_each(|difference| task.say(&difference.to_string()));
+        differences
+            .iter()
+            .take(NAMED_MAX)
+            .for_each(|difference| task.say(&difference.to_string()));
         if differences.len() > NAMED_MAX {
             task.say(&format!("and {} more", differences.len() - NAMED_MAX));
         }
@@ -163,14 +192,20 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
         "{}{} new, {replaced} replaced{}",
         if is_new { "new folder, " } else { "" },
         differences.len() - replaced,
-        if surplus.is_empty() { String::new() } else { format!(", {} deleted", surplus.len()) }
+        if surplus.is_empty() {
+            String::new()
+        } else {
+            format!(", {} deleted", surplus.len())
+        }
     );
-    task.say(&match (differences.is_empty() && surplus.is_empty() && !is_new, is_dry_run) {
-        (true, true) => "no change".to_owned(),
-        (true, false) => "unchanged".to_owned(),
-        (false, true) => format!("would change ({counts})"),
-        (false, false) => format!("changed ({counts})"),
-    });
+    task.say(
+        &match (differences.is_empty() && surplus.is_empty() && !is_new, is_dry_run) {
+            (true, true) => "no change".to_owned(),
+            (true, false) => "unchanged".to_owned(),
+            (false, true) => format!("would change ({counts})"),
+            (false, false) => format!("changed ({counts})"),
+        },
+    );
 }
 
 impl Unpacked {
@@ -187,7 +222,15 @@ impl Unpacked {
         let file = create().map_err(|error| cannot_write(&archive.display().to_string(), &error))?;
 
         transfer::fetch_into(task, &put.artifact, &file, &archive)?;
-        unpack::unpack_with(&archive, &content, if put.outside_links { Links::Anywhere } else { Links::Optional })?;
+        unpack::unpack_with(
+            &archive,
+            &content,
+            if put.outside_links {
+                Links::Anywhere
+            } else {
+                Links::Optional
+            },
+        )?;
         Ok(unpacked)
     }
 

@@ -63,14 +63,21 @@ impl Plan {
         is_new: bool,
     ) -> io::Result<Self> {
         let deleted = surplus.iter().map(|entry| entry.path.clone().into()).collect();
-        let mut plan = Self { id: names::random()?, is_new, folders: Vec::new(), files: Vec::new(), deleted };
+        let mut plan = Self {
+            id: names::random()?,
+            is_new,
+            folders: Vec::new(),
+            files: Vec::new(),
+            deleted,
+        };
 
         for Difference { path, kind, exists, .. } in differences {
             let way_back = if *exists { WayBack::Restore } else { WayBack::Remove };
             match *kind {
                 Kind::Folder => plan.folders.push(path.into()),
                 Kind::File(content) | Kind::Link(content) => {
-                    plan.files.push((path.into(), Journal { id: plan.id.clone(), way_back, content }));
+                    plan.files
+                        .push((path.into(), Journal { id: plan.id.clone(), way_back, content }));
                 }
             }
         }
@@ -93,7 +100,9 @@ impl Plan {
             let target = Target { path: survey.to.join(&difference.path) };
             let written = match difference.kind {
                 Kind::Folder => create_folder(&target.path, difference.mode, survey.owner),
-                _ => journals.next().map_or(Ok(()), |journal| write_beside(survey, difference, &target, journal)),
+                _ => journals
+                    .next()
+                    .map_or(Ok(()), |journal| write_beside(survey, difference, &target, journal)),
             };
             written.map_err(|error| cannot_write(&target.path, error))?;
         }
@@ -127,10 +136,15 @@ impl Plan {
 
     /// Removes the backups and the plan file of a committed change.
     fn discard(&self, anchor: &Target) -> io::Result<()> {
-        self.targets(anchor.folder()).try_for_each(|(target, journal)| journal.discard(&target))?;
+        self.targets(anchor.folder())
+            .try_for_each(|(target, journal)| journal.discard(&target))?;
         for (_, kept) in self.deletions(anchor.folder()) {
             let is_folder = fs::symlink_metadata(&kept).is_ok_and(|found| found.is_dir());
-            if is_folder { fs::remove_dir_all(&kept) } else { remove(&kept) }?;
+            if is_folder {
+                fs::remove_dir_all(&kept)
+            } else {
+                remove(&kept)
+            }?;
         }
 
         self.sync(anchor.folder())?;
@@ -145,14 +159,18 @@ impl Plan {
             warnings.extend(journal.undo_unless_written(&target)?);
         }
 
-        for (path, kept) in self.deletions(anchor.folder()).filter(|(_, kept)| !stored::is_missing(kept)) {
+        for (path, kept) in self
+            .deletions(anchor.folder())
+            .filter(|(_, kept)| !stored::is_missing(kept))
+        {
             if stored::is_missing(&path) {
                 fs::rename(kept, path)?;
             } else {
                 let path = path.display();
                 let kept = kept.display();
-                warnings
-                    .push(format!("{path} was written after an unchecked change, and stays: the former one is {kept}"));
+                warnings.push(format!(
+                    "{path} was written after an unchecked change, and stays: the former one is {kept}"
+                ));
             }
         }
         self.sync(anchor.folder())?;
@@ -165,14 +183,19 @@ impl Plan {
         }
 
         remove(&paths(anchor, &self.id)[0])?;
-        let more =
-            if warnings.len() > 1 { format!(", as do {} other files", warnings.len() - 1) } else { String::new() };
+        let more = if warnings.len() > 1 {
+            format!(", as do {} other files", warnings.len() - 1)
+        } else {
+            String::new()
+        };
         Ok(warnings.into_iter().next().map(|first| first + &more).or(kept))
     }
 
     /// Returns each file or link to write, with its journal. `root` is the top.
     fn targets(&self, root: &Path) -> impl Iterator<Item = (Target, &Journal)> {
-        self.files.iter().map(move |(path, journal)| (Target { path: root.join(path) }, journal))
+        self.files
+            .iter()
+            .map(move |(path, journal)| (Target { path: root.join(path) }, journal))
     }
 
     /// Returns the path of each entry to delete, and the temporary path at which it is kept until the commit.
@@ -183,12 +206,18 @@ impl Plan {
 
     /// Syncs each folder whose entries the plan changes.
     fn sync(&self, root: &Path) -> io::Result<()> {
-        let entries = self.folders.iter().chain(&self.deleted).chain(self.files.iter().map(|(path, _)| path));
+        let entries = self
+            .folders
+            .iter()
+            .chain(&self.deleted)
+            .chain(self.files.iter().map(|(path, _)| path));
         let folders: std::collections::BTreeSet<&Path> = entries.filter_map(|path| Path::new(path).parent()).collect();
-        folders.into_iter().try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            result => result,
-        })
+        folders
+            .into_iter()
+            .try_for_each(|folder| match base::atomic::sync_folder(&root.join(folder)) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                result => result,
+            })
     }
 }
 
@@ -209,7 +238,9 @@ pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) 
         return plan.discard(anchor).map(|()| None);
     }
 
-    let Some(plan) = read(&open)? else { return remove(&open).map(|()| None) };
+    let Some(plan) = read(&open)? else {
+        return remove(&open).map(|()| None);
+    };
     *is_new = plan.is_new;
     plan.undo(anchor)
 }
@@ -238,7 +269,11 @@ fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, j
     let from = survey.from.join(&difference.path);
     let [new, kept] = journal.paths(target);
     let is_link = target.path.is_symlink();
-    let old = if difference.exists && !is_link { Old::open(&target.path)? } else { None };
+    let old = if difference.exists && !is_link {
+        Old::open(&target.path)?
+    } else {
+        None
+    };
     let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());
 
     if let Some(old) = &old {

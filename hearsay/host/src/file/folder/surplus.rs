@@ -25,7 +25,9 @@ pub(super) struct Surplus {
 pub(super) fn find(survey: &Survey<'_>, exclusions: &Exclusions, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
     let device = match fs::metadata(survey.to) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        top => top.map_err(|error| format!("cannot read {}: {error}", survey.to.display()))?.dev(),
+        top => top
+            .map_err(|error| format!("cannot read {}: {error}", survey.to.display()))?
+            .dev(),
     };
 
     let mut found = Vec::new();
@@ -50,7 +52,10 @@ impl Search<'_> {
         let mut is_all = true;
         let mut has_surplus = false;
 
-        for entry in fs::read_dir(&place).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(cannot)? {
+        for entry in fs::read_dir(&place)
+            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+            .map_err(cannot)?
+        {
             self.task.check_stop()?;
             let old = match entry.metadata() {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -66,9 +71,11 @@ impl Search<'_> {
 
             let is_missing = stored::is_missing(&self.survey.from.join(&path));
             if is_missing && is_folder && old.dev() != device {
-                return Err(
-                    format!("{} is a mount point, and would be deleted: exclude it", entry.path().display()).into()
-                );
+                return Err(format!(
+                    "{} is a mount point, and would be deleted: exclude it",
+                    entry.path().display()
+                )
+                .into());
             }
 
             let is_empty_then = !is_folder || self.visit(&path, old.dev(), found)?;
@@ -92,5 +99,7 @@ impl Search<'_> {
 
 /// Returns whether a name is that of a lock, a plan or a temporary file of some Hearsay task.
 fn is_own(name: &OsStr) -> bool {
-    name.to_string_lossy().strip_prefix('.').is_some_and(|rest| rest.contains(".hearsay-"))
+    name.to_string_lossy()
+        .strip_prefix('.')
+        .is_some_and(|rest| rest.contains(".hearsay-"))
 }

@@ -80,7 +80,11 @@ impl Survey<'_> {
 
     /// Returns the entries to delete.
     pub(super) fn surplus(&self, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
-        if self.deletes { surplus::find(self, self.exclusions, task) } else { Ok(Vec::new()) }
+        if self.deletes {
+            surplus::find(self, self.exclusions, task)
+        } else {
+            Ok(Vec::new())
+        }
     }
 
     /// Compares one entry of the archive with the destination, and returns `None` if nothing needs to be written. Fails
@@ -116,8 +120,17 @@ impl Survey<'_> {
         };
 
         let keeps_mode = self.mode.is_none() && !self.preserve && new.is_file() && mode & 0o004 == 0;
-        let is_exposed = keeps_mode && old.as_ref().is_some_and(|old| old.is_file() && old.mode() & 0o044 & !mode != 0);
-        Ok((!is_equal).then(|| Difference { path: path.to_owned(), kind, mode, exists: old.is_some(), is_exposed }))
+        let is_exposed = keeps_mode
+            && old
+                .as_ref()
+                .is_some_and(|old| old.is_file() && old.mode() & 0o044 & !mode != 0);
+        Ok((!is_equal).then(|| Difference {
+            path: path.to_owned(),
+            kind,
+            mode,
+            exists: old.is_some(),
+            is_exposed,
+        }))
     }
 
     /// Returns the content, mode and owner that a file should get. `mode` is its mode in the archive.
@@ -125,8 +138,16 @@ impl Survey<'_> {
     /// As with `scp`, a new file by default gets the original's mode, and an existing file keeps its own.
     pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> Wanted<'static> {
         let initial = || mode & path.parent().map_or(0o777, attributes::allowed_in);
-        let mode = self.mode.or(self.preserve.then_some(mode)).or_else(|| (!has_old).then(initial));
-        Wanted { content: Content::Hashed(content), mode, allowed: 0o777, owner: self.owner }
+        let mode = self
+            .mode
+            .or(self.preserve.then_some(mode))
+            .or_else(|| (!has_old).then(initial));
+        Wanted {
+            content: Content::Hashed(content),
+            mode,
+            allowed: 0o777,
+            owner: self.owner,
+        }
     }
 }
 

@@ -34,10 +34,14 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
         };
 
         if file.permissions().mode() & 0o100 == 0 {
-            return Err(format!("{name} is not executable: run `chmod +x {name}`, and pack the archive again"));
+            return Err(format!(
+                "{name} is not executable: run `chmod +x {name}`, and pack the archive again"
+            ));
         }
         if access(&path, Access::EXEC_OK).is_err() {
-            return Err(format!("{name} may not run: the agent's folder needs a file system without `noexec`"));
+            return Err(format!(
+                "{name} may not run: the agent's folder needs a file system without `noexec`"
+            ));
         }
 
         let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
@@ -85,7 +89,9 @@ fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {
         (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !has(program) => program,
         _ => return Ok(()),
     };
-    Err(format!("{name} needs {absent}, which this host does not have: install it, or change the first line"))
+    Err(format!(
+        "{name} needs {absent}, which this host does not have: install it, or change the first line"
+    ))
 }
 
 /// Returns the error message for a missing hook. It points out the usual mistakes: an enclosing folder, or a name in
@@ -96,7 +102,10 @@ fn missing(folder: &Path, name: &str) -> String {
         return format!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
     }
 
-    match names.iter().find(|other| *other != name && other.eq_ignore_ascii_case(name)) {
+    match names
+        .iter()
+        .find(|other| *other != name && other.eq_ignore_ascii_case(name))
+    {
         Some(other) => format!("the archive has {other}, but no {name}: rename it"),
         None => format!(
             "the archive has no {name}: it needs {INSTALL}, {CHECK} and {ROLLBACK} at its top, or --into DIR to do \

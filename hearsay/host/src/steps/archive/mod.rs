@@ -54,7 +54,11 @@ impl Kind for Archive {
             && !folder(at, old)?.exists()
         {
             let lost = folder(at, old)?;
-            return Err(format!("version {} is gone from {}: use --no-rollback", old.version, lost.display()));
+            return Err(format!(
+                "version {} is gone from {}: use --no-rollback",
+                old.version,
+                lost.display()
+            ));
         }
 
         let link = read_link(at);
@@ -63,7 +67,11 @@ impl Kind for Archive {
                 && (&record.release.version, &record.release.artifact) == (&new.version, &new.artifact)
         };
         let is_identical = !new.force && current.is_some_and(is_same) && link == Some(target(new)?);
-        Ok(findings(current.map(|record| record.release.version.clone()), is_identical, &Details { link }))
+        Ok(findings(
+            current.map(|record| record.release.version.clone()),
+            is_identical,
+            &Details { link },
+        ))
     }
 
     fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -72,7 +80,10 @@ impl Kind for Archive {
     }
 
     fn footprint(&self, at: &mut Bench, _: &Record) -> Result<Footprint, String> {
-        Ok(Footprint { folders: vec![at.component.root(), at.component.releases()], ..Footprint::default() })
+        Ok(Footprint {
+            folders: vec![at.component.root(), at.component.releases()],
+            ..Footprint::default()
+        })
     }
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -122,7 +133,15 @@ fn store(
 
     at.shell.say("unpacking");
     create_folder(partial, 0o755)?;
-    let unpacked = unpack_with(&file, partial, if release.outside_links { Links::Anywhere } else { Links::Optional });
+    let unpacked = unpack_with(
+        &file,
+        partial,
+        if release.outside_links {
+            Links::Anywhere
+        } else {
+            Links::Optional
+        },
+    );
 
     let moved = unpacked.and_then(|link_to_top| {
         let names = list(partial).map_err(cannot("read", partial))?;
@@ -158,7 +177,10 @@ fn is_from_macos(name: &str) -> bool {
 
 /// Returns the digest that names a release's archive at the server.
 fn artifact(release: &Release) -> Result<&Digest, String> {
-    release.artifact.as_ref().ok_or_else(|| "the release has no archive".to_owned())
+    release
+        .artifact
+        .as_ref()
+        .ok_or_else(|| "the release has no archive".to_owned())
 }
 
 /// Returns the folder in which a release is unpacked.
@@ -184,7 +206,10 @@ fn link_of(at: &Bench) -> PathBuf {
 /// Fails if somebody has put a file or folder in the place of `current`.
 fn require_link(link: &Path) -> Result<(), String> {
     if link.exists() && !link.is_symlink() {
-        return Err(format!("{} is no link, and would be deleted: move it away", link.display()));
+        return Err(format!(
+            "{} is no link, and would be deleted: move it away",
+            link.display()
+        ));
     }
     Ok(())
 }
@@ -203,7 +228,9 @@ fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
     let new = link.with_file_name(".current");
     delete(&new)?;
     match target {
-        Some(target) => symlink(target, &new).and_then(|()| fs::rename(&new, link)).map_err(cannot("replace", link))?,
+        Some(target) => symlink(target, &new)
+            .and_then(|()| fs::rename(&new, link))
+            .map_err(cannot("replace", link))?,
         None => delete(link)?,
     }
 
@@ -223,7 +250,10 @@ fn hook(at: &Bench, name: &str, release: &Release, previous: Option<&Release>) -
     command
         .env("HEARSAY_VERSION", &release.version)
         .env("HEARSAY_ROOT", at.component.root())
-        .env("HEARSAY_PREVIOUS", previous.map(|old| folder(at, old)).transpose()?.unwrap_or_default())
+        .env(
+            "HEARSAY_PREVIOUS",
+            previous.map(|old| folder(at, old)).transpose()?.unwrap_or_default(),
+        )
         .env("HEARSAY_PREVIOUS_VERSION", previous.map_or("", |old| &old.version));
     Ok(command)
 }

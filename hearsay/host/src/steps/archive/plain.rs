@@ -48,7 +48,9 @@ struct Identity(u64, Option<SystemTime>);
 
 impl Identity {
     fn of(path: &Path) -> Option<Self> {
-        fs::symlink_metadata(path).ok().map(|folder| Self(folder.ino(), folder.created().ok()))
+        fs::symlink_metadata(path)
+            .ok()
+            .map(|folder| Self(folder.ino(), folder.created().ok()))
     }
 }
 
@@ -73,7 +75,14 @@ impl Places {
         let version = &release.version;
         let (releases, target) = (top.join("releases"), Path::new("releases").join(version));
         let [staged, displaced] = ["new", "before"].map(|role| releases.join(format!(".{version}-{role}-{ticket}")));
-        Self { link: top.join("current"), installed: top.join(&target), releases, target, staged, displaced }
+        Self {
+            link: top.join("current"),
+            installed: top.join(&target),
+            releases,
+            target,
+            staged,
+            displaced,
+        }
     }
 
     fn of(record: &Record) -> Self {
@@ -83,14 +92,19 @@ impl Places {
     /// Fails if `releases` is a link, or if `current` exists and is not a link.
     fn check(&self) -> Result<(), String> {
         if self.releases.is_symlink() {
-            return Err(format!("{} is a link, through which nothing is written: replace it", self.releases.display()));
+            return Err(format!(
+                "{} is a link, through which nothing is written: replace it",
+                self.releases.display()
+            ));
         }
         require_link(&self.link)
     }
 
     /// Renames a folder within `releases`, durably.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), String> {
-        fs::rename(from, to).and_then(|()| sync_folder(&self.releases)).map_err(cannot("move", from))
+        fs::rename(from, to)
+            .and_then(|()| sync_folder(&self.releases))
+            .map_err(cannot("move", from))
     }
 }
 
@@ -109,7 +123,10 @@ impl Kind for Plain {
         let link = fs::read_link(&places.link).ok();
         let displaced = Identity::of(&places.installed);
         let old = places.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
-        let linked = link.as_ref().and_then(|link| link.file_name()).map(|name| name.to_string_lossy().into_owned());
+        let linked = link
+            .as_ref()
+            .and_then(|link| link.file_name())
+            .map(|name| name.to_string_lossy().into_owned());
 
         let is_same = |Record { phase, release: old, .. }: &Record| {
             *phase == Phase::Installed
@@ -122,13 +139,21 @@ impl Kind for Plain {
         if displaced.is_some_and(|folder| !owned(at).contains(&folder)) {
             let folder = places.installed.display();
             if !new.force {
-                return Err(format!("{folder} is not from an update: move it away, or set it aside with --force"));
+                return Err(format!(
+                    "{folder} is not from an update: move it away, or set it aside with --force"
+                ));
             }
-            at.warn(&format!("{folder} is not from an update, and will be kept as {}", places.displaced.display()));
+            at.warn(&format!(
+                "{folder} is not from an update, and will be kept as {}",
+                places.displaced.display()
+            ));
         }
 
         let missing = Vec::from_iter(places.releases.ancestors().take_while(|folder| !folder.exists()));
-        missing.into_iter().rev().try_for_each(|folder| create_folder(folder, 0o755))?;
+        missing
+            .into_iter()
+            .rev()
+            .try_for_each(|folder| create_folder(folder, 0o755))?;
         let partial = places.releases.join(".unpacking");
         store(at, new, &partial, &places.staged, |top| {
             !new.keep_top && !LAYOUT.iter().any(|name| top.ends_with(name))
@@ -143,13 +168,24 @@ impl Kind for Plain {
         let places = Places::of(record);
         let Details { link, new, displaced, .. } = details(record)?;
         places.check()?;
-        let found = (fs::read_link(&places.link).ok(), Identity::of(&places.staged), Identity::of(&places.installed));
-        if found == (link, new, displaced) { Ok(()) } else { Err(changed(record)) }
+        let found = (
+            fs::read_link(&places.link).ok(),
+            Identity::of(&places.staged),
+            Identity::of(&places.installed),
+        );
+        if found == (link, new, displaced) {
+            Ok(())
+        } else {
+            Err(changed(record))
+        }
     }
 
     fn footprint(&self, _: &mut Bench, record: &Record) -> Result<Footprint, String> {
         let Places { link, releases, .. } = Places::of(record);
-        Ok(Footprint { folders: vec![link, releases.canonicalize().unwrap_or(releases)], ..Footprint::default() })
+        Ok(Footprint {
+            folders: vec![link, releases.canonicalize().unwrap_or(releases)],
+            ..Footprint::default()
+        })
     }
 
     fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -161,14 +197,21 @@ impl Kind for Plain {
         }
         places.rename(&places.staged, &places.installed)?;
 
-        at.shell.say(&format!("pointing {} at {}", places.link.display(), places.target.display()));
+        at.shell.say(&format!(
+            "pointing {} at {}",
+            places.link.display(),
+            places.target.display()
+        ));
         point(&places.link, Some(&places.target))
     }
 
     fn confirm_way_back(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
         let places = Places::of(record);
         let Details { link, old, .. } = details(record)?;
-        let Some(folder) = link.filter(|_| old.is_some()).map(|link| places.link.with_file_name("").join(link)) else {
+        let Some(folder) = link
+            .filter(|_| old.is_some())
+            .map(|link| places.link.with_file_name("").join(link))
+        else {
             return Ok(());
         };
 
@@ -195,16 +238,29 @@ impl Kind for Plain {
 
     fn check(&self, _: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let Places { link, target, .. } = Places::of(record);
-        let target = if side == Side::New { target } else { details::<Details>(record)?.link.unwrap_or_default() };
+        let target = if side == Side::New {
+            target
+        } else {
+            details::<Details>(record)?.link.unwrap_or_default()
+        };
         if fs::read_link(&link).is_ok_and(|found| found == target) && link.is_dir() {
             return Ok(());
         }
-        Err(format!("{} does not lead to the folder {}", link.display(), target.display()))
+        Err(format!(
+            "{} does not lead to the folder {}",
+            link.display(),
+            target.display()
+        ))
     }
 
     fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
-        let Some(places) = kept.first().copied().map(Places::of) else { return Ok(()) };
-        let all = kept.iter().map(|record| details::<Details>(record)).collect::<Result<Vec<_>, _>>()?;
+        let Some(places) = kept.first().copied().map(Places::of) else {
+            return Ok(());
+        };
+        let all = kept
+            .iter()
+            .map(|record| details::<Details>(record))
+            .collect::<Result<Vec<_>, _>>()?;
         let needed = Vec::from_iter(all.iter().flat_map(|it| [it.new, it.displaced, it.old]).flatten());
 
         let owned = owned(at);
@@ -231,7 +287,10 @@ impl Kind for Plain {
 
 /// Returns the folders that this component has created, and may therefore delete.
 fn owned(at: &Bench) -> Vec<Identity> {
-    reserved::read(&at.component.state("folders")).ok().flatten().unwrap_or_default()
+    reserved::read(&at.component.state("folders"))
+        .ok()
+        .flatten()
+        .unwrap_or_default()
 }
 
 fn set_owned(at: &Bench, folders: &[Identity]) -> Result<(), String> {
@@ -242,15 +301,31 @@ fn set_owned(at: &Bench, folders: &[Identity]) -> Result<(), String> {
 /// Fails if another component is installed in the same folder, or if the new folder lies among another component's
 /// releases, which get deleted.
 fn refuse_shared(at: &Bench, new: &Release) -> Result<(), String> {
-    let folder = |release: &Release| release.into.as_ref().map(|it| Path::new(it).canonicalize().unwrap_or(it.into()));
+    let folder = |release: &Release| {
+        release
+            .into
+            .as_ref()
+            .map(|it| Path::new(it).canonicalize().unwrap_or(it.into()))
+    };
 
-    for other in Component::all(at.component.data()).unwrap_or_default().iter().filter(|it| it.name() != new.name) {
+    for other in Component::all(at.component.data())
+        .unwrap_or_default()
+        .iter()
+        .filter(|it| it.name() != new.name)
+    {
         let records = other.records().unwrap_or_default();
         let (Some(theirs), Some(own)) = (current(&records).and_then(|it| folder(&it.release)), folder(new)) else {
             continue;
         };
-        if own == theirs || ["releases", "current"].iter().any(|inner| own.starts_with(theirs.join(inner))) {
-            return Err(format!("the component {} is installed in that folder: choose another one", other.name()));
+        if own == theirs
+            || ["releases", "current"]
+                .iter()
+                .any(|inner| own.starts_with(theirs.join(inner)))
+        {
+            return Err(format!(
+                "the component {} is installed in that folder: choose another one",
+                other.name()
+            ));
         }
     }
     Ok(())

@@ -80,7 +80,9 @@ impl Container {
 
         let found = Self::parse(&ended.success("docker inspect")?)?;
         // The match is checked, because Docker also takes a name such as `db` for the prefix of an id.
-        Ok(found.into_iter().find(|container| container.name() == wanted || container.id == wanted))
+        Ok(found
+            .into_iter()
+            .find(|container| container.name() == wanted || container.id == wanted))
     }
 
     /// Returns all containers, ordered by id.
@@ -140,8 +142,15 @@ impl Container {
         match (&*self.state.status, &self.state.health) {
             ("exited" | "restarting", _) => Err(format!("the container exited with code {}", self.state.exit_code)),
             ("running", Some(Health { status, log })) if !matches!(&**status, "healthy" | "none" | "") => {
-                let last = log.iter().flatten().last().and_then(|probe| probe.output.trim().lines().last());
-                Err(format!("the container is {status}{}", last.map(|line| format!(": {line}")).unwrap_or_default()))
+                let last = log
+                    .iter()
+                    .flatten()
+                    .last()
+                    .and_then(|probe| probe.output.trim().lines().last());
+                Err(format!(
+                    "the container is {status}{}",
+                    last.map(|line| format!(": {line}")).unwrap_or_default()
+                ))
             }
             ("running", _) => Ok(()),
             (status, _) => Err(format!("the container is {status}")),
@@ -167,23 +176,39 @@ pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<
 pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
     let response = send(at, "POST", path, &body.to_string())?;
 
-    let content = response.split_once("\r\n\r\n").and_then(|(_, content)| serde_json::from_str(content).ok());
+    let content = response
+        .split_once("\r\n\r\n")
+        .and_then(|(_, content)| serde_json::from_str(content).ok());
     let content: Value = content.unwrap_or_default();
 
     if status(&response).starts_with('2') {
         return Ok(content);
     }
-    Err(format!("Docker refuses: {}", content["message"].as_str().or(response.lines().next()).unwrap_or_default()))
+    Err(format!(
+        "Docker refuses: {}",
+        content["message"]
+            .as_str()
+            .or(response.lines().next())
+            .unwrap_or_default()
+    ))
 }
 
 /// Returns whether a path exists in a container, including its volumes. The container need not be running.
 pub(super) fn has_path(at: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
-    let response = send(at, "HEAD", &format!("/containers/{id}/archive?path={}", percent_encode(path)), "")?;
+    let response = send(
+        at,
+        "HEAD",
+        &format!("/containers/{id}/archive?path={}", percent_encode(path)),
+        "",
+    )?;
 
     match status(&response) {
         "200" => Ok(true),
         "404" => Ok(false),
-        _ => Err(format!("Docker cannot look for {path}: {}", response.lines().next().unwrap_or_default())),
+        _ => Err(format!(
+            "Docker cannot look for {path}: {}",
+            response.lines().next().unwrap_or_default()
+        )),
     }
 }
 
@@ -236,16 +261,25 @@ mod tests {
     #[test]
     fn a_container_must_run_and_pass_its_own_check() {
         let judge = |status: &str, health: Value| {
-            container(&json!({ "Status": status, "ExitCode": 3, "Health": health })).judge().err().unwrap_or_default()
+            container(&json!({ "Status": status, "ExitCode": 3, "Health": health }))
+                .judge()
+                .err()
+                .unwrap_or_default()
         };
 
         assert_eq!(judge("running", Value::Null), "");
         assert_eq!(judge("running", json!({ "Status": "healthy", "Log": [] })), "");
-        assert_eq!(judge("running", json!({ "Status": "starting", "Log": null })), "the container is starting");
+        assert_eq!(
+            judge("running", json!({ "Status": "starting", "Log": null })),
+            "the container is starting"
+        );
         let failing = json!({ "Status": "unhealthy", "Log": [{ "Output": "a\nno database\n" }] });
         assert_eq!(judge("running", failing), "the container is unhealthy: no database");
         assert_eq!(judge("restarting", Value::Null), "the container exited with code 3");
 
-        assert_eq!(container(&json!({ "Status": "paused", "ExitCode": 0 })).policy(), "on-failure:7");
+        assert_eq!(
+            container(&json!({ "Status": "paused", "ExitCode": 0 })).policy(),
+            "on-failure:7"
+        );
     }
 }

@@ -46,10 +46,17 @@ fn nested_mounts<'a>(old: &'a Value, new: &'a Value) -> Vec<NestedMount<'a>> {
 
     let nested = |mount: &'a Value| {
         let path = destination(mount);
-        let around = old_paths.iter().copied().filter(|outer| Path::new(path).starts_with(outer));
+        let around = old_paths
+            .iter()
+            .copied()
+            .filter(|outer| Path::new(path).starts_with(outer));
         let innermost = around.max_by_key(|outer| outer.len())?;
 
-        let found = NestedMount { path, inherited_path: innermost, is_anonymous: is_anonymous(new, mount) };
+        let found = NestedMount {
+            path,
+            inherited_path: innermost,
+            is_anonymous: is_anonymous(new, mount),
+        };
         (innermost != path && is_inherited(innermost)).then_some(found)
     };
     items(&new["Mounts"]).filter_map(nested).collect()
@@ -74,14 +81,26 @@ mod tests {
 
     fn nested(old: &[&str], new: &[&str]) -> Vec<String> {
         let describe = |it: &NestedMount<'_>| format!("{} in {} {}", it.path, it.inherited_path, it.is_anonymous);
-        nested_mounts(&container(old), &container(new)).iter().map(describe).collect()
+        nested_mounts(&container(old), &container(new))
+            .iter()
+            .map(describe)
+            .collect()
     }
 
     #[test]
     fn only_a_new_volume_below_an_inherited_one_hides_anything() {
-        assert_eq!(nested(&["/data"], &["/data/db", "/database"]), ["/data/db in /data true"]);
-        assert_eq!(nested(&["/data"], &["/data", "own:/data/db"]), ["/data/db in /data false"]);
-        assert_eq!(nested(&["/data", "/data/db"], &["/data/db", "/data/db/log"]), ["/data/db/log in /data/db true"]);
+        assert_eq!(
+            nested(&["/data"], &["/data/db", "/database"]),
+            ["/data/db in /data true"]
+        );
+        assert_eq!(
+            nested(&["/data"], &["/data", "own:/data/db"]),
+            ["/data/db in /data false"]
+        );
+        assert_eq!(
+            nested(&["/data", "/data/db"], &["/data/db", "/data/db/log"]),
+            ["/data/db/log in /data/db true"]
+        );
 
         assert!(nested(&["/data/db"], &["/data"]).is_empty());
         assert!(nested(&["/data"], &["other:/data", "/data/db"]).is_empty());

@@ -28,7 +28,10 @@ pub(super) fn id(at: &mut Bench, image: &str) -> Result<String, String> {
 }
 
 fn inspect(at: &mut Bench, image: &str, format: &str) -> Result<String, String> {
-    ask(&mut at.shell, &mut docker(&["image", "inspect", "--format", format, image]))
+    ask(
+        &mut at.shell,
+        &mut docker(&["image", "inspect", "--format", format, image]),
+    )
 }
 
 /// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
@@ -39,13 +42,18 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
         let file = at.download(artifact)?;
         at.shell.say("loading the image");
         let output = ask(&mut at.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
-        let loaded: Vec<&str> =
-            output.lines().filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next()).collect();
+        let loaded: Vec<&str> = output
+            .lines()
+            .filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next())
+            .collect();
 
         // Check that the file really had this image, because the host may have an older image of the same name.
         let id = self::id(at, name).ok();
         if id.is_none() || !loaded.iter().any(|image| self::id(at, image).ok() == id) {
-            return Err(format!("the file has {}, not {name}: change --image", loaded.join(", ")));
+            return Err(format!(
+                "the file has {}, not {name}: change --image",
+                loaded.join(", ")
+            ));
         }
     } else {
         at.shell.say(&format!("pulling {name}"));
@@ -65,7 +73,9 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
     let built_for = inspect(at, name, "{{.Architecture}}")?;
     let engine = ask(&mut at.shell, &mut docker(&["version", "--format={{.Server.Arch}}"]))?;
     if built_for != engine && !new.arguments.iter().any(|argument| argument.starts_with("--platform")) {
-        return Err(format!("{name} is for {built_for}, and this host is {engine}: use another image, or --platform"));
+        return Err(format!(
+            "{name} is for {built_for}, and this host is {engine}: use another image, or --platform"
+        ));
     }
 
     id(at, name)
@@ -73,7 +83,10 @@ pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> 
 
 /// Returns the remembered images, oldest first.
 fn used(at: &Bench) -> Vec<Used> {
-    reserved::read(&at.component.state("images")).ok().flatten().unwrap_or_default()
+    reserved::read(&at.component.state("images"))
+        .ok()
+        .flatten()
+        .unwrap_or_default()
 }
 
 fn set_used(at: &Bench, images: &[Used]) -> Result<(), String> {
@@ -84,7 +97,11 @@ fn set_used(at: &Bench, images: &[Used]) -> Result<(), String> {
 /// Adds an image to the remembered ones, unless it is there already.
 pub(super) fn note(at: &Bench, image: Used) -> Result<(), String> {
     let known = used(at);
-    if known.contains(&image) { Ok(()) } else { set_used(at, &[known, vec![image]].concat()) }
+    if known.contains(&image) {
+        Ok(())
+    } else {
+        set_used(at, &[known, vec![image]].concat())
+    }
 }
 
 /// Removes the remembered images that no container uses. Stopped containers count too, so the images that a rollback
@@ -92,9 +109,13 @@ pub(super) fn note(at: &Bench, image: Used) -> Result<(), String> {
 pub(super) fn prune(at: &mut Bench) -> Result<(), String> {
     let mut staying = Vec::new();
     for image in used(at) {
-        let users =
-            ask(&mut at.shell, &mut docker(&["ps", "--all", "--quiet", &format!("--filter=ancestor={}", image.id)]));
-        let Ok(tags) = inspect(at, &image.id, "{{len .RepoTags}}") else { continue };
+        let users = ask(
+            &mut at.shell,
+            &mut docker(&["ps", "--all", "--quiet", &format!("--filter=ancestor={}", image.id)]),
+        );
+        let Ok(tags) = inspect(at, &image.id, "{{len .RepoTags}}") else {
+            continue;
+        };
 
         // The remembered name may refer to another image by now. This image is then removed by its id, but only if it
         // has no tags, which would be somebody else's.

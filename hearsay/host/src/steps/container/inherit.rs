@@ -166,8 +166,16 @@ impl Blueprint {
 
     /// Returns the endpoint settings for a network, or `None` if the blueprint does not have that network.
     fn endpoint(&mut self, network: &str) -> Option<&mut Value> {
-        let further = self.networks.iter_mut().find(|(name, _)| name == network).map(|(_, endpoint)| endpoint);
-        further.or_else(|| self.create.pointer_mut("/NetworkingConfig/EndpointsConfig")?.get_mut(network))
+        let further = self
+            .networks
+            .iter_mut()
+            .find(|(name, _)| name == network)
+            .map(|(_, endpoint)| endpoint);
+        further.or_else(|| {
+            self.create
+                .pointer_mut("/NetworkingConfig/EndpointsConfig")?
+                .get_mut(network)
+        })
     }
 
     /// Adds one of `container`'s networks, with its aliases and other endpoint settings.
@@ -175,7 +183,9 @@ impl Blueprint {
         let known = &container["NetworkSettings"]["Networks"][name];
         let aliases = items(&known["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
         let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
-        ["IPAMConfig", "Links", "DriverOpts"].into_iter().for_each(|key| endpoint[key] = known[key].clone());
+        ["IPAMConfig", "Links", "DriverOpts"]
+            .into_iter()
+            .for_each(|key| endpoint[key] = known[key].clone());
 
         if name == self.mode() || known["NetworkID"] == self.mode() {
             let mode = self.mode().to_owned();
@@ -190,7 +200,10 @@ impl Blueprint {
         let from = &container["HostConfig"];
         let own = &mut self.create["HostConfig"];
         let destination = &mount["Destination"];
-        own["Mounts"] = items(&own["Mounts"]).filter(|spec| spec["Target"] != *destination).cloned().collect();
+        own["Mounts"] = items(&own["Mounts"])
+            .filter(|spec| spec["Target"] != *destination)
+            .cloned()
+            .collect();
 
         if let Some(bind) = items(&from["Binds"]).find(|bind| is_bind_at(bind, destination)) {
             push(&mut own["Binds"], bind.clone());
@@ -202,7 +215,10 @@ impl Blueprint {
             push(&mut own["Mounts"], spec);
         } else {
             let mode = if mount["RW"] == false { ":ro" } else { "" };
-            push(&mut own["Binds"], format!("{}:{}{mode}", source(mount), text(destination)).into());
+            push(
+                &mut own["Binds"],
+                format!("{}:{}{mode}", source(mount), text(destination)).into(),
+            );
         }
     }
 }
@@ -228,7 +244,10 @@ fn source(mount: &Value) -> &str {
 
 /// Returns whether an entry of `Binds`, such as `SOURCE:DESTINATION:ro`, has this destination.
 fn is_bind_at(bind: &Value, destination: &Value) -> bool {
-    text(bind).split(':').nth(1).is_some_and(|path| std::path::Path::new(path) == text(destination))
+    text(bind)
+        .split(':')
+        .nth(1)
+        .is_some_and(|path| std::path::Path::new(path) == text(destination))
 }
 
 /// Returns whether a mount is an anonymous volume: it has a random name, and no option of the container asks for it.
@@ -292,19 +311,30 @@ impl Comparison<'_> {
         let mut names = Vec::new();
         for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
             let protocol = port.rsplit('/').next().unwrap_or_default();
-            let taken = fields(new).filter(|(other, _)| other.ends_with(protocol)).flat_map(|(_, all)| items(all));
+            let taken = fields(new)
+                .filter(|(other, _)| other.ends_with(protocol))
+                .flat_map(|(_, all)| items(all));
             let taken = Vec::from_iter(taken.map(|binding| &binding["HostPort"]).filter(|it| !is_unset(it)));
             // If the options publish a container port, none of its old bindings is inherited.
             for binding in items(bindings).filter(|it| new[port].is_null() && !taken.contains(&&it["HostPort"])) {
-                push(&mut blueprint.create["HostConfig"]["PortBindings"][port], binding.clone());
+                push(
+                    &mut blueprint.create["HostConfig"]["PortBindings"][port],
+                    binding.clone(),
+                );
                 blueprint.create["ExposedPorts"][port] = json!({});
                 names.push(format!("the port {}:{port}", text(&binding["HostPort"])));
             }
         }
 
         for (port, _) in fields(&self.old["Config"]["ExposedPorts"]) {
-            let elsewhere = [&self.old_bare["Config"]["ExposedPorts"], &self.old["HostConfig"]["PortBindings"]];
-            let is_lacking = elsewhere.iter().chain([&&blueprint.create["ExposedPorts"]]).all(|it| it[port].is_null());
+            let elsewhere = [
+                &self.old_bare["Config"]["ExposedPorts"],
+                &self.old["HostConfig"]["PortBindings"],
+            ];
+            let is_lacking = elsewhere
+                .iter()
+                .chain([&&blueprint.create["ExposedPorts"]])
+                .all(|it| it[port].is_null());
             if is_lacking && !blueprint.mode().starts_with("container:") {
                 blueprint.create["ExposedPorts"][port] = json!({});
                 names.push(format!("the exposed port {port}"));
@@ -317,17 +347,29 @@ impl Comparison<'_> {
     fn variables(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let own = |container: &Value, bare: &Value| -> Vec<String> {
             let is_own = |variable: &&Value| items(&bare["Config"]["Env"]).all(|usual| usual != *variable);
-            items(&container["Config"]["Env"]).filter(is_own).map(|it| text(it).to_owned()).collect()
+            items(&container["Config"]["Env"])
+                .filter(is_own)
+                .map(|it| text(it).to_owned())
+                .collect()
         };
         let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
 
         let given = own(self.new, self.new_bare);
-        let given = given.iter().map(String::as_str).chain(self.options.values(&["-e", "--env"]));
+        let given = given
+            .iter()
+            .map(String::as_str)
+            .chain(self.options.values(&["-e", "--env"]));
         let given = Vec::from_iter(given.map(name));
         let mut names = Vec::new();
-        for variable in own(self.old, self.old_bare).into_iter().filter(|it| !given.contains(&name(it))) {
+        for variable in own(self.old, self.old_bare)
+            .into_iter()
+            .filter(|it| !given.contains(&name(it)))
+        {
             let all = &mut blueprint.create["Env"];
-            *all = items(all).filter(|other| name(text(other)) != name(&variable)).cloned().collect();
+            *all = items(all)
+                .filter(|other| name(text(other)) != name(&variable))
+                .cloned()
+                .collect();
             names.push(format!("the variable {}", name(&variable)));
             push(all, variable.into());
         }
@@ -379,7 +421,9 @@ impl Comparison<'_> {
     fn endpoints(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let mut names = Vec::new();
         for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
-            let Some(new) = blueprint.endpoint(network) else { continue };
+            let Some(new) = blueprint.endpoint(network) else {
+                continue;
+            };
             for alias in items(&old["Aliases"]).filter(|alias| !is_short_id(self.old, text(alias))) {
                 if items(&new["Aliases"]).all(|other| other != alias) {
                     push(&mut new["Aliases"], alias.clone());
@@ -387,7 +431,11 @@ impl Comparison<'_> {
                 }
             }
 
-            for (key, what) in [("IPAMConfig", "fixed address"), ("Links", "links"), ("DriverOpts", "driver options")] {
+            for (key, what) in [
+                ("IPAMConfig", "fixed address"),
+                ("Links", "links"),
+                ("DriverOpts", "driver options"),
+            ] {
                 if is_unset(&new[key]) && !is_unset(&old[key]) {
                     new[key] = old[key].clone();
                     names.push(format!("the {what} in the network {network}"));
@@ -403,7 +451,13 @@ impl Comparison<'_> {
         let given = &self.new["HostConfig"];
         let mut names = Vec::new();
         let keys = |settings: &Value, list| {
-            Vec::from_iter(settings.pointer(list).into_iter().flat_map(items).map(|entry| entry_key(list, entry)))
+            Vec::from_iter(
+                settings
+                    .pointer(list)
+                    .into_iter()
+                    .flat_map(items)
+                    .map(|entry| entry_key(list, entry)),
+            )
         };
         let capabilities = [keys(given, "/CapAdd"), keys(given, "/CapDrop")].concat();
 
@@ -412,7 +466,9 @@ impl Comparison<'_> {
             let is_other_driver = list.starts_with("/Log") && settings["LogConfig"]["Type"] != old["LogConfig"]["Type"];
             let mut taken = keys(settings, list);
             let setting = list.split('/').nth(1).unwrap_or_default();
-            let Some((old, new)) = old.pointer(list).zip(settings.pointer_mut(list)) else { continue };
+            let Some((old, new)) = old.pointer(list).zip(settings.pointer_mut(list)) else {
+                continue;
+            };
 
             if list.starts_with("/Cap") {
                 taken.extend_from_slice(&capabilities);
@@ -443,7 +499,9 @@ impl Comparison<'_> {
     fn settings(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let mut names = Vec::new();
         let is_explicit = |key: &str| {
-            EXPLICIT.iter().any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
+            EXPLICIT
+                .iter()
+                .any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
                 || key == "Cmd" && !self.options.command.is_empty()
         };
 
@@ -452,7 +510,11 @@ impl Comparison<'_> {
                 let is_given = is_explicit(key) || !is_same(&self.new[part][key], &self.new_bare[part][key]);
                 let is_lacking = !is_same(value, &self.old_bare[part][key]) && !is_same(value, &self.new[part][key]);
                 if is_lacking && !is_given {
-                    let settings = if part == "Config" { &mut blueprint.create } else { &mut blueprint.create[part] };
+                    let settings = if part == "Config" {
+                        &mut blueprint.create
+                    } else {
+                        &mut blueprint.create[part]
+                    };
                     settings[key] = value.clone();
                     names.push(format!("the setting {key}"));
                 }
@@ -499,20 +561,41 @@ mod tests {
         let merge = |arguments: &[&str]| {
             let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
             let options = &Options::parse(&arguments);
-            Comparison { old: &old, old_bare: &old_bare, new: &new, new_bare: &new_bare, options, is_inheriting: true }
-                .merge()
+            Comparison {
+                old: &old,
+                old_bare: &old_bare,
+                new: &new,
+                new_bare: &new_bare,
+                options,
+                is_inheriting: true,
+            }
+            .merge()
         };
 
         let (Blueprint { create, networks }, names) = merge(&[]);
         let volume = format!("the volume {} at /data", "a".repeat(64));
-        let rest = ["the port 8080:80/tcp", "the variable KEY", "the network back", "the network front"];
+        let rest = [
+            "the port 8080:80/tcp",
+            "the variable KEY",
+            "the network back",
+            "the network front",
+        ];
         assert_eq!(names, [&[&*volume][..], &rest, &["the setting RestartPolicy"]].concat());
         assert_eq!(create["Env"], json!(["VERSION=2", "MODE=new", "KEY=secret"]));
-        assert_eq!(create["HostConfig"]["Binds"], json!([format!("{}:/data", "a".repeat(64))]));
-        assert_eq!(create["NetworkingConfig"]["EndpointsConfig"]["front"]["Aliases"], json!(["www"]));
+        assert_eq!(
+            create["HostConfig"]["Binds"],
+            json!([format!("{}:/data", "a".repeat(64))])
+        );
+        assert_eq!(
+            create["NetworkingConfig"]["EndpointsConfig"]["front"]["Aliases"],
+            json!(["www"])
+        );
         assert_eq!((&create["Hostname"], networks.len()), (&json!(""), 1));
 
-        assert_eq!(merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"], "no");
+        assert_eq!(
+            merge(&["--restart", "no"]).0.create["HostConfig"]["RestartPolicy"]["Name"],
+            "no"
+        );
     }
 
     #[test]
@@ -534,8 +617,15 @@ mod tests {
 
         let arguments = ["--network=front".to_owned()];
         let options = &Options::parse(&arguments);
-        let (Blueprint { create, .. }, names) =
-            Comparison { old: &old, old_bare: bare, new: &new, new_bare: bare, options, is_inheriting: true }.merge();
+        let (Blueprint { create, .. }, names) = Comparison {
+            old: &old,
+            old_bare: bare,
+            new: &new,
+            new_bare: bare,
+            options,
+            is_inheriting: true,
+        }
+        .merge();
 
         let expected = [
             "the exposed port 999/tcp",
@@ -554,6 +644,9 @@ mod tests {
         );
         assert_eq!(settings["CapAdd"], json!(["NET_ADMIN"]));
         assert_eq!(settings["ExtraHosts"], json!(["b:10.0.0.3", "a:10.0.0.1"]));
-        assert_eq!(settings["LogConfig"]["Config"], json!({ "max-file": "2", "max-size": "1m" }));
+        assert_eq!(
+            settings["LogConfig"]["Config"],
+            json!({ "max-file": "2", "max-size": "1m" })
+        );
     }
 }

@@ -58,11 +58,19 @@ impl Kind for Containers {
         let old = Container::find(&mut at.shell, &new.name)?;
         if old.as_ref().is_some_and(Container::is_temporary) {
             let name = &new.name;
-            return Err(format!("{name} runs with --rm, so stopping would delete it: start it again without --rm"));
+            return Err(format!(
+                "{name} runs with --rm, so stopping would delete it: start it again without --rm"
+            ));
         }
 
         let image = images::obtain(at, new, old.as_ref())?;
-        images::note(at, Used { name: images::name(new).to_owned(), id: image.clone() })?;
+        images::note(
+            at,
+            Used {
+                name: images::name(new).to_owned(),
+                id: image.clone(),
+            },
+        )?;
         let trial = trial::rehearse(at, ticket, new, &image)?;
 
         let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
@@ -74,9 +82,16 @@ impl Kind for Containers {
         };
         let is_identical =
             !new.force && has_image(&image) && ours.is_some_and(is_same) && old.iter().any(Container::is_started);
-        let previous = old.as_ref().map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
+        let previous = old
+            .as_ref()
+            .map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
 
-        let mut details = Details { image, old: old.as_ref().map(Old::of), blueprint: None, sidecars: Vec::new() };
+        let mut details = Details {
+            image,
+            old: old.as_ref().map(Old::of),
+            blueprint: None,
+            sidecars: Vec::new(),
+        };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             if new.inherit {
                 hidden::check(at, new, old, &trial)?;
@@ -97,7 +112,10 @@ impl Kind for Containers {
 
         let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|it| it.old.id.clone()));
         let replaced = found.as_ref().filter(|_| !record.findings.is_identical);
-        let tied = replaced.map(|it| sidecars::find(at, it)).transpose()?.unwrap_or_default();
+        let tied = replaced
+            .map(|it| sidecars::find(at, it))
+            .transpose()?
+            .unwrap_or_default();
 
         let is_unchanged = ids(&tied.running) == ids(&sidecars)
             && found.map(|found| found.id) == old.map(|old| old.id)
@@ -110,8 +128,12 @@ impl Kind for Containers {
         let name = &record.release.name;
 
         // Sidecars stop in reverse order, each before the containers that it depends on.
-        sidecars.iter().rev().try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
-        old.iter().try_for_each(|old| old.set_aside(at, name, REPLACED, &record.ticket))?;
+        sidecars
+            .iter()
+            .rev()
+            .try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
+        old.iter()
+            .try_for_each(|old| old.set_aside(at, name, REPLACED, &record.ticket))?;
 
         at.shell.say(&format!("starting the container {name}"));
         let id = match &blueprint {
@@ -120,9 +142,10 @@ impl Kind for Containers {
         };
         ask(&mut at.shell, &mut docker(&["start", &id]))?;
 
-        sidecars
-            .iter()
-            .try_for_each(|it| it.start_copy(at, &record.ticket).map_err(|error| format!("{}: {error}", it.name)))
+        sidecars.iter().try_for_each(|it| {
+            it.start_copy(at, &record.ticket)
+                .map_err(|error| format!("{}: {error}", it.name))
+        })
     }
 
     fn keep(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -137,13 +160,17 @@ impl Kind for Containers {
     }
 
     fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        details::<Details>(record)?.old.iter().try_for_each(|old| old.find(at).map(drop))
+        details::<Details>(record)?
+            .old
+            .iter()
+            .try_for_each(|old| old.find(at).map(drop))
     }
 
     fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { old, sidecars, .. } = details(record)?;
         let name = &record.release.name;
-        old.iter().try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
+        old.iter()
+            .try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
 
         let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
             return Ok(());
@@ -152,7 +179,9 @@ impl Kind for Containers {
         // Apart from this update's own copies of sidecars, no running container may depend on the new container.
         let is_copy = |it: &Sidecar| own.contains(&it.old.id) && sidecars.iter().any(|known| known.name == it.name);
         let tied = sidecars::find(at, &main)?;
-        let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|it| !is_copy(it)) else { return Ok(()) };
+        let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|it| !is_copy(it)) else {
+            return Ok(());
+        };
         let remedy = "roll back its update or remove it, and then repeat this rollback";
         Err(format!("{other} has been tied to {name} since: {remedy}"))
     }
@@ -165,24 +194,40 @@ impl Kind for Containers {
             // The label is not proof enough, because `docker commit` passes it on to an image, and so to other people's
             // containers.
             let is_own = |it: &Container| it.image == image || sidecars.iter().any(|own| own.image == it.image);
-            let Some(found) = Container::find(&mut at.shell, &id)?.filter(is_own) else { continue };
-            at.shell.say(&format!("removing the new container {}, whose last output was:", found.name()));
+            let Some(found) = Container::find(&mut at.shell, &id)?.filter(is_own) else {
+                continue;
+            };
+            at.shell.say(&format!(
+                "removing the new container {}, whose last output was:",
+                found.name()
+            ));
             let _ = at.shell.run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
             let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
             ask(&mut at.shell, &mut docker(&["rm", "--force", &id]))?;
         }
 
         old.iter().try_for_each(|old| old.revive(at, name))?;
-        sidecars.iter().try_for_each(|it| it.old.revive(at, &it.name).map_err(|error| format!("{}: {error}", it.name)))
+        sidecars.iter().try_for_each(|it| {
+            it.old
+                .revive(at, &it.name)
+                .map_err(|error| format!("{}: {error}", it.name))
+        })
     }
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let name = &record.release.name;
         let Details { image, old, sidecars, .. } = details(record)?;
         let found = Container::find(&mut at.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
-        let is_right = if side == Side::New { found.image == image } else { old.is_some_and(|old| old.id == found.id) };
+        let is_right = if side == Side::New {
+            found.image == image
+        } else {
+            old.is_some_and(|old| old.id == found.id)
+        };
         if !is_right {
-            return Err(format!("another container has the name {name}, with the image {}", found.image_name()));
+            return Err(format!(
+                "another container has the name {name}, with the image {}",
+                found.image_name()
+            ));
         }
 
         let has_restarted = Restarts::of(&at.component).count("/container", found.restart_count);
@@ -192,13 +237,18 @@ impl Kind for Containers {
         }
 
         // Sidecars are checked only during an update. At other times their health is not this component's concern.
-        sidecars.iter().filter(|_| record.is_unfinished()).try_for_each(|sidecar| sidecar.check(at))
+        sidecars
+            .iter()
+            .filter(|_| record.is_unfinished())
+            .try_for_each(|sidecar| sidecar.check(at))
     }
 
     fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
         let names = ask(&mut at.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
         let own = names.lines().filter_map(|name| swap::aside(name, REPLACED));
-        let tickets = own.filter(|(name, _)| *name == at.component.name()).map(|(_, ticket)| ticket);
+        let tickets = own
+            .filter(|(name, _)| *name == at.component.name())
+            .map(|(_, ticket)| ticket);
         let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
         let is_obsolete = |name, infix| swap::aside(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
 
@@ -221,9 +271,16 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
     let name = &new.name;
     let (variables, others): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.starts_with("the variable "));
     // Variables are listed eight to a line, because a container may have dozens, and the update's report has few lines.
-    let names = variables.chunks(8).map(|some| Vec::from_iter(some.iter().filter_map(|it| it.rsplit(' ').next())));
-    let variables =
-        names.map(|some| format!("the variable{} {}", if some.len() == 1 { "" } else { "s" }, some.join(", ")));
+    let names = variables
+        .chunks(8)
+        .map(|some| Vec::from_iter(some.iter().filter_map(|it| it.rsplit(' ').next())));
+    let variables = names.map(|some| {
+        format!(
+            "the variable{} {}",
+            if some.len() == 1 { "" } else { "s" },
+            some.join(", ")
+        )
+    });
     let (labels, others): (Vec<_>, Vec<_>) = others.into_iter().cloned().partition(|it| it.starts_with("the label "));
 
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
@@ -234,11 +291,15 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
     }
 
     for Sidecar { name: other, .. } in &tied.running {
-        at.warn(&format!("{other} is tied to {name}, and is replaced by a copy with the same volumes"));
+        at.warn(&format!(
+            "{other} is tied to {name}, and is replaced by a copy with the same volumes"
+        ));
     }
     if !tied.stopped.is_empty() {
         let stopped = tied.stopped.join(", ");
-        at.warn(&format!("stopped containers are tied to the old {name}, and must be created again: {stopped}"));
+        at.warn(&format!(
+            "stopped containers are tied to the old {name}, and must be created again: {stopped}"
+        ));
     }
 
     for thing in others.into_iter().chain(variables).chain(labels) {
@@ -254,7 +315,13 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
 fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
     let ids = ask(
         &mut at.shell,
-        &mut docker(&["ps", "--all", "--quiet", "--no-trunc", &format!("--filter=label={LABEL}={ticket}")]),
+        &mut docker(&[
+            "ps",
+            "--all",
+            "--quiet",
+            "--no-trunc",
+            &format!("--filter=label={LABEL}={ticket}"),
+        ]),
     )?;
     Ok(ids.lines().map(str::to_owned).collect())
 }

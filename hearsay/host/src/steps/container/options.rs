@@ -97,17 +97,26 @@ impl<'a> Options<'a> {
             Some(value) => vec![format!("{name}={value}")],
             None => vec![name.clone()],
         };
-        self.pairs.iter().filter(|(name, _)| is_kept(name)).flat_map(words).collect()
+        self.pairs
+            .iter()
+            .filter(|(name, _)| is_kept(name))
+            .flat_map(words)
+            .collect()
     }
 
     /// Returns the arguments of `docker network connect` for each network after the first. The caller appends the
     /// container.
     pub(super) fn for_connect(&self) -> Vec<Vec<String>> {
         let words = |network: &&str| {
-            let fields = network.split(',').map(|field| field.split_once('=').unwrap_or(("name", field)));
+            let fields = network
+                .split(',')
+                .map(|field| field.split_once('=').unwrap_or(("name", field)));
             let (names, options): (Vec<_>, Vec<_>) = fields.partition(|(key, _)| *key == "name");
             let options = options.iter().map(|(key, value)| format!("--{key}={value}"));
-            options.chain(["--".to_owned()]).chain(names.iter().map(|(_, name)| (*name).to_owned())).collect()
+            options
+                .chain(["--".to_owned()])
+                .chain(names.iter().map(|(_, name)| (*name).to_owned()))
+                .collect()
         };
         self.networks().iter().skip(1).map(words).collect()
     }
@@ -124,8 +133,14 @@ mod tests {
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let options = Options::parse(&arguments);
 
-        assert_eq!(options.for_create(), ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]);
+        assert_eq!(
+            options.for_create(),
+            ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]
+        );
         assert_eq!(options.for_connect(), [&["--alias=db", "--", "b"][..], &["--", "c"]]);
-        assert_eq!((options.values(&["-e"]), options.command.join(" ")), (vec!["-d", "A=b"], "serve -d --".to_owned()));
+        assert_eq!(
+            (options.values(&["-e"]), options.command.join(" ")),
+            (vec!["-d", "A=b"], "serve -d --".to_owned())
+        );
     }
 }

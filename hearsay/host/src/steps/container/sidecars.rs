@@ -45,7 +45,10 @@ fn shared<'a>(container: &'a Container, key: &str) -> Option<&'a str> {
 fn needed(container: &Container) -> impl Iterator<Item = &str> {
     let links = container.whole["HostConfig"]["Links"].as_array().into_iter().flatten();
     let linked = links.filter_map(|link| link.as_str()?.trim_start_matches('/').split(':').next());
-    SHARING.into_iter().filter_map(|key| shared(container, key)).chain(linked)
+    SHARING
+        .into_iter()
+        .filter_map(|key| shared(container, key))
+        .chain(linked)
 }
 
 /// Returns whether `name` is the container's name, or at least the first 12 characters of its id.
@@ -55,7 +58,9 @@ fn is_named(container: &Container, name: &str) -> bool {
 
 /// Returns whether a container is an old one that an update has stopped and renamed.
 fn is_aside(container: &Container) -> bool {
-    [REPLACED, COPIED].iter().any(|infix| swap::aside(container.name(), infix).is_some())
+    [REPLACED, COPIED]
+        .iter()
+        .any(|infix| swap::aside(container.name(), infix).is_some())
 }
 
 /// Returns the containers that are tied to `main`, except those that an update has set aside.
@@ -75,7 +80,12 @@ pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
     let mut waiting = reached[1..].to_vec();
     let mut tied = Tied::default();
     while !waiting.is_empty() {
-        let found = waiting.remove(waiting.iter().position(|it| !needs_any(it, &waiting)).unwrap_or_default());
+        let found = waiting.remove(
+            waiting
+                .iter()
+                .position(|it| !needs_any(it, &waiting))
+                .unwrap_or_default(),
+        );
         if found.is_started() {
             tied.running.push(Sidecar::of(at, found, &reached)?);
         } else {
@@ -91,8 +101,13 @@ pub(super) fn confirm_free(at: &mut Bench, container: &Container) -> Result<(), 
         let Some(other) = Container::find(&mut at.shell, name)? else {
             return Err("the old container is tied to one that is gone: update to its version".to_owned());
         };
-        if let Some((name, _)) = [REPLACED, COPIED].iter().find_map(|infix| swap::aside(other.name(), infix)) {
-            return Err(format!("the old container is tied to {name}, which was replaced since: roll that back first"));
+        if let Some((name, _)) = [REPLACED, COPIED]
+            .iter()
+            .find_map(|infix| swap::aside(other.name(), infix))
+        {
+            return Err(format!(
+                "the old container is tied to {name}, which was replaced since: roll that back first"
+            ));
         }
     }
     Ok(())
@@ -104,7 +119,10 @@ impl Sidecar {
     fn of(at: &mut Bench, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
         let name = found.name().to_owned();
         if found.is_temporary() {
-            return Err(format!("{name} is tied to {} and runs with --rm: stop it first", replaced[0].name()));
+            return Err(format!(
+                "{name} is tied to {} and runs with --rm: stop it first",
+                replaced[0].name()
+            ));
         }
 
         let mut blueprint = Blueprint::copying(&found.whole);
@@ -124,7 +142,12 @@ impl Sidecar {
             blueprint.create["Image"] = found.image.clone().into();
         }
 
-        Ok(Self { name, old: Old::of(found), image: found.image.clone(), blueprint })
+        Ok(Self {
+            name,
+            old: Old::of(found),
+            image: found.image.clone(),
+            blueprint,
+        })
     }
 
     pub(super) fn start_copy(&self, at: &mut Bench, ticket: &Ticket) -> Result<(), String> {
@@ -136,6 +159,8 @@ impl Sidecar {
     /// Fails unless the container with the sidecar's name is running and healthy.
     pub(super) fn check(&self, at: &mut Bench) -> Result<(), String> {
         let found = Container::find(&mut at.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
-        found.and_then(|found| found.judge()).map_err(|reason| format!("{}: {reason}", self.name))
+        found
+            .and_then(|found| found.judge())
+            .map_err(|reason| format!("{}: {reason}", self.name))
     }
 }

@@ -40,7 +40,11 @@ pub(super) struct Old {
 
 impl Old {
     pub(super) fn of(container: &Container) -> Self {
-        Self { id: container.id.clone(), policy: container.policy(), was_started: container.is_started() }
+        Self {
+            id: container.id.clone(),
+            policy: container.policy(),
+            was_started: container.is_started(),
+        }
     }
 
     pub(super) fn find(&self, at: &mut Bench) -> Result<Container, String> {
@@ -55,7 +59,11 @@ impl Old {
         // one.
         ask(&mut at.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
         ask(&mut at.shell, &mut docker(&["stop", &self.id]))?;
-        ask(&mut at.shell, &mut docker(&["rename", &self.id, &format!("{name}{infix}{ticket}")])).map(drop)
+        ask(
+            &mut at.shell,
+            &mut docker(&["rename", &self.id, &format!("{name}{infix}{ticket}")]),
+        )
+        .map(drop)
     }
 
     /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
@@ -84,7 +92,13 @@ impl Old {
 pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Ticket) -> Result<String, String> {
     let options = Options::parse(&release.arguments);
     let mut create = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
-    let id = ask(&mut at.shell, create.args(options.for_create()).arg(images::name(release)).args(options.command))?;
+    let id = ask(
+        &mut at.shell,
+        create
+            .args(options.for_create())
+            .arg(images::name(release))
+            .args(options.command),
+    )?;
 
     let connect = |words| ask(&mut at.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
     let connected = options.for_connect().into_iter().try_for_each(connect);
@@ -96,12 +110,19 @@ pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &
     let mut body = blueprint.create.clone();
     body["Labels"][LABEL] = ticket.as_str().into();
     let created = post(at, &format!("/containers/create?name={name}"), &body)?;
-    let id = created["Id"].as_str().ok_or("Docker has not said which container it created")?.to_owned();
+    let id = created["Id"]
+        .as_str()
+        .ok_or("Docker has not said which container it created")?
+        .to_owned();
 
     let connect = |(network, endpoint): &(String, _)| {
         let network = percent_encode(network);
-        post(at, &format!("/networks/{network}/connect"), &json!({ "Container": id, "EndpointConfig": endpoint }))
-            .map(drop)
+        post(
+            at,
+            &format!("/networks/{network}/connect"),
+            &json!({ "Container": id, "EndpointConfig": endpoint }),
+        )
+        .map(drop)
     };
     let connected = blueprint.networks.iter().try_for_each(connect);
     connected.inspect_err(|_| discard(at, &id)).map(|()| id)

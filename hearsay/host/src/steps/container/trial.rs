@@ -28,7 +28,11 @@ pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &s
     let name = name(new, ticket);
     let id = swap::create(at, new, &name, ticket).map_err(|error| {
         let lacks_network = new.inherit && error.replace('-', " ").contains("user defined networks");
-        if lacks_network { format!("{error}. Name the network with --network, also with --inherit") } else { error }
+        if lacks_network {
+            format!("{error}. Name the network with --network, also with --inherit")
+        } else {
+            error
+        }
     })?;
 
     let problem = match examine(at, &id)? {
@@ -53,9 +57,15 @@ pub(super) fn compare(
     let new_bare = &bare(at, &name, &trial.image)?;
 
     let options = &Options::parse(&new.arguments);
-    let (blueprint, names) =
-        Comparison { old: &old.whole, old_bare, new: &trial.whole, new_bare, options, is_inheriting: new.inherit }
-            .merge();
+    let (blueprint, names) = Comparison {
+        old: &old.whole,
+        old_bare,
+        new: &trial.whole,
+        new_bare,
+        options,
+        is_inheriting: new.inherit,
+    }
+    .merge();
 
     if new.inherit && !names.is_empty() {
         let id =
@@ -69,7 +79,9 @@ pub(super) fn compare(
 fn bare(at: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
     let mut create = |command: &[&str]| ask(&mut at.shell, docker(&["create", "--name", name, image]).args(command));
     // Docker needs a command, but an image need not have one. A placeholder is then given, and removed from the result.
-    let (id, has_command) = create(&[]).map(|id| (id, true)).or_else(|_| create(&["none"]).map(|id| (id, false)))?;
+    let (id, has_command) = create(&[])
+        .map(|id| (id, true))
+        .or_else(|_| create(&["none"]).map(|id| (id, false)))?;
 
     let mut container = examine(at, &id)?.whole;
     if !has_command {

@@ -26,12 +26,17 @@ pub(super) fn is_frame(line: &str) -> bool {
 
 /// Returns whether a line begins with the class name of a Java exception or error.
 fn is_exception(line: &str) -> bool {
-    let name = line.trim_start_matches("Caused by: ").split(':').next().unwrap_or_default();
+    let name = line
+        .trim_start_matches("Caused by: ")
+        .split(':')
+        .next()
+        .unwrap_or_default();
     !name.contains(' ') && (name.ends_with("Exception") || name.contains('.') && name.ends_with("Error"))
 }
 
 fn has_word(line: &str, words: &[&str]) -> bool {
-    line.split(|it: char| !it.is_alphabetic()).any(|word| words.contains(&word))
+    line.split(|it: char| !it.is_alphabetic())
+        .any(|word| words.contains(&word))
 }
 
 fn is_error(line: &str) -> bool {
@@ -53,8 +58,17 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
     let is_routine = |line: &&String| has_word(line, &["INFO"]) && !is_error(line);
 
     // Both sequences have the newest line first.
-    let recent = lines.iter().rev().take(SHUTDOWN_LINES_MAX).filter(|line| !is_banner(line));
-    let last: Vec<&String> = recent.clone().filter(|line| !is_routine(line)).take(WINDOW).filter(is_telling).collect();
+    let recent = lines
+        .iter()
+        .rev()
+        .take(SHUTDOWN_LINES_MAX)
+        .filter(|line| !is_banner(line));
+    let last: Vec<&String> = recent
+        .clone()
+        .filter(|line| !is_routine(line))
+        .take(WINDOW)
+        .filter(is_telling)
+        .collect();
 
     // Redis quotes an invalid line of its configuration, and says in the next line what is wrong with it.
     if let [problem, quoted, ..] = last[..]
@@ -63,8 +77,14 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         return Some(format!("{quoted}: {problem}"));
     }
 
-    let found = last.iter().find(|line| is_exception(line)).or_else(|| last.iter().find(|line| is_error(line)));
-    let cause = found.copied().or_else(|| recent.take(WINDOW).find(is_telling)).or(lines.last());
+    let found = last
+        .iter()
+        .find(|line| is_exception(line))
+        .or_else(|| last.iter().find(|line| is_error(line)));
+    let cause = found
+        .copied()
+        .or_else(|| recent.take(WINDOW).find(is_telling))
+        .or(lines.last());
     cause.map(|line| line.trim_start_matches("Caused by: ").to_owned())
 }
 
@@ -90,7 +110,10 @@ mod tests {
                 "*** FATAL CONFIG FILE ERROR ***\n>>> 'maxmemory 2gib'\nargument must be a memory value",
                 "'maxmemory 2gib': argument must be a memory value",
             ),
-            ("[ERROR] the disk is full\nINFO closing\nINFO closed", "[ERROR] the disk is full"),
+            (
+                "[ERROR] the disk is full\nINFO closing\nINFO closed",
+                "[ERROR] the disk is full",
+            ),
             (
                 "ERROR namenode.NameNode: Failed to start namenode.\njava.net.BindException: Port in use\n\
                  at a.B.c(B.java:1)\nINFO impl.MetricsSystemImpl: Stopping\nINFO impl.MetricsSystemImpl: stopped\n\
@@ -98,7 +121,10 @@ mod tests {
                  SHUTDOWN_MSG: Shutting down NameNode at h1/127.0.1.1\n********/",
                 "java.net.BindException: Port in use",
             ),
-            ("ERROR no disk\nINFO 1\nINFO 2\nINFO 3\nINFO 4\nINFO 5\nINFO 6\nINFO 7", "ERROR no disk"),
+            (
+                "ERROR no disk\nINFO 1\nINFO 2\nINFO 3\nINFO 4\nINFO 5\nINFO 6\nINFO 7",
+                "ERROR no disk",
+            ),
             (
                 "WARN slow\nINFO Exiting with status 1\n/********\nSHUTDOWN_MSG:\n********/",
                 "INFO Exiting with status 1",
@@ -106,7 +132,11 @@ mod tests {
             ("[ERROR] long ago\n1\n2\n3\n4\n5\nbye", "bye"),
             ("Exiting JVM with code 1", "Exiting JVM with code 1"),
         ] {
-            let lines: Vec<String> = output.lines().filter(|line| !is_frame(line)).map(str::to_owned).collect();
+            let lines: Vec<String> = output
+                .lines()
+                .filter(|line| !is_frame(line))
+                .map(str::to_owned)
+                .collect();
             assert_eq!(find(&lines).unwrap(), cause);
         }
 

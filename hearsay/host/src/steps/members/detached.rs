@@ -38,13 +38,26 @@ pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
     let _ = fs::remove_file(folder.state("exit"));
 
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("hearsay").args(["step", SUPERVISE]).arg(folder.path()).current_dir(folder.scripts(release));
+    command
+        .arg0("hearsay")
+        .args(["step", SUPERVISE])
+        .arg(folder.path())
+        .current_dir(folder.scripts(release));
     // The supervisor must not inherit the variable that marks the processes of the current task, or it would count as a
     // process that the task has left behind.
-    command.env_clear().envs(environment()).envs(scripts::variables(folder, release)?).env(STEP_MARK, mark(folder));
+    command
+        .env_clear()
+        .envs(environment())
+        .envs(scripts::variables(folder, release)?)
+        .env(STEP_MARK, mark(folder));
 
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map_err(failed)?;
+    let mut child = command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .map_err(failed)?;
     while !lock::is_held(&folder.state("running")) && child.try_wait().map_err(failed)?.is_none() {
         std::thread::sleep(LOOK);
     }
@@ -135,7 +148,11 @@ pub(super) fn stop(folder: &Folder) -> Result<(), String> {
     left.dedup();
 
     // The supervisor gets no signal. It saves the last output of the other processes, and then exits by itself.
-    let others: Vec<Process> = left.iter().copied().filter(|process| Some(process.pid()) != supervisor).collect();
+    let others: Vec<Process> = left
+        .iter()
+        .copied()
+        .filter(|process| Some(process.pid()) != supervisor)
+        .collect();
     signal(&others);
 
     let end = Instant::now() + STOP_TIMEOUT;
@@ -152,11 +169,17 @@ pub(super) fn exit(folder: &Folder) -> Option<Exit> {
         Ok(reason) => reason,
         Err(_) if is_supervised => return None,
         Err(_) => {
-            let reason = format!("not running: start it with `hearsay service start {}`", folder.service());
+            let reason = format!(
+                "not running: start it with `hearsay service start {}`",
+                folder.service()
+            );
             return Some(Exit { reason, output: String::new() });
         }
     };
 
     let log = fs::read(folder.state("output.log")).unwrap_or_default();
-    Some(Exit { reason, output: String::from_utf8_lossy(&log[log.len().saturating_sub(TAIL_MAX)..]).into_owned() })
+    Some(Exit {
+        reason,
+        output: String::from_utf8_lossy(&log[log.len().saturating_sub(TAIL_MAX)..]).into_owned(),
+    })
 }

@@ -64,7 +64,10 @@ impl Folder {
     /// service has left, is not a member.
     pub(super) fn all(data: &Path) -> Vec<Self> {
         let names = |folder: &Path| {
-            list(folder).unwrap_or_default().into_iter().filter(|name| text::check_name("", name).is_ok())
+            list(folder)
+                .unwrap_or_default()
+                .into_iter()
+                .filter(|name| text::check_name("", name).is_ok())
         };
 
         let services = data.join("services");
@@ -101,7 +104,10 @@ impl Folder {
     /// Returns the role that the member has, or is about to get.
     pub(super) fn present_role(&self) -> String {
         let record = self.record().unwrap_or_default();
-        let release = record.current.as_ref().or(record.prepared.as_ref().map(|(_, release)| release));
+        let release = record
+            .current
+            .as_ref()
+            .or(record.prepared.as_ref().map(|(_, release)| release));
         release.map_or(self.role(), |release| self.role_in(release)).to_owned()
     }
 
@@ -162,13 +168,19 @@ impl Folder {
 
     /// Creates the folders that all roles of the service share.
     pub(super) fn create_shared(&self) -> Result<(), String> {
-        [self.above(2), self.above(1), &self.archives()].into_iter().try_for_each(|it| create_folder(it, 0o755))
+        [self.above(2), self.above(1), &self.archives()]
+            .into_iter()
+            .try_for_each(|it| create_folder(it, 0o755))
     }
 
     pub(super) fn create(&self) -> Result<(), String> {
         self.create_shared()?;
-        [self.path.clone(), self.path.join("config")].iter().try_for_each(|folder| create_folder(folder, 0o755))?;
-        [self.storage(), self.root()].iter().try_for_each(|folder| create_folder(folder, 0o750))?;
+        [self.path.clone(), self.path.join("config")]
+            .iter()
+            .try_for_each(|folder| create_folder(folder, 0o755))?;
+        [self.storage(), self.root()]
+            .iter()
+            .try_for_each(|folder| create_folder(folder, 0o750))?;
         create_folder(&self.path.join("state"), 0o700)
     }
 
@@ -183,8 +195,14 @@ impl Folder {
             return Ok(record);
         };
 
-        if json["format"].as_u64().is_some_and(|format| format > PROMOTED_FORMAT.into()) {
-            return Err(format!("a newer version of Hearsay wrote {}: upgrade this agent", path.display()));
+        if json["format"]
+            .as_u64()
+            .is_some_and(|format| format > PROMOTED_FORMAT.into())
+        {
+            return Err(format!(
+                "a newer version of Hearsay wrote {}: upgrade this agent",
+                path.display()
+            ));
         }
         serde_json::from_value(json).map_err(|error| unreadable(error.into()))
     }
@@ -219,7 +237,9 @@ impl Folder {
         if !self.record()?.is_initialising {
             delete(&self.path.join("state"))?;
         }
-        [self.root(), self.path.join("config")].iter().try_for_each(|folder| delete(folder))?;
+        [self.root(), self.path.join("config")]
+            .iter()
+            .try_for_each(|folder| delete(folder))?;
         self.prune()?;
 
         // `remove_dir` fails for a folder that is not empty, and such a folder is meant to stay.
@@ -250,7 +270,9 @@ impl Folder {
     /// Returns whether the storage is a mount point, that is, on another device than the member's folder.
     fn has_mounted_storage(&self) -> bool {
         let [storage, parent] = [&self.storage(), &self.path].map(|path| fs::symlink_metadata(path).ok());
-        storage.zip(parent).is_some_and(|(storage, parent)| storage.dev() != parent.dev())
+        storage
+            .zip(parent)
+            .is_some_and(|(storage, parent)| storage.dev() != parent.dev())
     }
 
     /// Deletes the copies of secrets, the rendered configuration files and the archives that no record of the service
@@ -259,15 +281,25 @@ impl Folder {
         super::secrets::prune(self, &self.record()?)?;
 
         let mut needed = Vec::new();
-        for member in Self::all(self.data()).iter().filter(|member| member.service() == self.service()) {
+        for member in Self::all(self.data())
+            .iter()
+            .filter(|member| member.service() == self.service())
+        {
             for release in member.record()?.releases() {
-                let archives = release.package.iter().chain([&release.stack]).map(|it| member.archive(it));
+                let archives = release
+                    .package
+                    .iter()
+                    .chain([&release.stack])
+                    .map(|it| member.archive(it));
                 needed.extend(archives.chain([member.config(release)]));
             }
         }
 
         for folder in [self.archives(), self.path.join("config")] {
-            let paths = list(&folder).map_err(cannot("read", &folder))?.into_iter().map(|name| folder.join(name));
+            let paths = list(&folder)
+                .map_err(cannot("read", &folder))?
+                .into_iter()
+                .map(|name| folder.join(name));
             for path in paths.filter(|path| !needed.contains(path)) {
                 // Rename first, so that an interrupted deletion leaves no incomplete folder under a valid name.
                 let doomed = path.with_extension("old");

@@ -19,7 +19,9 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
     }
 
     let mut others = member.siblings().into_iter().filter(|other| !members.contains(other));
-    let Some(left) = others.find(|other| !other.has_record() && has_data(other)) else { return Ok(()) };
+    let Some(left) = others.find(|other| !other.has_record() && has_data(other)) else {
+        return Ok(());
+    };
 
     let host = super::host();
     let service = member.service();
@@ -54,7 +56,11 @@ pub(super) fn warn_of_old_data(member: &Folder) -> Option<String> {
     }
 
     let storage = member.storage();
-    Some(format!("warning: the new {} starts with the data that is already in {}", member.role(), storage.display()))
+    Some(format!(
+        "warning: the new {} starts with the data that is already in {}",
+        member.role(),
+        storage.display()
+    ))
 }
 
 fn has_data(folder: &Folder) -> bool {

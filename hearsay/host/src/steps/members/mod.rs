@@ -62,7 +62,11 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
 
     // A rollback does not wait for the lock. It asks to be repeated later instead.
     let is_rollback = matches!(step.verb, Verb::Undo | Verb::UndoFailed);
-    let _lock = if is_rollback { lock::take(&folder.lock())?.ok_or(Failure::Later)? } else { wait_for(&folder, step)? };
+    let _lock = if is_rollback {
+        lock::take(&folder.lock())?.ok_or(Failure::Later)?
+    } else {
+        wait_for(&folder, step)?
+    };
 
     let mut site = Site::new(folder.clone(), Some((order, step)))?;
     if matches!(step.verb, Verb::Survey | Verb::Compare) {
@@ -104,7 +108,12 @@ pub(super) fn guard(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
 
-    Ok(member::guard_restart(&mut Site::new(folder.clone(), None)?, &record, folder.service(), is_asked)?)
+    Ok(member::guard_restart(
+        &mut Site::new(folder.clone(), None)?,
+        &record,
+        folder.service(),
+        is_asked,
+    )?)
 }
 
 /// Takes a member's lock, and waits up to the step's `ready` time for it. An earlier step that the server has given up

@@ -32,12 +32,17 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         return Err(format!("the service has no member on {host}"));
     }
 
-    let folders: Vec<Folder> = members.iter().map(|member| Folder::new(data, &step.service, &member.role)).collect();
+    let folders: Vec<Folder> = members
+        .iter()
+        .map(|member| Folder::new(data, &step.service, &member.role))
+        .collect();
     let lock = |folder: &Folder| folder.create().and_then(|()| super::wait_for(folder, step));
     let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
 
     store(&shared, &step.stack, "the stack", true)?;
-    step.package.iter().try_for_each(|package| store(&shared, package, "the package", false))?;
+    step.package
+        .iter()
+        .try_for_each(|package| store(&shared, package, "the package", false))?;
 
     for (Rendered { release, files, .. }, folder) in members.iter().zip(&folders) {
         let mut site = Site::new(folder.clone(), Some((order, step)))?;
@@ -48,7 +53,11 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
 
         fill(&folder.config(release), |config| {
             let write = |(name, content): (&String, &String)| write_file(config, Path::new(name), content);
-            files.iter().try_for_each(write).and_then(|()| open_up(config)).map_err(cannot("write in", config))
+            files
+                .iter()
+                .try_for_each(write)
+                .and_then(|()| open_up(config))
+                .map_err(cannot("write in", config))
         })?;
 
         // Redis needs no such check, because a later step compares the copies themselves and finds which has all the
@@ -67,7 +76,11 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         }
 
         site.install(&release, &record, step.manner.timeout)?;
-        let done = format!("prepared {} for settings version {}", folder.role_in(&release), release.settings_version);
+        let done = format!(
+            "prepared {} for settings version {}",
+            folder.role_in(&release),
+            release.settings_version
+        );
         record.prepare(&step.config, release);
         site.write(&record)?;
         site.say(&done);
@@ -91,7 +104,9 @@ fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
     let content = fs::read(&file).map_err(cannot("read", &file))?;
     delete(&file)?;
 
-    let bundle = serde_json::from_slice::<Bundle>(&content).ok().filter(|bundle| bundle.format <= FORMAT);
+    let bundle = serde_json::from_slice::<Bundle>(&content)
+        .ok()
+        .filter(|bundle| bundle.format <= FORMAT);
     bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
 }
 
@@ -103,7 +118,11 @@ fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Resu
         transfer::fetch(shared.data(), artifact, &file, &mut say)?;
         let unpacked = unpack(&file, folder).map_err(|error| format!("{what}: {error}"));
         delete(&file).and(unpacked)?;
-        if is_stack { open_up(folder).map_err(cannot("change modes in", folder)) } else { Ok(()) }
+        if is_stack {
+            open_up(folder).map_err(cannot("change modes in", folder))
+        } else {
+            Ok(())
+        }
     })
 }
 
@@ -119,9 +138,11 @@ fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result
     create_folder(&partial, 0o755)?;
 
     let filled = work(&partial).and_then(|()| sync(&partial));
-    filled.and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder))).inspect_err(|_| {
-        let _ = delete(&partial);
-    })
+    filled
+        .and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder)))
+        .inspect_err(|_| {
+            let _ = delete(&partial);
+        })
 }
 
 /// Writes a configuration file below the folder `config`. Refuses a name that would lead out of that folder.
@@ -144,7 +165,14 @@ fn open_up(path: &Path) -> io::Result<()> {
     }
 
     let is_program = found.permissions().mode() & 0o100 != 0 || path.extension().is_some_and(|end| end == "sh");
-    fs::set_permissions(path, Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 }))?;
+    fs::set_permissions(
+        path,
+        Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 }),
+    )?;
 
-    if found.is_dir() { fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path())) } else { Ok(()) }
+    if found.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path()))
+    } else {
+        Ok(())
+    }
 }

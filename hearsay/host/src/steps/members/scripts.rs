@@ -21,12 +21,17 @@ pub(super) type Variables = Vec<(String, OsString)>;
 /// Returns the user as which the role's scripts run, or `None` if they run as the agent's user. Only root can switch
 /// users. A demo never switches, because other users may not enter its folder.
 pub(super) fn user<'a>(folder: &Folder, release: &'a Release) -> Option<&'a str> {
-    release.user.as_deref().filter(|_| geteuid().is_root() && !folder.is_in_demo())
+    release
+        .user
+        .as_deref()
+        .filter(|_| geteuid().is_root() && !folder.is_in_demo())
 }
 
 /// Makes the role's user the owner of the folders in which it writes. The files inside them keep their owners.
 pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String> {
-    let Some(user) = user(folder, release).map(Account::find).transpose()? else { return Ok(()) };
+    let Some(user) = user(folder, release).map(Account::find).transpose()? else {
+        return Ok(());
+    };
     let give = |path: &std::path::PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
     [folder.storage(), folder.root()].iter().try_for_each(give)
 }
@@ -43,19 +48,34 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         ("CONFIG", folder.config(release).into()),
         ("STORAGE", folder.storage().into()),
         ("ROOT", folder.root().into()),
-        ("PACKAGE", release.package.as_ref().map(|package| folder.archive(package)).unwrap_or_default().into()),
+        (
+            "PACKAGE",
+            release
+                .package
+                .as_ref()
+                .map(|package| folder.archive(package))
+                .unwrap_or_default()
+                .into(),
+        ),
         ("USER", user(folder, release).unwrap_or_default().into()),
         ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
     ];
 
-    let secrets = secrets::read(folder, release)?.into_iter().map(|(name, value)| (name, value.into()));
-    Ok(secrets.chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value))).collect())
+    let secrets = secrets::read(folder, release)?
+        .into_iter()
+        .map(|(name, value)| (name, value.into()));
+    Ok(secrets
+        .chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value)))
+        .collect())
 }
 
 /// Returns the variables that tell scripts about the current operation, and about the member that it concerns.
 pub(super) fn of_step(step: &ServiceStep) -> Variables {
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
-    let mut own = vec![("OPERATION", step.operation.clone()), ("FORCE", flag(step.manner.force))];
+    let mut own = vec![
+        ("OPERATION", step.operation.clone()),
+        ("FORCE", flag(step.manner.force)),
+    ];
     if let Some(Subject { host, id, address, offset, is_present }) = &step.subject {
         own.extend([
             ("MEMBER_HOST", host.clone()),
@@ -66,14 +86,20 @@ pub(super) fn of_step(step: &ServiceStep) -> Variables {
         ]);
     }
 
-    own.into_iter().map(|(name, value)| (format!("HEARSAY_{name}"), value.into())).collect()
+    own.into_iter()
+        .map(|(name, value)| (format!("HEARSAY_{name}"), value.into()))
+        .collect()
 }
 
 /// Returns the command that runs a script, or `None` if the role has no such script.
 pub(super) fn command(folder: &Folder, release: &Release, name: &str) -> Result<Option<Command>, String> {
     let scripts = folder.scripts(release);
     if !scripts.is_dir() {
-        return Err(format!("{} is gone: `hearsay service start {}` fetches it", scripts.display(), folder.service()));
+        return Err(format!(
+            "{} is gone: `hearsay service start {}` fetches it",
+            scripts.display(),
+            folder.service()
+        ));
     }
     if fs::symlink_metadata(scripts.join(name)).is_err() {
         return Ok(None);
@@ -91,7 +117,9 @@ pub(super) fn as_user<T: Send>(
     command: &mut Command,
     start: impl FnOnce(&mut Command) -> Result<T, String> + Send,
 ) -> Result<T, String> {
-    let Some(user) = user.map(Account::find).transpose()? else { return start(command) };
+    let Some(user) = user.map(Account::find).transpose()? else {
+        return start(command);
+    };
     command.envs(user.variables());
     user.act(|| start(command))
 }

@@ -35,11 +35,16 @@ fn read_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
     let unreadable = |error| format!("cannot read the secrets in {shown}: {error}");
     let found = fs::metadata(path).map_err(unreadable)?;
     if !found.is_file() || found.len() > SECRETS_MAX {
-        return Err(format!("{shown} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"));
+        return Err(format!(
+            "{shown} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"
+        ));
     }
 
     let bytes = fs::read(path).map_err(unreadable)?;
-    Ok((env_file::parse(&bytes).map_err(|Note { line, text }| format!("{shown}:{line}: {text}"))?, bytes))
+    Ok((
+        env_file::parse(&bytes).map_err(|Note { line, text }| format!("{shown}:{line}: {text}"))?,
+        bytes,
+    ))
 }
 
 /// Returns the file with the secrets of a release: its copy if it has one, and otherwise the env file itself. Returns
@@ -47,7 +52,11 @@ fn read_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
 fn source(folder: &Folder, release: &Release) -> Option<PathBuf> {
     let copy = copies(folder).join(release.secrets.as_deref().unwrap_or(FOUND));
     let path = release.env_file.as_ref()?;
-    Some(if release.secrets.is_some() || copy.exists() { copy } else { path.into() })
+    Some(if release.secrets.is_some() || copy.exists() {
+        copy
+    } else {
+        path.into()
+    })
 }
 
 /// Returns the secrets of a release.
@@ -65,7 +74,9 @@ fn write(folder: &Folder, name: &str, bytes: &[u8]) -> Result<(), String> {
     create_folder(&copies(folder), 0o700)?;
     let fill = |draft: Draft| draft.file().write_all(bytes).and_then(|()| draft.commit());
     let draft = path.with_extension(std::process::id().to_string());
-    Draft::named(draft, &path).and_then(fill).map_err(cannot("write", &path))
+    Draft::named(draft, &path)
+        .and_then(fill)
+        .map_err(cannot("write", &path))
 }
 
 /// Copies an env file. Returns the name of the copy, which is a hash of the variables, and the warnings about the file.
@@ -81,19 +92,28 @@ fn keep(folder: &Folder, path: &Path) -> Result<(String, Vec<Note>), String> {
 pub(super) fn take(folder: &Folder, release: &mut Release, record: &mut Record) -> Result<Vec<String>, String> {
     if let Some(current) = record.current.as_mut().filter(|current| current.secrets.is_none()) {
         // Errors are ignored, because the env file with which the current release was started may be gone.
-        current.secrets = source(folder, current).and_then(|path| keep(folder, &path).ok()).map(|(name, _)| name);
+        current.secrets = source(folder, current)
+            .and_then(|path| keep(folder, &path).ok())
+            .map(|(name, _)| name);
     }
 
-    let Some(path) = &release.env_file else { return Ok(Vec::new()) };
+    let Some(path) = &release.env_file else {
+        return Ok(Vec::new());
+    };
     let (name, warnings) = keep(folder, Path::new(path))?;
     release.secrets = Some(name);
-    Ok(warnings.iter().map(|Note { line, text }| format!("{path}:{line}: {text}")).collect())
+    Ok(warnings
+        .iter()
+        .map(|Note { line, text }| format!("{path}:{line}: {text}"))
+        .collect())
 }
 
 /// Copies the env file of a release that has no copy. The caller has just seen the member pass its health check with
 /// these secrets.
 pub(super) fn keep_found(folder: &Folder, release: &Release) -> Result<(), String> {
-    let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else { return Ok(()) };
+    let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else {
+        return Ok(());
+    };
     write(folder, FOUND, &read_file(Path::new(path))?.1)
 }
 
@@ -102,5 +122,8 @@ pub(super) fn prune(folder: &Folder, record: &Record) -> Result<(), String> {
     let with_secrets = || record.releases().filter(|release| release.env_file.is_some());
     let is_needed = |name: &String| with_secrets().any(|it| it.secrets.as_deref().unwrap_or(FOUND) == name);
     let names = list(&copies(folder)).unwrap_or_default();
-    names.iter().filter(|name| !is_needed(name)).try_for_each(|name| delete(&copies(folder).join(name)))
+    names
+        .iter()
+        .filter(|name| !is_needed(name))
+        .try_for_each(|name| delete(&copies(folder).join(name)))
 }

@@ -87,7 +87,10 @@ impl Site {
     pub(super) fn install(&mut self, new: &Release, record: &Record, limit: Duration) -> Result<(), String> {
         let old = record.current.as_ref();
         if let Some(mut command) = scripts::command(&self.folder, new, "install.sh")? {
-            command.env("HEARSAY_PREVIOUS", old.map(|old| self.folder.scripts(old)).unwrap_or_default());
+            command.env(
+                "HEARSAY_PREVIOUS",
+                old.map(|old| self.folder.scripts(old)).unwrap_or_default(),
+            );
             command.env("HEARSAY_PREVIOUS_VERSION", old.map_or("", |old| &old.stack_version));
             command.env("HEARSAY_STARTED", if record.is_started { "1" } else { "" });
             self.shell.allow(limit);
@@ -136,12 +139,17 @@ impl Site {
     /// no such script, it succeeds with empty output.
     fn run(&mut self, release: &Release, name: &str, limit: Duration, more: Variables) -> Result<String, String> {
         self.has_timed_out = false;
-        let Some(mut command) = scripts::command(&self.folder, release, name)? else { return Ok(String::new()) };
+        let Some(mut command) = scripts::command(&self.folder, release, name)? else {
+            return Ok(String::new());
+        };
 
         // `leader.sh` runs before a change, so its `HEARSAY_NEXT_CONFIG` is the configuration of the prepared release.
         let prepared = self.folder.record()?.prepared.filter(|_| name == Script::Leader.file());
         let next = prepared.as_ref().map_or(release, |(_, next)| next);
-        command.env("HEARSAY_NEXT_CONFIG", self.folder.config(next)).envs(self.variables.clone()).envs(more);
+        command
+            .env("HEARSAY_NEXT_CONFIG", self.folder.config(next))
+            .envs(self.variables.clone())
+            .envs(more);
 
         let is_shown = matches!(name, "init.sh" | "join.sh" | "leave.sh" | "promote.sh");
         let shell = &mut self.shell;
@@ -155,7 +163,11 @@ impl Site {
 
         let mut ended = ended?;
         if code != Some(0) {
-            let output = if ended.error.trim().is_empty() { &ended.out } else { &ended.error };
+            let output = if ended.error.trim().is_empty() {
+                &ended.out
+            } else {
+                &ended.error
+            };
             // The last line of a Java stack trace explains nothing, so the error quotes the cause instead.
             if output.lines().any(cause::is_frame) {
                 ended.error = cause::find(&lines(output)).unwrap_or_default();
@@ -164,9 +176,17 @@ impl Site {
 
         // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
         // exit code. `init.sh` is always named.
-        let prefix = format!("{name} exited with code {}: ", if self.has_timed_out { TIMED_OUT } else { 1 });
-        let shorten =
-            |error: String| error.strip_prefix(&prefix).filter(|_| name != "init.sh").unwrap_or(&error).into();
+        let prefix = format!(
+            "{name} exited with code {}: ",
+            if self.has_timed_out { TIMED_OUT } else { 1 }
+        );
+        let shorten = |error: String| {
+            error
+                .strip_prefix(&prefix)
+                .filter(|_| name != "init.sh")
+                .unwrap_or(&error)
+                .into()
+        };
         ended.success(name).map_err(shorten)
     }
 }
@@ -179,7 +199,11 @@ pub(super) fn is_data(name: &str) -> bool {
 
 /// Splits output into cleaned lines, without empty lines and Java stack frames.
 fn lines(output: &str) -> Vec<String> {
-    output.lines().map(one_line).filter(|line| !line.is_empty() && !cause::is_frame(line)).collect()
+    output
+        .lines()
+        .map(one_line)
+        .filter(|line| !line.is_empty() && !cause::is_frame(line))
+        .collect()
 }
 
 impl member::Site for Site {
@@ -196,7 +220,9 @@ impl member::Site for Site {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.order.as_ref().is_some_and(|order| machine::Folder::new(&Machine, order.clone()).is_cancelled())
+        self.order
+            .as_ref()
+            .is_some_and(|order| machine::Folder::new(&Machine, order.clone()).is_cancelled())
     }
 
     fn write(&mut self, record: &Record) -> Result<(), String> {
@@ -221,7 +247,8 @@ impl member::Site for Site {
 
     fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String> {
         self.say("running init.sh");
-        self.run(release, "init.sh", limit, Vec::new()).and_then(|_| sync(&self.folder.storage()))
+        self.run(release, "init.sh", limit, Vec::new())
+            .and_then(|_| sync(&self.folder.storage()))
     }
 
     fn start(&mut self, release: &Release) -> Result<(), String> {
@@ -238,7 +265,11 @@ impl member::Site for Site {
     }
 
     fn stop(&mut self) -> Result<(), String> {
-        let redis = self.folder.record()?.current.filter(|release| redis::is_redis(&self.folder, release));
+        let redis = self
+            .folder
+            .record()?
+            .current
+            .filter(|release| redis::is_redis(&self.folder, release));
         let runs_redis = redis.is_some() && self.exit()?.is_none();
         if let Some(release) = redis.filter(|_| runs_redis) {
             // A last check saves the replication position, and the built-in stack's `check.sh` also saves Redis's
@@ -258,20 +289,35 @@ impl member::Site for Site {
     }
 
     fn process(&mut self) -> Result<(), String> {
-        let Some(Exit { reason, output }) = self.exit()? else { return Ok(()) };
+        let Some(Exit { reason, output }) = self.exit()? else {
+            return Ok(());
+        };
         let lines = lines(&output);
-        let Some(cause) = cause::find(&lines) else { return Err(reason) };
+        let Some(cause) = cause::find(&lines) else {
+            return Err(reason);
+        };
 
         if self.order.is_some() && !std::mem::replace(&mut self.has_quoted, true) {
             self.say("last output of run.sh:");
-            lines[lines.len().saturating_sub(LINES)..].iter().for_each(|line| self.say(&format!("  {line}")));
+            lines[lines.len().saturating_sub(LINES)..]
+                .iter()
+                .for_each(|line| self.say(&format!("  {line}")));
         }
 
-        Err(if detached::was_killed(&reason) { reason } else { format!("{reason}: {cause}") })
+        Err(if detached::was_killed(&reason) {
+            reason
+        } else {
+            format!("{reason}: {cause}")
+        })
     }
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
-        let output = self.run(release, "check.sh", release.check_timeout.unwrap_or(CHECK_TIMEOUT), Vec::new());
+        let output = self.run(
+            release,
+            "check.sh",
+            release.check_timeout.unwrap_or(CHECK_TIMEOUT),
+            Vec::new(),
+        );
         self.has_passed = output.is_ok();
 
         if redis::is_redis(&self.folder, release) {
@@ -282,7 +328,13 @@ impl member::Site for Site {
 
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
         let next = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
-        self.run(release, "safe.sh", SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default()), next).map(drop)
+        self.run(
+            release,
+            "safe.sh",
+            SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default()),
+            next,
+        )
+        .map(drop)
     }
 
     fn guard(&mut self, release: &Release) -> Result<(), String> {
@@ -294,7 +346,9 @@ impl member::Site for Site {
     }
 
     fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String, String> {
-        let last = lines(&self.run(release, script.file(), limit, Vec::new())?).pop().unwrap_or_default();
+        let last = lines(&self.run(release, script.file(), limit, Vec::new())?)
+            .pop()
+            .unwrap_or_default();
         if let Some(order) = self.order.as_ref().filter(|_| script == Script::Promote) {
             std::fs::write(order.join(SURVEY), &last).map_err(cannot("write in", order))?;
         }
@@ -302,17 +356,25 @@ impl member::Site for Site {
     }
 
     fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<(), String> {
-        let mut variables = vec![("HEARSAY_ROTATION".to_owned(), if sides.is_some() { "begin" } else { "end" }.into())];
+        let mut variables = vec![(
+            "HEARSAY_ROTATION".to_owned(),
+            if sides.is_some() { "begin" } else { "end" }.into(),
+        )];
         for (side, release) in ["OLD", "NEW"].into_iter().zip(sides.into_iter().flatten()) {
             let secrets = secrets::read(&self.folder, release)?.into_iter();
             variables.extend(secrets.map(|(name, value)| (format!("HEARSAY_{side}_{name}"), value.into())));
         }
 
-        self.run(release, Script::Rotate.file(), SAFE_TIMEOUT, variables).map(drop)
+        self.run(release, Script::Rotate.file(), SAFE_TIMEOUT, variables)
+            .map(drop)
     }
 
     fn adopt(&mut self, release: &Release) -> Result<(), String> {
-        if self.folder.state("environment").exists() { unit::write_environment(&self.folder, release) } else { Ok(()) }
+        if self.folder.state("environment").exists() {
+            unit::write_environment(&self.folder, release)
+        } else {
+            Ok(())
+        }
     }
 
     fn set_aside(&mut self) -> Result<(), String> {

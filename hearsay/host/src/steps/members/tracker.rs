@@ -21,7 +21,11 @@ use crate::steps::tracker::spawn;
 pub(crate) fn facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
     (facts.stacks, facts.compares, facts.membership) = (LEVEL, true, true);
-    facts.services = Folder::all(data).iter().take(MEMBERS_PER_HOST_MAX).map(report).collect();
+    facts.services = Folder::all(data)
+        .iter()
+        .take(MEMBERS_PER_HOST_MAX)
+        .map(report)
+        .collect();
     facts
 }
 
@@ -62,7 +66,12 @@ impl Member {
 
 impl Members {
     pub(in crate::steps) fn new(data: &Path, host: String) -> Self {
-        Self { data: data.to_owned(), host, all: BTreeMap::new(), read_at: None }
+        Self {
+            data: data.to_owned(),
+            host,
+            all: BTreeMap::new(),
+            read_at: None,
+        }
     }
 
     /// Makes the next call of [`work`](Self::work) read all members again.
@@ -78,27 +87,46 @@ impl Members {
             self.read_at = Some(now);
             self.all.retain(|folder, _| present.contains(folder));
             for folder in present {
-                self.all.entry(folder).or_insert_with_key(|it| Member { report: report(it), at: now, check: None });
+                self.all
+                    .entry(folder)
+                    .or_insert_with_key(|it| Member { report: report(it), at: now, check: None });
             }
         }
 
         let mut has_changed = false;
         for (folder, member) in &mut self.all {
-            let has_ended = member.check.take_if(|check| !matches!(check.try_wait(), Ok(None))).is_some();
+            let has_ended = member
+                .check
+                .take_if(|check| !matches!(check.try_wait(), Ok(None)))
+                .is_some();
             if has_ended {
                 member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
             }
 
-            if let Some(new) = (has_ended || is_reading_all).then(|| report(folder)).filter(|it| *it != member.report) {
-                info!(service = new.service, role = new.role, detail = new.detail, "{}", new.state.name());
+            if let Some(new) = (has_ended || is_reading_all)
+                .then(|| report(folder))
+                .filter(|it| *it != member.report)
+            {
+                info!(
+                    service = new.service,
+                    role = new.role,
+                    detail = new.detail,
+                    "{}",
+                    new.state.name()
+                );
                 (member.report, has_changed) = (new, true);
             }
 
             if member.is_waiting() && member.at <= now {
                 let started = spawn(CHECK, folder.path(), &self.host);
-                member.check = started.inspect_err(|error| warn!("cannot start a health check: {error}")).ok();
-                member.at =
-                    if member.check.is_some() { now } else { now + Verdict::default().pause_after(Duration::ZERO) };
+                member.check = started
+                    .inspect_err(|error| warn!("cannot start a health check: {error}"))
+                    .ok();
+                member.at = if member.check.is_some() {
+                    now
+                } else {
+                    now + Verdict::default().pause_after(Duration::ZERO)
+                };
             }
         }
 
@@ -107,12 +135,20 @@ impl Members {
 
     /// Returns the time of the next check, or `None` if no member is waiting for one.
     pub(in crate::steps) fn due(&self) -> Option<Duration> {
-        self.all.values().filter(|member| member.is_waiting()).map(|member| member.at).min()
+        self.all
+            .values()
+            .filter(|member| member.is_waiting())
+            .map(|member| member.at)
+            .min()
     }
 
     /// Returns `Ready` when the process of a check has ended.
     pub(in crate::steps) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let mut checks = self.all.values_mut().filter_map(|member| member.check.as_mut());
-        if checks.any(|check| pin!(check.wait()).poll(context).is_ready()) { Poll::Ready(()) } else { Poll::Pending }
+        if checks.any(|check| pin!(check.wait()).poll(context).is_ready()) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 }

@@ -40,11 +40,19 @@ fn file(folder: &Folder) -> PathBuf {
 }
 
 fn systemctl(shell: &mut Shell, words: &[&str]) -> Result<String, String> {
-    shell.ask(&format!("systemctl {}", words.join(" ")), tool("systemctl", &["--no-ask-password"]).args(words))
+    shell.ask(
+        &format!("systemctl {}", words.join(" ")),
+        tool("systemctl", &["--no-ask-password"]).args(words),
+    )
 }
 
 fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
-    let file = File::options().write(true).create(true).truncate(true).mode(mode).open(path);
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(path);
     file.and_then(|mut file| file.write_all(content.as_bytes()).and_then(|()| file.sync_all()))
         .map_err(cannot("write", path))
 }
@@ -53,7 +61,9 @@ fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
 pub(super) fn write_environment(folder: &Folder, release: &Release) -> Result<(), String> {
     let variables = scripts::variables(folder, release)?;
     let path = folder.state("environment");
-    let lines = variables.iter().map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
+    let lines = variables
+        .iter()
+        .map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
 
     let draft = path.with_extension("new");
     write(&draft, 0o600, &lines.collect::<String>())?;
@@ -86,7 +96,10 @@ fn drop_ins(folder: &Folder) -> PathBuf {
 /// with a `guard.sh`.
 fn needs_guard(folder: &Folder, release: &Release) -> bool {
     let stack = folder.archive(&release.stack);
-    let promotes = list(&stack).unwrap_or_default().iter().any(|role| stack.join(role).join("promote.sh").exists());
+    let promotes = list(&stack)
+        .unwrap_or_default()
+        .iter()
+        .any(|role| stack.join(role).join("promote.sh").exists());
     let is_known = redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists();
     promotes || is_known || release.scripts.contains(&Script::Guard)
 }
@@ -98,7 +111,9 @@ fn write_guard(folder: &Folder) -> Result<(), String> {
     // The paths are escaped for a unit file. Linux appends " (deleted)" to the path of a program that was replaced.
     let [program, member] = [&*program, folder.path()].map(|path| {
         let path = path.display().to_string().replace('\\', r"\\").replace('"', "\\\"");
-        path.trim_end_matches(" (deleted)").replace('%', "%%").replace('$', "$$")
+        path.trim_end_matches(" (deleted)")
+            .replace('%', "%%")
+            .replace('$', "$$")
     });
 
     // `env -i` drops the role's variables, which must not reach a process that runs as root.
@@ -112,7 +127,10 @@ fn write_guard(folder: &Folder) -> Result<(), String> {
 
 /// Adds the guard to an existing unit that needs it and does not have it.
 pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
-    let is_needed = folder.record()?.current.is_some_and(|release| needs_guard(folder, &release));
+    let is_needed = folder
+        .record()?
+        .current
+        .is_some_and(|release| needs_guard(folder, &release));
     if !is_needed || !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
         return Ok(());
     }
@@ -185,23 +203,38 @@ pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, S
     let unit = name(folder);
     let properties = "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID";
     let shown = systemctl(shell, &["show", properties, &unit])?;
-    let field = |key: &str| shown.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default();
+    let field = |key: &str| {
+        shown
+            .lines()
+            .find_map(|line| line.strip_prefix(key))
+            .unwrap_or_default()
+    };
 
     if field("ActiveState=") == "active" {
         return Ok(None);
     }
     if field("SubState=") != "auto-restart" {
-        return Ok(Some(Exit { reason: format!("{unit} is {}", field("ActiveState=")), output: String::new() }));
+        return Ok(Some(Exit {
+            reason: format!("{unit} is {}", field("ActiveState=")),
+            output: String::new(),
+        }));
     }
 
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
     let reason = if field("ExecStartPre=").contains("status=1") {
         "its restart is refused".to_owned()
     } else {
-        detached::describe(if field("ExecMainCode=") == EXITED { Ok(status) } else { Err(status) })
+        detached::describe(if field("ExecMainCode=") == EXITED {
+            Ok(status)
+        } else {
+            Err(status)
+        })
     };
 
     let own = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
-    let output = shell.ask("journalctl", &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=150", &own]));
+    let output = shell.ask(
+        "journalctl",
+        &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=150", &own]),
+    );
     Ok(Some(Exit { reason, output: output.unwrap_or_default() }))
 }

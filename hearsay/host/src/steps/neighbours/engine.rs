@@ -21,7 +21,10 @@ impl Engine {
     /// Records the present state of the engine.
     pub(super) fn note(shell: &mut Shell) -> Result<Self, String> {
         let names = ask(shell, &mut docker(&["ps", "--format={{.Names}}"]))?;
-        Ok(Self { invocation: invocation(shell)?, containers: names.lines().map(str::to_owned).collect() })
+        Ok(Self {
+            invocation: invocation(shell)?,
+            containers: names.lines().map(str::to_owned).collect(),
+        })
     }
 
     /// Returns the containers that a restart of the engine has stopped. If the engine has not restarted, the result is
@@ -31,8 +34,14 @@ impl Engine {
             return Ok(Vec::new());
         }
 
-        let running = ask(shell, &mut docker(&["ps", "--filter=status=running", "--format={{.Names}}"]))?;
-        let stopped = self.containers.iter().filter(|name| running.lines().all(|other| other != *name));
+        let running = ask(
+            shell,
+            &mut docker(&["ps", "--filter=status=running", "--format={{.Names}}"]),
+        )?;
+        let stopped = self
+            .containers
+            .iter()
+            .filter(|name| running.lines().all(|other| other != *name));
         // A container that was started with `--rm` is gone, and no rollback could bring it back, so it does not count.
         let exists = |name: &&String| Container::find(shell, name).is_ok_and(|it| it.is_some_and(|it| !it.is_paused()));
         Ok(stopped.filter(exists).map(String::as_str).collect())
@@ -54,5 +63,8 @@ impl Engine {
 
 /// Returns the present `InvocationID` of Docker's unit.
 fn invocation(shell: &mut Shell) -> Result<String, String> {
-    Ok(services::show(shell, &[UNIT.to_owned()])?.iter().flat_map(|unit| unit.list("InvocationID")).collect())
+    Ok(services::show(shell, &[UNIT.to_owned()])?
+        .iter()
+        .flat_map(|unit| unit.list("InvocationID"))
+        .collect())
 }

@@ -55,7 +55,11 @@ impl Neighbours {
         let uses = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
         let users = usage::all(true).into_iter().filter(uses).filter_map(|user| user.unit);
         let users = users.filter(|unit| !own::is_unit(unit)).collect();
-        let seeds = Seeds { named, shipped: footprint.files.iter().filter_map(|it| unit_in(it)).collect(), users };
+        let seeds = Seeds {
+            named,
+            shipped: footprint.files.iter().filter_map(|it| unit_in(it)).collect(),
+            users,
+        };
         if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
             return Ok(Self::default());
         }
@@ -78,8 +82,12 @@ impl Neighbours {
         let has_engine = units.contains_key(engine::UNIT) || all.iter().any(|unit| is_docker(unit) && is_named(unit));
         let engine = has_engine.then(|| Engine::note(&mut at.shell).ok()).flatten();
 
-        let shipped =
-            Vec::from_iter(seeds.shipped.into_iter().filter(|it| it.ends_with(".service") && !it.contains('@')));
+        let shipped = Vec::from_iter(
+            seeds
+                .shipped
+                .into_iter()
+                .filter(|it| it.ends_with(".service") && !it.contains('@')),
+        );
         let idle = services::show(&mut at.shell, &shipped)?.into_iter();
         let idle = idle.filter(|it| !it.is_wanted() && !it.is_job() && !it.is_on_demand() && !it.is("Type", "oneshot"));
         let idle = idle.filter(|unit| !is_named(unit)).map(|it| it.name).collect();
@@ -88,16 +96,33 @@ impl Neighbours {
 
         // Repeating the installed release starts nothing. It inherits the list of daemons from the earlier update, so
         // that a daemon which has exited since does not pass as one that never existed.
-        let records = if record.findings.is_identical { at.component.records()? } else { Vec::new() };
-        let newly_unwatched = current(&records).map(|it| Self::load(at, it).daemons(Side::New)).unwrap_or_default();
+        let records = if record.findings.is_identical {
+            at.component.records()?
+        } else {
+            Vec::new()
+        };
+        let newly_unwatched = current(&records)
+            .map(|it| Self::load(at, it).daemons(Side::New))
+            .unwrap_or_default();
 
-        Ok(Self { units, broken, idle, unwatched, newly_unwatched, engine, ..Self::default() })
+        Ok(Self {
+            units,
+            broken,
+            idle,
+            unwatched,
+            newly_unwatched,
+            engine,
+            ..Self::default()
+        })
     }
 
     /// Reads the neighbours that were saved for an update. The result is empty if none were saved, as with updates by
     /// an agent of release 0.1.2.
     pub(super) fn load(at: &Bench, record: &Record) -> Self {
-        reserved::read(&at.component.neighbours(record)).ok().flatten().unwrap_or_default()
+        reserved::read(&at.component.neighbours(record))
+            .ok()
+            .flatten()
+            .unwrap_or_default()
     }
 
     /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
@@ -105,7 +130,11 @@ impl Neighbours {
         let path = at.component.neighbours(record);
         let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
         let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
-        if is_empty && !path.exists() { Ok(()) } else { reserved::write(&path, self).map_err(cannot("write", &path)) }
+        if is_empty && !path.exists() {
+            Ok(())
+        } else {
+            reserved::write(&path, self).map_err(cannot("write", &path))
+        }
     }
 
     pub(super) fn warn_of_broken(&self, at: &mut Bench) {
@@ -124,19 +153,34 @@ impl Neighbours {
             || !exited(at, &self.unwatched)?.is_empty();
 
         let is_own = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
-        let newcomers = now.units.iter().filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
+        let newcomers = now
+            .units
+            .iter()
+            .filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
         let newcomers = newcomers.map(|(name, _)| name.clone()).collect();
 
-        let units = self.units.into_iter().filter(|(name, _)| has_failure || now.units.contains_key(name));
+        let units = self
+            .units
+            .into_iter()
+            .filter(|(name, _)| has_failure || now.units.contains_key(name));
         let units: BTreeMap<String, Bond> = units.collect();
-        let idle = now.idle.into_iter().filter(|name| !units.contains_key(name)).chain(self.woken.clone()).collect();
+        let idle = now
+            .idle
+            .into_iter()
+            .filter(|name| !units.contains_key(name))
+            .chain(self.woken.clone())
+            .collect();
         Ok(Self { units, newcomers, idle, engine: now.engine, ..self })
     }
 
     /// Adds units that the health check must cover from now on.
     pub(super) fn require(&mut self, units: &[Unit]) {
         for unit in units {
-            let bond = if unit.is_on_demand() { Bond::Loose } else { Bond::Dependent };
+            let bond = if unit.is_on_demand() {
+                Bond::Loose
+            } else {
+                Bond::Dependent
+            };
             self.units
                 .entry(unit.name.clone())
                 .and_modify(|it| *it = if *it == Bond::Part { *it } else { bond })
@@ -151,7 +195,11 @@ impl Neighbours {
     /// Starts the neighbours that the change has stopped. Errors are only logged, because [`check`](Self::check)
     /// reports each neighbour that does not run.
     pub(super) fn revive(&self, at: &mut Bench) {
-        let wanted = self.units.iter().filter(|(_, bond)| **bond != Bond::Loose).map(|(name, _)| name.clone());
+        let wanted = self
+            .units
+            .iter()
+            .filter(|(_, bond)| **bond != Bond::Loose)
+            .map(|(name, _)| name.clone());
         // Docker itself is started too, because its containers do not bring up an engine that waits for socket
         // activation.
         let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::UNIT.to_owned())));
@@ -162,22 +210,33 @@ impl Neighbours {
         let stopped = exited.and_then(|names| services::stop(&mut at.shell, &names));
 
         let started = services::start_stopped(&mut at.shell, &wanted);
-        let revived = self.engine.as_ref().map_or(Ok(()), |engine| engine.revive(&mut at.shell));
-        [stopped, started, revived].into_iter().filter_map(Result::err).for_each(|error| at.shell.say(&error));
+        let revived = self
+            .engine
+            .as_ref()
+            .map_or(Ok(()), |engine| engine.revive(&mut at.shell));
+        [stopped, started, revived]
+            .into_iter()
+            .filter_map(Result::err)
+            .for_each(|error| at.shell.say(&error));
     }
 
     /// Starts the units that began to run after the update, once its rollback has stopped them. A failure is only a
     /// warning.
     pub(super) fn revive_newcomers(&self, at: &mut Bench) {
         if let Err(error) = services::start_stopped(&mut at.shell, &self.newcomers) {
-            at.warn(&format!("a unit that was started after the update does not run without it: {error}"));
+            at.warn(&format!(
+                "a unit that was started after the update does not run without it: {error}"
+            ));
         }
     }
 
     /// Records the idle units that the scripts of packages have started, and warns of each.
     pub(super) fn note_woken(&mut self, at: &mut Bench) -> Result<(), String> {
-        self.woken =
-            services::show(&mut at.shell, &self.idle)?.into_iter().filter(Unit::is_wanted).map(|it| it.name).collect();
+        self.woken = services::show(&mut at.shell, &self.idle)?
+            .into_iter()
+            .filter(Unit::is_wanted)
+            .map(|it| it.name)
+            .collect();
         self.woken
             .iter()
             .for_each(|unit| at.warn(&format!("{unit} did not run before, and its package has started it")));
@@ -188,12 +247,19 @@ impl Neighbours {
     pub(super) fn note_unwatched(&mut self, at: &mut Bench, record: &Record) -> Result<(), String> {
         let units = services::show(&mut at.shell, &record.release.services)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
-        if self.newly_unwatched.is_empty() { Ok(()) } else { self.save(at, record) }
+        if self.newly_unwatched.is_empty() {
+            Ok(())
+        } else {
+            self.save(at, record)
+        }
     }
 
     /// Returns the units that must have an unwatched daemon when the old or the new version is installed.
     fn daemons(&self, side: Side) -> Vec<String> {
-        let newly = self.newly_unwatched.iter().filter(|name| side == Side::New && !self.unwatched.contains(name));
+        let newly = self
+            .newly_unwatched
+            .iter()
+            .filter(|name| side == Side::New && !self.unwatched.contains(name));
         self.unwatched.iter().chain(newly).cloned().collect()
     }
 
@@ -211,7 +277,10 @@ impl Neighbours {
         side: Side,
         only_parts: bool,
     ) -> Result<(), String> {
-        let watched = self.units.iter().filter(|(_, bond)| !only_parts || **bond == Bond::Part);
+        let watched = self
+            .units
+            .iter()
+            .filter(|(_, bond)| !only_parts || **bond == Bond::Part);
         let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
 
         let restarts = Restarts::of(&at.component);
@@ -219,40 +288,69 @@ impl Neighbours {
             let has_restarted = restarts.note(unit);
             // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
             let is_excused = !unit.exists() && !unit.is_wanted() || bond == Bond::Loose && !unit.has_crashed();
-            unit.judge(has_restarted).err().filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
+            unit.judge(has_restarted)
+                .err()
+                .filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
         };
-        let mut problems: Vec<String> =
-            services::show(&mut at.shell, &names)?.iter().zip(bonds).filter_map(judge).collect();
+        let mut problems: Vec<String> = services::show(&mut at.shell, &names)?
+            .iter()
+            .zip(bonds)
+            .filter_map(judge)
+            .collect();
 
-        let failed =
-            failed_parts(at, services)?.into_iter().filter(|it| !self.broken.contains(it) && !names.contains(it));
+        let failed = failed_parts(at, services)?
+            .into_iter()
+            .filter(|it| !self.broken.contains(it) && !names.contains(it));
         problems.extend(failed.map(|part| format!("{part} is failed")));
 
         let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.is_called(name));
         let exited = exited(at, &self.daemons(side))?;
-        problems
-            .extend(exited.into_iter().filter(is_watched).map(|it| format!("the daemon of {} has exited", it.name)));
+        problems.extend(
+            exited
+                .into_iter()
+                .filter(is_watched)
+                .map(|it| format!("the daemon of {} has exited", it.name)),
+        );
 
         if let Some(engine) = self.engine.as_ref().filter(|_| !only_parts) {
-            problems
-                .extend(engine.missing(&mut at.shell)?.iter().map(|name| format!("the container {name} does not run")));
+            problems.extend(
+                engine
+                    .missing(&mut at.shell)?
+                    .iter()
+                    .map(|name| format!("the container {name} does not run")),
+            );
         }
 
-        if problems.is_empty() { Ok(()) } else { Err(problems.join(", and ")) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(problems.join(", and "))
+        }
     }
 }
 
 /// Returns those of the named units that are still active although their daemon has exited.
 fn exited(at: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
-    Ok(services::show(&mut at.shell, names)?.into_iter().filter(Unit::has_exited).collect())
+    Ok(services::show(&mut at.shell, names)?
+        .into_iter()
+        .filter(Unit::has_exited)
+        .collect())
 }
 
 /// Returns the names of the failed parts of the named units. Parts that are one-off jobs are ignored.
 fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
     let groups = services::show(&mut at.shell, names)?;
-    let parts = Vec::from_iter(groups.iter().flat_map(|unit| unit.list("ConsistsOf")).map(str::to_owned));
+    let parts = Vec::from_iter(
+        groups
+            .iter()
+            .flat_map(|unit| unit.list("ConsistsOf"))
+            .map(str::to_owned),
+    );
     let parts = services::show(&mut at.shell, &parts)?.into_iter();
-    Ok(parts.filter(|part| part.has_crashed() && !part.is_job()).map(|part| part.name).collect())
+    Ok(parts
+        .filter(|part| part.has_crashed() && !part.is_job())
+        .map(|part| part.name)
+        .collect())
 }
 
 /// Returns the name of the unit that a package's file defines, or `None` if the file is no unit file or init script.

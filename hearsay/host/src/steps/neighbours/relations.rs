@@ -41,11 +41,21 @@ impl Seeds {
     /// Returns the active units that belong to the component or depend on it, each with its bond. One-off jobs and the
     /// units that the release itself names are left out.
     pub(super) fn concerned(&self, units: &[Unit]) -> Vec<(String, Bond)> {
-        let named = || units.iter().filter(|unit| self.named.iter().any(|name| unit.is_called(name)));
+        let named = || {
+            units
+                .iter()
+                .filter(|unit| self.named.iter().any(|name| unit.is_called(name)))
+        };
         let parts = closure(units, named(), &["ConsistsOf"]);
 
-        let is_daemon = |unit: &Unit| ["WantedBy", "RequiredBy", "PartOf"].iter().any(|it| unit.list(it).count() > 0);
-        let own = units.iter().filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
+        let is_daemon = |unit: &Unit| {
+            ["WantedBy", "RequiredBy", "PartOf"]
+                .iter()
+                .any(|it| unit.list(it).count() > 0)
+        };
+        let own = units
+            .iter()
+            .filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
         // These are the dependencies along which systemd passes on a stop.
         let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
         let bound = closure(units, named().chain(own.filter(|unit| unit.is_active())), &relations);
@@ -56,7 +66,10 @@ impl Seeds {
             (_, true) if !unit.is_on_demand() => Some(Bond::Dependent),
             (_, is_bound) => (is_bound || self.users.contains(&unit.name)).then_some(Bond::Loose),
         };
-        units.iter().filter_map(|unit| Some((unit.name.clone(), bond(unit)?))).collect()
+        units
+            .iter()
+            .filter_map(|unit| Some((unit.name.clone(), bond(unit)?)))
+            .collect()
     }
 }
 
@@ -95,17 +108,27 @@ mod tests {
         let unit = |text: &str| Unit::parse(&format!("{text};ActiveState=active").replace(';', "\n")).unwrap();
         let concerned = |seeds: Seeds| {
             let found = seeds.concerned(&units.map(unit));
-            found.iter().map(|(name, bond)| format!("{name} {bond:?}")).collect::<Vec<_>>().join(", ")
+            found
+                .iter()
+                .map(|(name, bond)| format!("{name} {bond:?}"))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
 
         let rest = "shop.service Dependent, proxy.socket Dependent, proxy.service Loose";
         let named = Seeds { named: vec!["sql".into()], ..Seeds::default() };
         assert_eq!(concerned(named), format!("db@main.service Part, {rest}"));
 
-        let shipped = Seeds { shipped: ["db@.service".into()].into(), ..Seeds::default() };
+        let shipped = Seeds {
+            shipped: ["db@.service".into()].into(),
+            ..Seeds::default()
+        };
         assert_eq!(concerned(shipped), format!("db@main.service Dependent, {rest}"));
 
-        let users = Seeds { users: ["web.service".into(), "import.service".into()].into(), ..Seeds::default() };
+        let users = Seeds {
+            users: ["web.service".into(), "import.service".into()].into(),
+            ..Seeds::default()
+        };
         assert_eq!(concerned(users), "web.service Dependent, import.service Loose");
     }
 }

@@ -79,7 +79,9 @@ pub(super) trait Manager {
     fn spellings(&self, version: &str) -> Vec<String>;
 
     fn has_version(&self, package: &Package, version: &str) -> bool {
-        self.spellings(&package.version).iter().any(|spelling| spelling == version)
+        self.spellings(&package.version)
+            .iter()
+            .any(|spelling| spelling == version)
     }
 
     fn file_name(&self, package: &Package) -> String;
@@ -129,7 +131,11 @@ pub(super) trait Manager {
     /// Returns the installed versions of the packages that these changes concern.
     fn state(&self, at: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
         let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
-        if names.is_empty() { Ok(Vec::new()) } else { self.installed(at, &names) }
+        if names.is_empty() {
+            Ok(Vec::new())
+        } else {
+            self.installed(at, &names)
+        }
     }
 }
 
@@ -139,7 +145,11 @@ pub(super) type Planner<'a> = dyn Fn(&mut Bench, bool) -> Result<Transaction, St
 
 impl Package {
     pub(super) fn new(name: &str, version: &str, architecture: &str) -> Self {
-        Self { name: name.to_owned(), version: version.to_owned(), architecture: architecture.to_owned() }
+        Self {
+            name: name.to_owned(),
+            version: version.to_owned(),
+            architecture: architecture.to_owned(),
+        }
     }
 
     /// Returns whether both are the same package apart from the version, so that installing one replaces the other.
@@ -165,15 +175,28 @@ impl Change {
     /// Returns the entries of `installed` that are versions of this change's package. For a package that is installed
     /// side by side, only the new version counts.
     pub(super) fn found(&self, installed: &[Installed]) -> Vec<Installed> {
-        let is_own =
-            |it: &&Installed| if self.is_beside { it.package == self.new } else { it.package.is_same(&self.new) };
+        let is_own = |it: &&Installed| {
+            if self.is_beside {
+                it.package == self.new
+            } else {
+                it.package.is_same(&self.new)
+            }
+        };
         let own = installed.iter().filter(is_own);
-        own.map(|it| Installed { is_complete: it.is_complete || self.is_beside, ..it.clone() }).collect()
+        own.map(|it| Installed {
+            is_complete: it.is_complete || self.is_beside,
+            ..it.clone()
+        })
+        .collect()
     }
 
     /// Returns the old or the new version of the package. An added package has no old version.
     pub(super) fn side(&self, side: Side) -> Option<&Package> {
-        if side == Side::New { Some(&self.new) } else { self.old.as_ref() }
+        if side == Side::New {
+            Some(&self.new)
+        } else {
+            self.old.as_ref()
+        }
     }
 
     /// Returns whether the host has exactly the old or exactly the new state of this package, as `side` selects.

@@ -74,13 +74,18 @@ impl Packages {
     fn expect(&self, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
         let installed = self.0.state(at, changes)?;
         let wrong = changes.iter().find(|change| !change.is_at(side, &installed));
-        wrong.map_or(Ok(()), |change| Err(describe(&change.new.name, &change.found(&installed))))
+        wrong.map_or(Ok(()), |change| {
+            Err(describe(&change.new.name, &change.found(&installed)))
+        })
     }
 
     /// Returns the transaction that installs the stored new files of the changes.
     fn forward(&self, at: &Bench, record: &Record, changes: &[Change]) -> Transaction {
         let store = Store::new(self.0, at, &record.ticket);
-        let installed = changes.iter().map(|it| (it.new.clone(), store.file(Side::New, &it.new))).collect();
+        let installed = changes
+            .iter()
+            .map(|it| (it.new.clone(), store.file(Side::New, &it.new)))
+            .collect();
         Transaction { installed, removed: Vec::new() }
     }
 
@@ -94,7 +99,8 @@ impl Packages {
             change.old = found.first().map(|found| found.package.clone());
 
             let old = change.old.as_ref().map_or("absent", |old| &old.version);
-            at.shell.say(&format!("{}: {old} -> {}", change.new.name, change.new.version));
+            at.shell
+                .say(&format!("{}: {old} -> {}", change.new.name, change.new.version));
         }
         Ok(())
     }
@@ -107,7 +113,12 @@ impl Packages {
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        let module = new.module.as_deref().map(|name| module::prepare(new, name)).transpose()?.flatten();
+        let module = new
+            .module
+            .as_deref()
+            .map(|name| module::prepare(new, name))
+            .transpose()?
+            .flatten();
 
         let installed = self.0.installed(at, &[&new.name])?;
         let previous = installed.first().map(|found| found.package.version.clone());
@@ -115,33 +126,62 @@ impl Packages {
 
         // If the wanted version is installed already, there is nothing to store.
         if !new.force && !installed.is_empty() && installed.iter().all(|it| it.is_complete && is_wanted(&it.package)) {
-            let known = current.map(|record| &record.release).filter(|old| old.version == new.version);
-            if known.and_then(|old| old.artifact.as_ref()).zip(new.artifact.as_ref()).is_some_and(|(a, b)| a != b) {
-                return Err("this version is installed from another file: raise the version, or use --force".to_owned());
+            let known = current
+                .map(|record| &record.release)
+                .filter(|old| old.version == new.version);
+            if known
+                .and_then(|old| old.artifact.as_ref())
+                .zip(new.artifact.as_ref())
+                .is_some_and(|(a, b)| a != b)
+            {
+                return Err(
+                    "this version is installed from another file: raise the version, or use --force".to_owned(),
+                );
             }
             if self.was_dependency(at, new) {
-                at.warn(&format!("{} is marked as manually installed, which no rollback undoes", new.name));
+                at.warn(&format!(
+                    "{} is marked as manually installed, which no rollback undoes",
+                    new.name
+                ));
             }
             return Ok(findings(previous, true, &Details { module, ..Details::default() }));
         }
 
         refuse_held(&installed)?;
-        new.module.iter().try_for_each(|name| module::refuse_used(name, &new.services))?;
+        new.module
+            .iter()
+            .try_for_each(|name| module::refuse_used(name, &new.services))?;
 
         store.create()?;
-        let given = new.artifact.as_ref().map(|artifact| store.download(at, artifact, Side::New)).transpose()?;
+        let given = new
+            .artifact
+            .as_ref()
+            .map(|artifact| store.download(at, artifact, Side::New))
+            .transpose()?;
         if let Some(Package { name, version, .. }) = given.as_ref().filter(|package| !is_wanted(package)) {
-            return Err(format!("the file has the package {name} {version}: update to {name}={version}"));
+            return Err(format!(
+                "the file has the package {name} {version}: update to {name}={version}"
+            ));
         }
         let file = given.map(|package| store.file(Side::New, &package));
 
-        let wanted = Wanted { pinned: vec![Package::new(&new.name, &new.version, "")], file, offered: Vec::new() };
+        let wanted = Wanted {
+            pinned: vec![Package::new(&new.name, &new.version, "")],
+            file,
+            offered: Vec::new(),
+        };
         let mut changes = store.fill_new(at, &wanted, true)?;
         if !changes.iter().any(|change| is_wanted(&change.new)) {
-            return Err(format!("no repository has a package {} with version {}", new.name, new.version));
+            return Err(format!(
+                "no repository has a package {} with version {}",
+                new.name, new.version
+            ));
         }
         if let Some(Change { new, .. }) = changes.iter().find(|change| change.is_beside) {
-            return Err(format!("{} is installed beside its other versions: use `hearsay patch apply`", new.name));
+            return Err(format!(
+                "{} is installed beside its other versions: use `hearsay patch apply`",
+                new.name
+            ));
         }
 
         self.complete(at, &mut changes)?;
@@ -158,9 +198,17 @@ impl Packages {
     /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
     /// is marked.
     fn mark(&self, at: &mut Bench, release: &Release, is_dependency: bool) -> Result<(), String> {
-        let installed = if release.is_patch() { Vec::new() } else { self.0.installed(at, &[&release.name])? };
+        let installed = if release.is_patch() {
+            Vec::new()
+        } else {
+            self.0.installed(at, &[&release.name])?
+        };
         let own: Vec<&Package> = installed.iter().take(1).map(|found| &found.package).collect();
-        if own.is_empty() { Ok(()) } else { self.0.mark(at, &own, is_dependency) }
+        if own.is_empty() {
+            Ok(())
+        } else {
+            self.0.mark(at, &own, is_dependency)
+        }
     }
 }
 
@@ -194,25 +242,40 @@ impl Kind for Packages {
             let found = change.found(&installed);
             refuse_held(&found)?;
             if found.first().map(|it| &it.package) != change.old.as_ref() {
-                return Err(format!("{} now, so {}", describe(&change.new.name, &found), changed(record)));
+                return Err(format!(
+                    "{} now, so {}",
+                    describe(&change.new.name, &found),
+                    changed(record)
+                ));
             }
         }
 
         let transaction = self.forward(at, record, &changes);
-        let rehearsed = if transaction.is_empty() { Ok(()) } else { self.0.rehearse(at, &transaction) };
+        let rehearsed = if transaction.is_empty() {
+            Ok(())
+        } else {
+            self.0.rehearse(at, &transaction)
+        };
         rehearsed.map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
     }
 
     fn footprint(&self, at: &mut Bench, record: &Record) -> Result<Footprint, String> {
         let installed = self.0.state(at, &details::<Details>(record)?.changes)?;
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
-        let paths =
-            if packages.is_empty() || has_other_root() { String::new() } else { self.0.contents(at, &packages)? };
+        let paths = if packages.is_empty() || has_other_root() {
+            String::new()
+        } else {
+            self.0.contents(at, &packages)?
+        };
 
         // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
         // arguments would count as a user of the package.
         let is_file = |path: &&str| path.starts_with('/') && !std::path::Path::new(path).is_dir();
-        let files = paths.lines().filter(is_file).map(|path| usage::merged(path).to_owned()).collect();
+        let files = paths
+            .lines()
+            .filter(is_file)
+            .map(|path| usage::merged(path).to_owned())
+            .collect();
         Ok(Footprint { files, folders: Vec::new() })
     }
 
@@ -228,7 +291,11 @@ impl Kind for Packages {
         let _ = std::fs::write(Store::new(self.0, at, &record.ticket).marked(), "");
 
         tracked::follow(self.0, at, &changes, Side::New)?;
-        record.release.module.as_ref().map_or(Ok(()), |name| module::reload(&mut at.shell, name))
+        record
+            .release
+            .module
+            .as_ref()
+            .map_or(Ok(()), |name| module::reload(&mut at.shell, name))
     }
 
     fn keep(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
@@ -267,7 +334,11 @@ impl Kind for Packages {
 
         tracked::follow(self.0, at, &undone, Side::Old)?;
         Store::new(self.0, at, &record.ticket).remember(at, &undone, Side::Old);
-        record.release.module.as_ref().map_or(Ok(()), |name| module::restore(&mut at.shell, name, module.as_ref()))
+        record
+            .release
+            .module
+            .as_ref()
+            .map_or(Ok(()), |name| module::restore(&mut at.shell, name, module.as_ref()))
     }
 
     fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
@@ -281,21 +352,37 @@ impl Kind for Packages {
         }
 
         let Release { name, version, .. } = &record.release;
-        let version = record.findings.previous.as_ref().filter(|_| side == Side::Old).unwrap_or(version);
+        let version = record
+            .findings
+            .previous
+            .as_ref()
+            .filter(|_| side == Side::Old)
+            .unwrap_or(version);
         let installed = self.0.installed(at, &[name])?;
-        if !installed.iter().any(|found| found.is_complete && self.0.has_version(&found.package, version)) {
+        if !installed
+            .iter()
+            .any(|found| found.is_complete && self.0.has_version(&found.package, version))
+        {
             return Err(describe(name, &installed));
         }
 
-        let Some(module) = &record.release_of(side).module else { return Ok(()) };
+        let Some(module) = &record.release_of(side).module else {
+            return Ok(());
+        };
         let on_disk = module::Identity::of_file(&mut at.shell, module.as_ref())?;
         module::check(module, &on_disk)
     }
 }
 
 fn refuse_held(installed: &[Installed]) -> Result<(), String> {
-    match installed.iter().find(|found| found.is_held).map(|found| &found.package.name) {
-        Some(name) => Err(format!("the package {name} is held: release it with `apt-mark unhold {name}`")),
+    match installed
+        .iter()
+        .find(|found| found.is_held)
+        .map(|found| &found.package.name)
+    {
+        Some(name) => Err(format!(
+            "the package {name} is held: release it with `apt-mark unhold {name}`"
+        )),
         None => Ok(()),
     }
 }
@@ -303,7 +390,11 @@ fn refuse_held(installed: &[Installed]) -> Result<(), String> {
 /// Describes the installed versions of a package, for an error message.
 fn describe(name: &str, found: &[Installed]) -> String {
     let version = |found: &Installed| {
-        format!("{}{}", found.package.version, if found.is_complete { "" } else { " (half installed)" })
+        format!(
+            "{}{}",
+            found.package.version,
+            if found.is_complete { "" } else { " (half installed)" }
+        )
     };
     match found.iter().map(version).collect::<Vec<_>>().join(" and ") {
         versions if versions.is_empty() => format!("the package {name} is not installed"),

@@ -27,7 +27,10 @@ pub(super) fn choose<'a>(
             if need.package == name {
                 let reasons: Vec<&str> = kept.iter().take(2).chain([&need]).map(|need| &*need.reason).collect();
                 let remedy = "remove or change the other packages, and roll back again";
-                return Err(format!("{name} cannot be rolled back, since {}: {remedy}", reasons.join(", and ")));
+                return Err(format!(
+                    "{name} cannot be rolled back, since {}: {remedy}",
+                    reasons.join(", and ")
+                ));
             }
 
             if undone.extract_if(.., |change| change.new.name == need.package).count() > 0 {

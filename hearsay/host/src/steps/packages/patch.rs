@@ -61,7 +61,9 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     if !has_other_root() {
         pending.staleness = Stale::find().describe().cleaned();
     }
-    pending.problem = refreshed.err().map(|error| format!("the package lists are not up to date: {error}"));
+    pending.problem = refreshed
+        .err()
+        .map(|error| format!("the package lists are not up to date: {error}"));
 
     let count = pending.packages.len();
     if count > PACKAGES_MAX {
@@ -108,10 +110,16 @@ impl Packages {
 
         self.complete(at, &mut changes)?;
         if let Some(Change { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
-            return Err(format!("{} is excluded, and other upgrades need it: exclude those too", new.name));
+            return Err(format!(
+                "{} is excluded, and other upgrades need it: exclude those too",
+                new.name
+            ));
         }
         if changes.len() > PACKAGES_MAX {
-            return Err(format!("{} packages would change, and {PACKAGES_MAX} may: patch in parts", changes.len()));
+            return Err(format!(
+                "{} packages would change, and {PACKAGES_MAX} may: patch in parts",
+                changes.len()
+            ));
         }
 
         store.fill_old(at, new, None, &changes)?;
@@ -125,20 +133,30 @@ impl Packages {
         (plan.system, plan.packages) = (system(), changes.iter().map(upgrade).collect());
         at.notes.change(|report| report.plan = Some(plan))?;
 
-        Ok(findings(Some("packages".to_owned()), changes.is_empty(), &Details { changes, ..Details::default() }))
+        Ok(findings(
+            Some("packages".to_owned()),
+            changes.is_empty(),
+            &Details { changes, ..Details::default() },
+        ))
     }
 
     /// Returns the packages that a patch should install on this host, and warns of the chosen upgrades that it has to
     /// leave out.
     fn choose(&self, at: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
-        let installed = if has_names { self.0.installed(at, &[])? } else { Vec::new() };
+        let installed = if has_names {
+            self.0.installed(at, &[])?
+        } else {
+            Vec::new()
+        };
         for name in choice.unmatched(&Vec::from_iter(installed.iter().map(|found| &*found.package.name))) {
             at.warn(&format!("{name} is not installed"));
         }
 
-        let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) =
-            pending.iter().filter(|it| choice.includes(it)).partition(|it| it.kept_back);
+        let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) = pending
+            .iter()
+            .filter(|it| choice.includes(it))
+            .partition(|it| it.kept_back);
         let cause = "it is held, or its upgrade needs a held package or removes another";
         for Upgrade { name, new, security, .. } in kept_back {
             if choice.packages.contains(name) {
@@ -159,17 +177,28 @@ impl Packages {
         }
 
         for (name, version) in choice.pinned() {
-            let own = installed.iter().map(|found| &found.package).filter(|package| package.name == name);
+            let own = installed
+                .iter()
+                .map(|found| &found.package)
+                .filter(|package| package.name == name);
             let mut others = own.filter(|package| !self.0.has_version(package, version));
             if let Some(package) = others.find(|package| is_newer(self.0.kind(), &package.version, version)) {
                 let remedy = format!("`hearsay update {name}={version}` goes back");
-                at.warn(&format!("{name} keeps {}, since a patch never downgrades: {remedy}", package.version));
+                at.warn(&format!(
+                    "{name} keeps {}, since a patch never downgrades: {remedy}",
+                    package.version
+                ));
             }
         }
 
-        for upgrade in pending.iter().filter(|it| choice.security && !it.security && choice.packages.contains(&it.name))
+        for upgrade in pending
+            .iter()
+            .filter(|it| choice.security && !it.security && choice.packages.contains(&it.name))
         {
-            at.warn(&format!("{} stays, since {} is no security update", upgrade.name, upgrade.new));
+            at.warn(&format!(
+                "{} stays, since {} is no security update",
+                upgrade.name, upgrade.new
+            ));
         }
 
         let is_older = |(name, version): &(&str, &str)| {
@@ -177,9 +206,16 @@ impl Packages {
             own.peek().is_some() && own.all(|found| is_newer(self.0.kind(), version, &found.package.version))
         };
         Ok(Wanted {
-            pinned: choice.pinned().filter(is_older).map(|(name, version)| Package::new(name, version, "")).collect(),
+            pinned: choice
+                .pinned()
+                .filter(is_older)
+                .map(|(name, version)| Package::new(name, version, ""))
+                .collect(),
             file: None,
-            offered: chosen.iter().map(|it| Package::new(&it.name, &it.new, &it.architecture)).collect(),
+            offered: chosen
+                .iter()
+                .map(|it| Package::new(&it.name, &it.new, &it.architecture))
+                .collect(),
         })
     }
 }
@@ -188,7 +224,11 @@ impl Packages {
 /// in a patch.
 fn system() -> String {
     let text = fs::read_to_string("/etc/os-release").unwrap_or_default();
-    let field =
-        |key| text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches(['"', '\'']);
+    let field = |key| {
+        text.lines()
+            .find_map(|line| line.strip_prefix(key))
+            .unwrap_or_default()
+            .trim_matches(['"', '\''])
+    };
     format!("{} {}", field("ID="), field("VERSION_ID=")).trim().to_owned()
 }

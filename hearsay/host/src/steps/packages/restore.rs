@@ -33,10 +33,13 @@ impl Packages {
     /// Restores the old packages, and returns the changes that it has undone.
     pub(super) fn restore_packages(&self, at: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
         let (changes, kept) = self.plan_restore(at, record)?;
-        kept.iter().for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
+        kept.iter()
+            .for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
         self.warn_of_later_versions(at, &changes)?;
 
-        self.0.undo(at, &changes, &|at, is_whole| self.backward(at, record, &changes, is_whole))?;
+        self.0.undo(at, &changes, &|at, is_whole| {
+            self.backward(at, record, &changes, is_whole)
+        })?;
         self.expect(at, &changes, Side::Old)?;
 
         self.note_kept(at, record, &kept);
@@ -68,7 +71,11 @@ impl Packages {
         // A full disk must not fail a restore that has worked, since the warnings name the packages too. The file is
         // replaced atomically, because a repeated restore would mistake a truncated list for all the packages that are
         // left.
-        let _ = if names.is_empty() { reserved::remove(&file) } else { reserved::write(&file, &names) };
+        let _ = if names.is_empty() {
+            reserved::remove(&file)
+        } else {
+            reserved::write(&file, &names)
+        };
         let _ = at.notes.change(|report| report.notes.kept = names);
     }
 
@@ -81,8 +88,10 @@ impl Packages {
                     continue;
                 }
 
-                let effect =
-                    change.old.as_ref().map_or("removes it".to_owned(), |old| format!("goes back to {}", old.version));
+                let effect = change
+                    .old
+                    .as_ref()
+                    .map_or("removes it".to_owned(), |old| format!("goes back to {}", old.version));
                 at.warn(&format!(
                     "somebody has installed {} {} after this update, and the rollback {effect}. If that was a \
                      security update, install it again",
@@ -113,7 +122,9 @@ impl Packages {
                     transaction.installed.push((old.clone(), store.file(Side::Old, old)));
                 }
                 Some(_) => {}
-                None => transaction.removed.extend(change.found(&installed).into_iter().map(|found| found.package)),
+                None => transaction
+                    .removed
+                    .extend(change.found(&installed).into_iter().map(|found| found.package)),
             }
         }
         Ok(transaction)
@@ -136,17 +147,27 @@ impl Packages {
         let installed = self.0.state(at, &changes)?;
         // Added packages may get their mark as dependencies only at the end of an installation. So the list of
         // requested packages can be trusted only if the installation has finished.
-        let is_complete = changes.iter().all(|change| change.found(&installed).iter().any(|it| it.is_complete));
+        let is_complete = changes
+            .iter()
+            .all(|change| change.found(&installed).iter().any(|it| it.is_complete));
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
         // An agent of release 0.1.2 wrote no file `marked`, and marked the added packages only with apt.
         let is_marked =
             (is_finished || kept_before.is_some()) && (store.marked().exists() || self.0.kind() == Kind::Apt);
-        let has_added = changes.iter().any(|change| change.old.is_none() && change.new.name != *name);
-        let requested = (is_marked && has_added).then(|| self.0.requested(at)).flatten().unwrap_or_default();
+        let has_added = changes
+            .iter()
+            .any(|change| change.old.is_none() && change.new.name != *name);
+        let requested = (is_marked && has_added)
+            .then(|| self.0.requested(at))
+            .flatten()
+            .unwrap_or_default();
 
         let reason_to_stay = |change: &Change| {
             let is_other = |it: &Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
-            let is_changed = change.found(&installed).iter().any(|it| it.is_complete && (it.is_held || is_other(it)));
+            let is_changed = change
+                .found(&installed)
+                .iter()
+                .any(|it| it.is_complete && (it.is_held || is_other(it)));
             let new = &change.new;
             let is_added = change.old.is_none();
             let is_kernel =
@@ -162,14 +183,27 @@ impl Packages {
             }
         };
 
-        let own = changes.iter().filter(|change| reason_to_stay(change).is_none()).collect();
+        let own = changes
+            .iter()
+            .filter(|change| reason_to_stay(change).is_none())
+            .collect();
         let (undone, mut kept) = needs::choose(name, own, |undone| {
             let old = store.old_files(undone.iter().copied());
             self.0.needs(at, undone, &old)
         })?;
 
-        let need = |it: &Change| Some(Need { package: it.new.name.clone(), reason: reason_to_stay(it)?.to_owned() });
-        kept.extend(changes.iter().filter(|change| !change.is_at(Side::Old, &installed)).filter_map(need));
+        let need = |it: &Change| {
+            Some(Need {
+                package: it.new.name.clone(),
+                reason: reason_to_stay(it)?.to_owned(),
+            })
+        };
+        kept.extend(
+            changes
+                .iter()
+                .filter(|change| !change.is_at(Side::Old, &installed))
+                .filter_map(need),
+        );
         Ok((undone.into_iter().cloned().collect(), kept))
     }
 }

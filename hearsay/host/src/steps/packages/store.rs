@@ -28,7 +28,10 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new(manager: &'static dyn Manager, at: &Bench, ticket: &Ticket) -> Self {
-        Self { manager, path: at.component.releases().join(ticket.as_str()) }
+        Self {
+            manager,
+            path: at.component.releases().join(ticket.as_str()),
+        }
     }
 
     fn folder(&self, side: Side) -> PathBuf {
@@ -50,7 +53,10 @@ impl Store {
     }
 
     pub(super) fn old_files<'a>(&self, changes: impl IntoIterator<Item = &'a Change>) -> Vec<PathBuf> {
-        changes.into_iter().filter_map(|change| Some(self.file(Side::Old, change.old.as_ref()?))).collect()
+        changes
+            .into_iter()
+            .filter_map(|change| Some(self.file(Side::Old, change.old.as_ref()?)))
+            .collect()
     }
 
     pub(super) fn create(&self) -> Result<(), String> {
@@ -100,7 +106,10 @@ impl Store {
 
         // The second attempt refreshes the package lists first. A patch has refreshed them already, and an update
         // without a rollback can do without the files, so both get only one attempt.
-        for is_second in [false, true].into_iter().take(if new.no_rollback || new.is_patch() { 1 } else { 2 }) {
+        for is_second in [false, true]
+            .into_iter()
+            .take(if new.no_rollback || new.is_patch() { 1 } else { 2 })
+        {
             if !missing.is_empty() {
                 is_second.then(|| self.refresh(at));
                 let fetched = self.manager.fetch_installed(at, &missing, &self.folder(Side::Old));
@@ -114,10 +123,19 @@ impl Store {
         }
 
         let names: Vec<String> = missing.iter().map(|it| format!("{} {}", it.name, it.version)).collect();
-        names.iter().for_each(|name| at.warn(&format!("no cache or repository has the file of the installed {name}")));
-        let more =
-            if names.len() > NAMED_MAX { format!(" and {} more", names.len() - NAMED_MAX) } else { String::new() };
-        let exclude = if new.is_patch() { "leave the packages out with --exclude, " } else { "" };
+        names
+            .iter()
+            .for_each(|name| at.warn(&format!("no cache or repository has the file of the installed {name}")));
+        let more = if names.len() > NAMED_MAX {
+            format!(" and {} more", names.len() - NAMED_MAX)
+        } else {
+            String::new()
+        };
+        let exclude = if new.is_patch() {
+            "leave the packages out with --exclude, "
+        } else {
+            ""
+        };
         Err(format!(
             "a rollback would lack the installed {}{more}: give each file with --previous FILE, {exclude}or use \
              --no-rollback",
@@ -140,10 +158,16 @@ impl Store {
             let installed = self.manager.installed(at, &[])?;
             let needed: BTreeSet<String> = installed.iter().map(|it| self.manager.file_name(&it.package)).collect();
             let names = list(&pool).map_err(cannot("read", &pool))?;
-            names.iter().filter(|name| !needed.contains(*name)).try_for_each(|name| delete(&pool.join(name)))
+            names
+                .iter()
+                .filter(|name| !needed.contains(*name))
+                .try_for_each(|name| delete(&pool.join(name)))
         };
 
-        fill().unwrap_or_else(|error| at.shell.say(&format!("warning: a later update may lack these files: {error}")));
+        fill().unwrap_or_else(|error| {
+            at.shell
+                .say(&format!("warning: a later update may lack these files: {error}"))
+        });
     }
 
     /// Refreshes the package lists. A failure is only a warning, because one broken repository must not fail an update
@@ -161,12 +185,19 @@ impl Store {
         let releases = at.component.releases();
         let file = self.file(Side::Old, package);
         let others = list(&releases).unwrap_or_default();
-        let others = || others.iter().map(|name| releases.join(name)).filter(|other| *other != self.path);
+        let others = || {
+            others
+                .iter()
+                .map(|name| releases.join(name))
+                .filter(|other| *other != self.path)
+        };
 
         // The order of the folders matters: files of the same version may differ, and the new files of another update
         // may have been rolled back.
         let installed = current.map(|record| releases.join(record.ticket.as_str()).join("new"));
-        let others = others().map(|it| it.join("old")).chain(others().map(|it| it.join("new")));
+        let others = others()
+            .map(|it| it.join("old"))
+            .chain(others().map(|it| it.join("new")));
         let mut folders = [pool(at)].into_iter().chain(installed).chain(others);
 
         file.exists()

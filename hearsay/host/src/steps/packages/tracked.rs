@@ -13,16 +13,24 @@ use crate::steps::kind::Bench;
 pub(super) fn follow(manager: &dyn Manager, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
     for change in changes.iter().filter(|change| change.new.name != at.component.name()) {
         let Some(old) = &change.old else { continue };
-        let (from, to) = if side == Side::New { (old, &change.new) } else { (&change.new, old) };
+        let (from, to) = if side == Side::New {
+            (old, &change.new)
+        } else {
+            (&change.new, old)
+        };
         // A record keeps the form in which the user wrote the version, such as without an epoch.
-        let spellings = manager.spellings(&from.version).into_iter().zip(manager.spellings(&to.version));
+        let spellings = manager
+            .spellings(&from.version)
+            .into_iter()
+            .zip(manager.spellings(&to.version));
 
         let component = Component::new(at.component.data(), &change.new.name);
         // Unreadable records are skipped, because their component is reported as inconsistent already.
         for mut record in component.records().unwrap_or_default() {
             let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);
-            let found =
-                spellings.clone().find(|(from, to)| is_package && *from == record.release.version && from != to);
+            let found = spellings
+                .clone()
+                .find(|(from, to)| is_package && *from == record.release.version && from != to);
             if let Some((_, version)) = found {
                 record.release.version = version;
                 component.write(&record)?;

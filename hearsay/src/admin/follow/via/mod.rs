@@ -79,14 +79,22 @@ impl Via {
         let mut message = json!(spec);
         message["key"] = key.as_str().into();
         if message.to_string().len() > MESSAGE_MAX {
-            return Err(Error::Usage(format!("the job has more than {MESSAGE_MAX} bytes: submit it without --via")));
+            return Err(Error::Usage(format!(
+                "the job has more than {MESSAGE_MAX} bytes: submit it without --via"
+            )));
         }
 
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
         let needs_reader = matches!(&spec.job.stage[..], [it] if it.parallel == 0 && is_plain_command(&it.action))
             && spec.options.stage(0).parallel_percent.is_none();
-        let work = submit(client, &message, &key, (!detach).then_some(Own { is_interrupted, needs_reader }), json);
+        let work = submit(
+            client,
+            &message,
+            &key,
+            (!detach).then_some(Own { is_interrupted, needs_reader }),
+            json,
+        );
         if detach {
             return work.await;
         }
@@ -145,14 +153,20 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
         )));
     };
 
-    let id = answer.job.ok_or_else(|| Error::Failed(output::escape(&answer.detail)))?;
+    let id = answer
+        .job
+        .ok_or_else(|| Error::Failed(output::escape(&answer.detail)))?;
     let is_repeated = answer.what == "repeated";
     if is_repeated {
         output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
     }
 
     let Some(own) = own else {
-        return if json { output::print(json!(answer)) } else { output::print(format_args!("job {id}")) };
+        return if json {
+            output::print(json!(answer))
+        } else {
+            output::print(format_args!("job {id}"))
+        };
     };
 
     let mut follower = Follower::new(client, id, Filter::default(), json);
@@ -203,7 +217,10 @@ async fn request(
 
         let is_its_job = |it: &&Status| it.what == "job.submitted" && it.key.as_deref() == Some(key);
         let new = || statuses(&received[known..]);
-        let answer = new().find(|it| sent.is_answered_by(it)).or_else(|| new().find(is_its_job)).cloned();
+        let answer = new()
+            .find(|it| sent.is_answered_by(it))
+            .or_else(|| new().find(is_its_job))
+            .cloned();
         if let Some(answer) = answer {
             return (sent, answer, received);
         }
@@ -211,12 +228,25 @@ async fn request(
 }
 
 fn statuses(received: &[Received]) -> impl Iterator<Item = &Status> {
-    received.iter().filter_map(|message| if let Received::Status(status) = message { Some(status) } else { None })
+    received.iter().filter_map(|message| {
+        if let Received::Status(status) = message {
+            Some(status)
+        } else {
+            None
+        }
+    })
 }
 
 impl Follower {
     fn new(client: Client, id: JobId, filter: Filter, json: bool) -> Self {
-        Self { client, id, track: Track::new(id), screen: Screen::new(filter, json), unprinted: None, sent: None }
+        Self {
+            client,
+            id,
+            track: Track::new(id),
+            screen: Screen::new(filter, json),
+            unprinted: None,
+            sent: None,
+        }
     }
 
     /// Reads the topics from their beginning, for a job that an earlier message with the same key has started. If they
@@ -249,8 +279,9 @@ impl Follower {
             }
 
             let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_GRACE);
-            let must_cancel =
-                own.as_ref().is_some_and(|it| *it.is_interrupted.borrow() || (it.needs_reader && is_unread));
+            let must_cancel = own
+                .as_ref()
+                .is_some_and(|it| *it.is_interrupted.borrow() || (it.needs_reader && is_unread));
             if must_cancel && !has_cancelled && self.track.end.is_none() {
                 has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
             }
@@ -258,7 +289,10 @@ impl Follower {
             if self.step().await? || !self.client.has_caught_up() {
                 heard_at = Instant::now();
             } else if self.track.end.is_some() && heard_at.elapsed() > ANSWER_MAX {
-                output::complain(format_args!("warning: part of the output of job {} has not arrived", self.id));
+                output::complain(format_args!(
+                    "warning: part of the output of job {} has not arrived",
+                    self.id
+                ));
                 break;
             }
         }
@@ -299,7 +333,10 @@ impl Follower {
             return Err(Error::Failed(output::escape(&refusal.detail)));
         }
 
-        let news: Vec<_> = received.into_iter().flat_map(|message| self.track.take(message)).collect();
+        let news: Vec<_> = received
+            .into_iter()
+            .flat_map(|message| self.track.take(message))
+            .collect();
         self.screen.width = self.track.hosts().map(String::len).max().unwrap_or(0);
         if self.unprinted.is_none() {
             self.unprinted = news.iter().try_for_each(|news| self.screen.print(news)).err();
@@ -322,10 +359,18 @@ impl Follower {
         let head = format!("job {} {}", self.id, state.name());
 
         // Tasks that never had their turn have no events, so the counts are complete only for a successful job.
-        match (state, end.as_ref().filter(|end| end.what == "job.ended" && !end.detail.is_empty())) {
+        match (
+            state,
+            end.as_ref()
+                .filter(|end| end.what == "job.ended" && !end.detail.is_empty()),
+        ) {
             (State::Successful, _) if !has_beginning => Ok(head),
             (State::Successful, _) => {
-                let unit = if *ended == self.track.hosts().count() { "hosts" } else { "tasks" };
+                let unit = if *ended == self.track.hosts().count() {
+                    "hosts"
+                } else {
+                    "tasks"
+                };
                 Ok(format!("{head}: {succeeded} of {ended} {unit} succeeded"))
             }
             (_, Some(end)) => Err(Error::Failed(format!("{head}: {}", output::escape(&end.detail)))),
@@ -334,6 +379,9 @@ impl Follower {
     }
 
     fn lost(&self, error: &server::Error) -> Error {
-        Error::Unanswered(format!("cannot use {}: {error}. Job {} may still be running", self.client, self.id))
+        Error::Unanswered(format!(
+            "cannot use {}: {error}. Job {} may still be running",
+            self.client, self.id
+        ))
     }
 }

@@ -27,7 +27,13 @@ pub(super) struct Screen {
 
 impl Screen {
     pub(super) fn new(filter: Filter, json: bool) -> Self {
-        Self { filter, json, width: 0, stage: 1, lines: BTreeMap::new() }
+        Self {
+            filter,
+            json,
+            width: 0,
+            stage: 1,
+            lines: BTreeMap::new(),
+        }
     }
 
     pub(super) fn print(&mut self, news: &News) -> Result<(), Error> {
@@ -36,7 +42,11 @@ impl Screen {
         match news {
             News::Status(status) if self.json && fits(status.host.as_ref()) => output::print(json!(status)),
             News::Output(log, missing) if fits(Some(&log.host)) && stage.is_none_or(|it| it == log.stage) => {
-                if self.json { output::print(json!(log)) } else { self.print_output(log, *missing) }
+                if self.json {
+                    output::print(json!(log))
+                } else {
+                    self.print_output(log, *missing)
+                }
             }
             News::Failure(status) if !self.json && wanted.is_none() && stage.is_none() => {
                 let prefix = self.prefix(status.host.as_deref().unwrap_or_default());
@@ -86,6 +96,10 @@ impl Screen {
     }
 
     fn prefix(&self, host: &str) -> String {
-        if self.filter.host.is_some() { String::new() } else { format!("{:1$}  ", output::escape(host), self.width) }
+        if self.filter.host.is_some() {
+            String::new()
+        } else {
+            format!("{:1$}  ", output::escape(host), self.width)
+        }
     }
 }

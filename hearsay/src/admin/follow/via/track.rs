@@ -66,8 +66,12 @@ impl Track {
             _ => return Vec::new(),
         };
 
-        let host = host.and_then(|host| self.hosts.get_mut(&host)).filter(|host| host.has_all_output());
-        news.into_iter().chain(host.and_then(|host| host.failure.take()).map(News::Failure)).collect()
+        let host = host
+            .and_then(|host| self.hosts.get_mut(&host))
+            .filter(|host| host.has_all_output());
+        news.into_iter()
+            .chain(host.and_then(|host| host.failure.take()).map(News::Failure))
+            .collect()
     }
 
     fn note(&mut self, status: &Status) {
@@ -91,7 +95,13 @@ impl Track {
 
     /// Returns the part of a piece of output that has not been seen yet, or `None` for a duplicate.
     fn output(&mut self, mut log: Log) -> Option<News> {
-        let place = self.hosts.entry(log.host.clone()).or_default().offsets.entry(log.stage).or_insert(Some(0));
+        let place = self
+            .hosts
+            .entry(log.host.clone())
+            .or_default()
+            .offsets
+            .entry(log.stage)
+            .or_insert(Some(0));
         let next = (*place)?;
         let end = log.offset.saturating_add(log.data.len() as u64);
         if !log.last && end <= next {
@@ -100,7 +110,8 @@ impl Track {
 
         *place = (!log.last).then_some(end);
         let missing = log.offset.saturating_sub(next);
-        log.data.drain(..next.saturating_sub(log.offset).min(log.data.len() as u64) as usize);
+        log.data
+            .drain(..next.saturating_sub(log.offset).min(log.data.len() as u64) as usize);
         log.offset = log.offset.max(next);
         Some(News::Output(log, missing))
     }
@@ -121,7 +132,11 @@ impl Track {
 
     /// Takes the failures that are still held back because their output has not arrived.
     pub(super) fn rest(&mut self) -> Vec<News> {
-        self.hosts.values_mut().filter_map(|host| host.failure.take()).map(News::Failure).collect()
+        self.hosts
+            .values_mut()
+            .filter_map(|host| host.failure.take())
+            .map(News::Failure)
+            .collect()
     }
 }
 
@@ -147,17 +162,31 @@ mod tests {
     fn duplicates_go_and_a_failure_follows_its_output() {
         let mut track = Track::new(7);
         let started = || status(2, "task.started", State::Running);
-        let states =
-            [started(), status(3, "task.ended", State::Failed), started(), status(4, "job.ended", State::Failed)];
+        let states = [
+            started(),
+            status(3, "task.ended", State::Failed),
+            started(),
+            status(4, "job.ended", State::Failed),
+        ];
         let count = states.into_iter().flat_map(|message| track.take(message)).count();
         assert_eq!((count, track.end.is_some(), track.has_all_output()), (3, true, false));
 
-        let pieces = [log(7, 0, "ab"), log(8, 2, "x"), log(7, 0, "abc"), log(7, 0, "a"), log(7, 5, ""), log(7, 5, "")];
-        let shown = pieces.into_iter().flat_map(|message| track.take(message)).map(|news| match news {
-            News::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
-            News::Failure(_) => "failed".to_owned(),
-            News::Status(status) => status.what,
-        });
+        let pieces = [
+            log(7, 0, "ab"),
+            log(8, 2, "x"),
+            log(7, 0, "abc"),
+            log(7, 0, "a"),
+            log(7, 5, ""),
+            log(7, 5, ""),
+        ];
+        let shown = pieces
+            .into_iter()
+            .flat_map(|message| track.take(message))
+            .map(|news| match news {
+                News::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
+                News::Failure(_) => "failed".to_owned(),
+                News::Status(status) => status.what,
+            });
         assert_eq!(shown.collect::<Vec<_>>(), ["0ab", "0c", "2", "failed"]);
         assert_eq!((track.has_all_output(), track.succeeded, track.ended), (true, 0, 1));
     }

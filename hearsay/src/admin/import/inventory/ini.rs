@@ -41,7 +41,9 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
             Section::Children => {
                 let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
                 if !is_end(rest) {
-                    return Err(at(format!("[{group}:children] needs one group on each line. {COMMENT}")));
+                    return Err(at(format!(
+                        "[{group}:children] needs one group on each line. {COMMENT}"
+                    )));
                 }
                 named.push((number, child));
                 children.push((group, child));
@@ -49,11 +51,19 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
         }
     }
 
-    if let Some((number, name)) = named.into_iter().find(|(_, name)| !inventory.groups.contains_key(*name)) {
-        return Err((number, format!("there is no group `{name}`: correct the name, or add the section [{name}]")));
+    if let Some((number, name)) = named
+        .into_iter()
+        .find(|(_, name)| !inventory.groups.contains_key(*name))
+    {
+        return Err((
+            number,
+            format!("there is no group `{name}`: correct the name, or add the section [{name}]"),
+        ));
     }
 
-    children.into_iter().for_each(|(parent, child)| inventory.add_child(parent, child));
+    children
+        .into_iter()
+        .for_each(|(parent, child)| inventory.add_child(parent, child));
     Ok(())
 }
 
@@ -68,7 +78,9 @@ fn is_end(rest: &str) -> bool {
 /// Parses a heading `[GROUP]` or `[GROUP:KIND]`. Returns `None` for any other line, including a host's line that begins
 /// with `[`.
 fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
-    let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else { return Ok(None) };
+    let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else {
+        return Ok(None);
+    };
     if rest.trim_start().starts_with(';') {
         return Err(format!("[{inside}] is followed by `;`. {COMMENT}"));
     }
@@ -82,19 +94,25 @@ fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
         Some((group, "children")) => (group, Section::Children),
         Some((group, "vars")) => (group, Section::Variables),
         Some(_) => {
-            return Err(format!("[{inside}] is no section: after `:` write `children` or `vars`, in lower case"));
+            return Err(format!(
+                "[{inside}] is no section: after `:` write `children` or `vars`, in lower case"
+            ));
         }
     };
 
     if group.is_empty() || group.contains(char::is_whitespace) {
-        return Err(format!("[{inside}] is no section: write the name of a group, without spaces"));
+        return Err(format!(
+            "[{inside}] is no section: write the name of a group, without spaces"
+        ));
     }
     Ok(Some((group, section)))
 }
 
 fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), String> {
     let words = words(line).ok_or("a quote is not closed, or a backslash ends the line")?;
-    let Some((pattern, variables)) = words.split_first() else { return Ok(()) };
+    let Some((pattern, variables)) = words.split_first() else {
+        return Ok(());
+    };
     if pattern == "---" {
         return Err("`---` belongs to YAML, but the lines before it do not".to_owned());
     }

@@ -65,8 +65,15 @@ impl Inventory {
             }
         }
 
-        IMPLICIT.iter().try_for_each(|name| self.add_group(name)).map_err(|detail| (1, detail))?;
-        if is_named_yaml || is_yaml(text) { yaml::read(text, self) } else { ini::read(text, self).map(|()| Vec::new()) }
+        IMPLICIT
+            .iter()
+            .try_for_each(|name| self.add_group(name))
+            .map_err(|detail| (1, detail))?;
+        if is_named_yaml || is_yaml(text) {
+            yaml::read(text, self)
+        } else {
+            ini::read(text, self).map(|()| Vec::new())
+        }
     }
 
     /// Adds each host to the ancestors of its groups, and drops the implicit groups. Fails if there is no host, or if
@@ -80,12 +87,24 @@ impl Inventory {
         let mut hosts = std::mem::take(&mut self.hosts);
         for host in hosts.values_mut() {
             self.spend(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
-            let inherited: Vec<String> = host.groups.iter().flat_map(|group| &ancestors[group]).cloned().collect();
+            let inherited: Vec<String> = host
+                .groups
+                .iter()
+                .flat_map(|group| &ancestors[group])
+                .cloned()
+                .collect();
             host.groups.extend(inherited);
             host.groups.retain(|group| !IMPLICIT.contains(&group.as_str()));
         }
 
-        Ok(Resolved { hosts, groups: self.groups.into_keys().filter(|it| !IMPLICIT.contains(&it.as_str())).collect() })
+        Ok(Resolved {
+            hosts,
+            groups: self
+                .groups
+                .into_keys()
+                .filter(|it| !IMPLICIT.contains(&it.as_str()))
+                .collect(),
+        })
     }
 
     /// Returns the ancestors of each group, or an error if the groups form a cycle.
@@ -101,31 +120,46 @@ impl Inventory {
         }
 
         if let Some(parent) = parents["all"].first() {
-            return Err(format!("`all` has every group, so it cannot be a child of `{parent}`: remove it there"));
+            return Err(format!(
+                "`all` has every group, so it cannot be a child of `{parent}`: remove it there"
+            ));
         }
 
-        let mut ready: Vec<&str> = parents.extract_if(.., |_, left| left.is_empty()).map(|(name, _)| name).collect();
+        let mut ready: Vec<&str> = parents
+            .extract_if(.., |_, left| left.is_empty())
+            .map(|(name, _)| name)
+            .collect();
         let mut ancestors = BTreeMap::<String, BTreeSet<String>>::new();
         while let Some(group) = ready.pop() {
             let above = ancestors.entry(group.to_owned()).or_default().clone();
             for child in &groups[group] {
                 self.spend(above.len() + 1)?;
-                ancestors.entry(child.clone()).or_default().extend(above.iter().cloned().chain([group.to_owned()]));
-                if parents.get_mut(child.as_str()).is_some_and(|left| left.remove(group) && left.is_empty()) {
+                ancestors
+                    .entry(child.clone())
+                    .or_default()
+                    .extend(above.iter().cloned().chain([group.to_owned()]));
+                if parents
+                    .get_mut(child.as_str())
+                    .is_some_and(|left| left.remove(group) && left.is_empty())
+                {
                     parents.remove(child.as_str());
                     ready.push(child);
                 }
             }
         }
 
-        let Some(mut group) = parents.keys().next().copied() else { return Ok(ancestors) };
+        let Some(mut group) = parents.keys().next().copied() else {
+            return Ok(ancestors);
+        };
         // Each unvisited group has an unvisited parent, so following the parents must lead into a cycle.
         let mut seen = BTreeSet::new();
         while seen.insert(group) {
             group = parents[group].first().copied().unwrap_or(group);
         }
         let parent = parents[group].first().copied().unwrap_or(group);
-        Err(format!("the groups form a cycle: `{group}` is a child of `{parent}`, and also has it. Remove one of them"))
+        Err(format!(
+            "the groups form a cycle: `{group}` is a child of `{parent}`, and also has it. Remove one of them"
+        ))
     }
 
     fn add_group(&mut self, name: &str) -> Result<(), String> {
@@ -136,13 +170,18 @@ impl Inventory {
 
     /// Makes one group a child of another. The caller must also add the child with `add_group`, before or afterwards.
     fn add_child(&mut self, parent: &str, child: &str) {
-        self.groups.entry(parent.to_owned()).or_default().insert(child.to_owned());
+        self.groups
+            .entry(parent.to_owned())
+            .or_default()
+            .insert(child.to_owned());
     }
 
     /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
     fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
         text::check("the name of the host", pattern, NAME_MAX)?;
-        address.iter().try_for_each(|address| text::check("`ansible_host`", address, NAME_MAX))?;
+        address
+            .iter()
+            .try_for_each(|address| text::check("`ansible_host`", address, NAME_MAX))?;
 
         let names = pattern::expand(pattern)?;
         self.spend(names.len())?;
@@ -162,7 +201,9 @@ impl Inventory {
     fn spend(&mut self, steps: usize) -> Result<(), String> {
         self.steps += steps;
         if self.steps > STEPS_MAX {
-            return Err(format!("the inventory stands for more than {STEPS_MAX} entries and memberships: split it"));
+            return Err(format!(
+                "the inventory stands for more than {STEPS_MAX} entries and memberships: split it"
+            ));
         }
         Ok(())
     }

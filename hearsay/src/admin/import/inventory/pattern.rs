@@ -13,7 +13,9 @@ const LETTERS: &str = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
 /// Returns the host names that a pattern stands for, without its port.
 pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     if pattern.is_empty() || pattern.ends_with(':') {
-        return Err(format!("`{pattern}` is no host: write a name, and after a `:` its port"));
+        return Err(format!(
+            "`{pattern}` is no host: write a name, and after a `:` its port"
+        ));
     }
 
     let invalid = || format!("`{pattern}` has an invalid range: write web[1:9], web[01:20], web[0:8:2] or db-[a:f]");
@@ -23,9 +25,14 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
         let (range, after) = after.split_once(']').ok_or_else(invalid)?;
         let values = values(range).filter(|values| !values.is_empty()).ok_or_else(invalid)?;
         if names.len().saturating_mul(values.len()) > HOSTS_MAX {
-            return Err(format!("`{pattern}` stands for more than {HOSTS_MAX} hosts: narrow its range"));
+            return Err(format!(
+                "`{pattern}` stands for more than {HOSTS_MAX} hosts: narrow its range"
+            ));
         }
-        names = names.iter().flat_map(|name| values.iter().map(move |value| [name, before, value].concat())).collect();
+        names = names
+            .iter()
+            .flat_map(|name| values.iter().map(move |value| [name, before, value].concat()))
+            .collect();
         rest = after;
     }
 
@@ -35,15 +42,23 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
 /// Removes a trailing `:PORT` from a pattern, and the brackets of `[ADDRESS]:PORT`.
 fn without_port(pattern: &str) -> &str {
     let has_port = |(_, port): &(&str, &str)| port.bytes().all(|byte| byte.is_ascii_digit());
-    let Some((host, _)) = pattern.rsplit_once(':').filter(has_port) else { return pattern };
+    let Some((host, _)) = pattern.rsplit_once(':').filter(has_port) else {
+        return pattern;
+    };
 
     let is_address = |inside: &&str| !inside.contains(':') || inside.parse::<Ipv6Addr>().is_ok();
-    if let Some(inside) = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).filter(is_address) {
+    if let Some(inside) = host
+        .strip_prefix('[')
+        .and_then(|host| host.strip_suffix(']'))
+        .filter(is_address)
+    {
         return inside;
     }
 
     // With another colon outside the ranges, the pattern is an IPv6 address, and its last part is not a port.
-    let is_ipv6 = host.split(']').any(|part| part.split('[').next().is_some_and(|outside| outside.contains(':')));
+    let is_ipv6 = host
+        .split(']')
+        .any(|part| part.split('[').next().is_some_and(|outside| outside.contains(':')));
     if is_ipv6 { pattern } else { host }
 }
 
@@ -58,12 +73,27 @@ fn values(range: &str) -> Option<Vec<String>> {
 
     let letter = |text: &str| LETTERS.find(text).filter(|_| text.len() == 1);
     if let Some((first, last)) = letter(first).zip(letter(last)) {
-        return Some((first..=last).step_by(step).map(|index| LETTERS[index..=index].to_owned()).collect());
+        return Some(
+            (first..=last)
+                .step_by(step)
+                .map(|index| LETTERS[index..=index].to_owned())
+                .collect(),
+        );
     }
 
     // A leading zero asks for padding, and both ends must then have the same number of digits.
-    let width = if first.len() > 1 && first.starts_with('0') { first.len() } else { 0 };
+    let width = if first.len() > 1 && first.starts_with('0') {
+        first.len()
+    } else {
+        0
+    };
     let first: u64 = if first.is_empty() { 0 } else { first.parse().ok()? };
     let last: u64 = last.parse().ok().filter(|_| width == 0 || last.len() == width)?;
-    Some((first..=last).step_by(step).take(HOSTS_MAX + 1).map(|number| format!("{number:0width$}")).collect())
+    Some(
+        (first..=last)
+            .step_by(step)
+            .take(HOSTS_MAX + 1)
+            .map(|number| format!("{number:0width$}"))
+            .collect(),
+    )
 }

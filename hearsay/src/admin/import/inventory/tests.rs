@@ -44,7 +44,9 @@ empty:
 /// Parses and resolves an inventory in either format. An error from parsing begins with its line number.
 fn read(text: &str) -> Result<Resolved, String> {
     let mut inventory = Inventory::default();
-    inventory.read(text, false).map_err(|(line, detail)| format!("{line}: {detail}"))?;
+    inventory
+        .read(text, false)
+        .map_err(|(line, detail)| format!("{line}: {detail}"))?;
     inventory.resolve()
 }
 
@@ -63,21 +65,30 @@ fn both_formats_give_the_same_groups() {
     assert_eq!(read(YAML).unwrap(), resolved);
 
     let mistyped = read(&YAML.replace("{web:", "{Web:")).unwrap();
-    assert_eq!(Vec::from_iter(mistyped.lookalikes()), [(&"Web".to_owned(), &"web".to_owned())]);
+    assert_eq!(
+        Vec::from_iter(mistyped.lookalikes()),
+        [(&"Web".to_owned(), &"web".to_owned())]
+    );
 }
 
 #[test]
 fn mistakes_have_a_line_and_a_remedy_and_no_value() {
     for (text, expected) in [
         ("", "has no host"),
-        ("[a]\nh1 password=my secret", "2: only NAME=VALUE may follow the host `h1`"),
+        (
+            "[a]\nh1 password=my secret",
+            "2: only NAME=VALUE may follow the host `h1`",
+        ),
         ("h1 a='secret", "1: a quote is not closed"),
         ("[a] ; b", "begins with `#`"),
         ("[a b]", "without spaces"),
         ("[a:Children]", "in lower case"),
         ("h1\n[a:children]\nb", "3: there is no group `b`"),
         ("h1\n[a:vars]\nb=1", "2: there is no group `a`"),
-        ("h1\n[a:children]\nb\n[b:children]\nc\n[c:children]\nb", "cycle: `b` is a child of `c`"),
+        (
+            "h1\n[a:children]\nb\n[b:children]\nc\n[c:children]\nb",
+            "cycle: `b` is a child of `c`",
+        ),
         ("h1\n[a:children]\nall", "cannot be a child"),
         ("h[1-3]", "invalid range"),
         ("h[3:1]", "invalid range"),
@@ -94,7 +105,10 @@ fn mistakes_have_a_line_and_a_remedy_and_no_value() {
         (&format!("a:\n{}", "- ".repeat(5000)), "levels deep"),
     ] {
         let error = read(text).unwrap_err();
-        assert!(error.contains(expected) && !error.contains("secret"), "{text:.100}: {error}");
+        assert!(
+            error.contains(expected) && !error.contains("secret"),
+            "{text:.100}: {error}"
+        );
     }
 }
 

@@ -42,18 +42,30 @@ struct Loader<'a> {
 
 /// Adds the hosts and groups of a YAML file to an inventory, and returns the warnings.
 pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, Note> {
-    let mut loader =
-        Loader { parser: Parser::new_from_str(text), anchors: BTreeMap::new(), inventory, warnings: Vec::new() };
-    let Some(root) = loader.node(0)? else { return Ok(Vec::new()) };
+    let mut loader = Loader {
+        parser: Parser::new_from_str(text),
+        anchors: BTreeMap::new(),
+        inventory,
+        warnings: Vec::new(),
+    };
+    let Some(root) = loader.node(0)? else {
+        return Ok(Vec::new());
+    };
     if let Some(second) = loader.node(0)? {
-        return Err((second.line, "this is a second YAML document: an inventory has one".to_owned()));
+        return Err((
+            second.line,
+            "this is a second YAML document: an inventory has one".to_owned(),
+        ));
     }
 
     let groups = match root.value {
         Value::Null => return Ok(Vec::new()),
         Value::Map(groups) => groups,
         Value::Text(_) | Value::List(_) => {
-            return Err((root.line, "an inventory in YAML begins with a group, such as `all:`".to_owned()));
+            return Err((
+                root.line,
+                "an inventory in YAML begins with a group, such as `all:`".to_owned(),
+            ));
         }
     };
 
@@ -61,7 +73,10 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
         return Err((*line, format!("this configures a plugin: {CONVERT}")));
     }
     if let Some(meta) = groups.get("_meta") {
-        return Err((meta.line, "this is the JSON of `ansible-inventory --list`: add --yaml to that".to_owned()));
+        return Err((
+            meta.line,
+            "this is the JSON of `ansible-inventory --list`: add --yaml to that".to_owned(),
+        ));
     }
 
     groups.iter().try_for_each(|(name, group)| loader.group(name, group))?;
@@ -81,7 +96,12 @@ impl Loader<'_> {
             }
         };
 
-        let too_deep = || (line, format!("the YAML is nested more than {DEPTH_MAX} levels deep: flatten it"));
+        let too_deep = || {
+            (
+                line,
+                format!("the YAML is nested more than {DEPTH_MAX} levels deep: flatten it"),
+            )
+        };
         let (anchor, depth, value) = match event {
             Event::Scalar(text, TScalarStyle::Plain, anchor, _)
                 if ["", "~", "null", "Null", "NULL"].contains(&&*text) =>
@@ -90,7 +110,10 @@ impl Loader<'_> {
             }
             Event::Scalar(text, _, anchor, _) => (anchor, 0, Value::Text(text.into())),
             Event::Alias(anchor) => {
-                let node = self.anchors.get(&anchor).ok_or((line, "this alias is within its own anchor".to_owned()))?;
+                let node = self
+                    .anchors
+                    .get(&anchor)
+                    .ok_or((line, "this alias is within its own anchor".to_owned()))?;
                 return Ok(Some(Node { line, ..node.clone() }));
             }
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
@@ -104,7 +127,11 @@ impl Loader<'_> {
                 (
                     anchor,
                     depth,
-                    if is_list { Value::List(nodes.into()) } else { Value::Map(self.entries(&nodes)?.into()) },
+                    if is_list {
+                        Value::List(nodes.into())
+                    } else {
+                        Value::Map(self.entries(&nodes)?.into())
+                    },
                 )
             }
             _ => return Ok(None),
@@ -130,18 +157,31 @@ impl Loader<'_> {
         for [key, node] in nodes.as_chunks().0 {
             // A key that is not a text becomes the empty name, because variables may have any keys. As the name of a
             // host or group, it is refused later.
-            let name = if let Value::Text(name) = &key.value { Rc::clone(name) } else { "".into() };
+            let name = if let Value::Text(name) = &key.value {
+                Rc::clone(name)
+            } else {
+                "".into()
+            };
             if &*name == "<<" {
-                let sources = if let Value::List(sources) = &node.value { sources } else { std::slice::from_ref(node) };
+                let sources = if let Value::List(sources) = &node.value {
+                    sources
+                } else {
+                    std::slice::from_ref(node)
+                };
                 for source in sources.iter().rev() {
                     let Value::Map(source) = &source.value else {
                         return Err((key.line, "`<<` needs a mapping".into()));
                     };
-                    self.inventory.spend(source.len() + 1).map_err(|detail| (key.line, detail))?;
+                    self.inventory
+                        .spend(source.len() + 1)
+                        .map_err(|detail| (key.line, detail))?;
                     merged.extend(Entries::clone(source));
                 }
             } else if let Some(first) = entries.insert(name, Node { line: key.line, ..node.clone() }) {
-                self.warnings.push((first.line, format!("this key is ignored, since line {} repeats it", key.line)));
+                self.warnings.push((
+                    first.line,
+                    format!("this key is ignored, since line {} repeats it", key.line),
+                ));
             }
         }
 
@@ -156,7 +196,10 @@ impl Loader<'_> {
             Value::Null => return Ok(()),
             Value::Map(sections) => sections,
             Value::Text(_) | Value::List(_) => {
-                return Err((group.line, format!("`{name}` is no group: below it write `hosts:` or `children:`")));
+                return Err((
+                    group.line,
+                    format!("`{name}` is no group: below it write `hosts:` or `children:`"),
+                ));
             }
         };
 
@@ -166,7 +209,9 @@ impl Loader<'_> {
                 "hosts" => {
                     for (pattern, host) in members(key, section)?.iter() {
                         let address = address(pattern, host)?;
-                        self.inventory.add_hosts(name, pattern, address).map_err(|detail| (host.line, detail))?;
+                        self.inventory
+                            .add_hosts(name, pattern, address)
+                            .map_err(|detail| (host.line, detail))?;
                     }
                 }
                 "children" => {
@@ -192,7 +237,10 @@ fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
         Value::Null => Ok(Rc::default()),
         Value::Text(name) => Ok(Entries::from([(Rc::clone(name), Node { value: Value::Null, ..*section })]).into()),
         Value::Map(entries) => Ok(Rc::clone(entries)),
-        Value::List(_) => Err((section.line, format!("`{key}` is a list: write `NAME:` on each line, without `-`"))),
+        Value::List(_) => Err((
+            section.line,
+            format!("`{key}` is a list: write `NAME:` on each line, without `-`"),
+        )),
     }
 }
 
@@ -207,8 +255,9 @@ fn address<'a>(pattern: &str, host: &'a Node) -> Result<Option<&'a str>, Note> {
         }),
         Value::Text(text) if text.is_empty() => Ok(None),
         Value::List(list) if list.is_empty() => Ok(None),
-        Value::Text(_) | Value::List(_) => {
-            Err((host.line, format!("only variables may follow the host `{pattern}`, each as `NAME: VALUE`")))
-        }
+        Value::Text(_) | Value::List(_) => Err((
+            host.line,
+            format!("only variables may follow the host `{pattern}`, each as `NAME: VALUE`"),
+        )),
     }
 }

@@ -30,8 +30,14 @@ fn a_datanode_is_healthy_only_while_the_namenode_responds() {
     };
 
     assert_eq!(check(json!({ "LastHeartbeatResponseTime": "30" })), "0 datanode");
-    assert_eq!(check(json!({ "LastHeartbeatResponseTime": "31" })), "1 no contact with the namenode for 31 s");
-    assert_eq!(check(json!({ "ActorState": "CONNECTING" })), "1 not registered with the namenode");
+    assert_eq!(
+        check(json!({ "LastHeartbeatResponseTime": "31" })),
+        "1 no contact with the namenode for 31 s"
+    );
+    assert_eq!(
+        check(json!({ "ActorState": "CONNECTING" })),
+        "1 not registered with the namenode"
+    );
 
     // Older Hadoop releases report only the age of the last attempt, not of the last response. The script then asks the
     // namenode. The port in the last case merely begins with the same digits, and must not match.
@@ -40,15 +46,24 @@ fn a_datanode_is_healthy_only_while_the_namenode_responds() {
         (OWN_PORT, 400, "1 no contact with the namenode for 400 s"),
         (OWN_PORT * 10, 2, "1 the namenode does not list it as live"),
     ] {
-        hadoop.pages.set_live_nodes(&[(1, json!({ "lastContact": 99 })), (port, json!({ "lastContact": silence }))]);
+        hadoop.pages.set_live_nodes(&[
+            (1, json!({ "lastContact": 99 })),
+            (port, json!({ "lastContact": silence })),
+        ]);
         assert_eq!(check(json!({ "LastHeartbeatResponseTime": null })), verdict);
     }
 
     let place = format!("at 127.0.0.1 port {}", hadoop.pages.port);
     hadoop.pages.remove("NameNodeInfo", "LiveNodes");
-    assert_eq!(hadoop.check("datanode"), format!("1 HTTP 404 Not Found from the namenode {place}"));
+    assert_eq!(
+        hadoop.check("datanode"),
+        format!("1 HTTP 404 Not Found from the namenode {place}")
+    );
     hadoop.pages.remove("DataNodeInfo", "BPServiceActorInfo");
-    assert_eq!(hadoop.check("datanode"), format!("1 HTTP 404 Not Found from the datanode {place}"));
+    assert_eq!(
+        hadoop.check("datanode"),
+        format!("1 HTTP 404 Not Found from the datanode {place}")
+    );
 }
 
 #[test]
@@ -74,9 +89,18 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     // The script allows another datanode 6 s of silence, which is two heartbeats.
     for (other, verdict) in [
         (json!({ "lastContact": 6 }), "0".to_owned()),
-        (json!({ "lastContact": 7 }), "1 the datanode 127.0.0.1:9886 has been silent for 7 s".to_owned()),
-        (json!({ "infoAddr": dead }), format!("1 no response from the datanode at 127.0.0.1 port {closed}")),
-        (json!({ "infoAddr": dead, "lastContact": 45, "adminState": "Decommissioned" }), "0".to_owned()),
+        (
+            json!({ "lastContact": 7 }),
+            "1 the datanode 127.0.0.1:9886 has been silent for 7 s".to_owned(),
+        ),
+        (
+            json!({ "infoAddr": dead }),
+            format!("1 no response from the datanode at 127.0.0.1 port {closed}"),
+        ),
+        (
+            json!({ "infoAddr": dead, "lastContact": 45, "adminState": "Decommissioned" }),
+            "0".to_owned(),
+        ),
     ] {
         // The datanode's own silence must not prevent its stop, because it is a reason to restart it.
         pages.set_live_nodes(&[(OWN_PORT, json!({ "lastContact": 20 })), (9886, other)]);
@@ -89,7 +113,10 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
 
     pages.set("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks", 3);
     assert_eq!(safe(), "1 3 blocks have no replica to spare");
-    assert_eq!(hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", "/nonexistent")]), "0");
+    assert_eq!(
+        hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", "/nonexistent")]),
+        "0"
+    );
 
     pages.remove("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks");
     assert_eq!(safe(), "1 2 blocks have no replica to spare");
@@ -107,7 +134,10 @@ fn an_operation_that_starts_the_namenode_waits_for_the_end_of_its_safe_mode() {
     // Returns whether the check of `role` fails during `operation` because of safe mode.
     let waits = |role, operation| {
         let verdict = hadoop.script(role, "check", &[("HEARSAY_OPERATION", operation)]);
-        assert!(verdict.starts_with('0') || verdict.contains("still in safe mode"), "{verdict}");
+        assert!(
+            verdict.starts_with('0') || verdict.contains("still in safe mode"),
+            "{verdict}"
+        );
         !verdict.starts_with('0')
     };
 
@@ -116,7 +146,9 @@ fn an_operation_that_starts_the_namenode_waits_for_the_end_of_its_safe_mode() {
     assert!(waits("namenode", "restart") && waits("namenode", "set") && !waits("namenode", "start"));
     assert!(waits("datanode", "start") && waits("datanode", "add") && !waits("datanode", "restart"));
 
-    let ended = hadoop.cluster.ends(&["start", "fs", "--ready", "1s"], 1, "start fs FAILED");
+    let ended = hadoop
+        .cluster
+        .ends(&["start", "fs", "--ready", "1s"], 1, "start fs FAILED");
     assert!(ended.out.contains("still in safe mode"), "{ended:?}");
 
     hadoop.pages.set("NameNodeInfo", "Safemode", MANUAL);
@@ -135,7 +167,10 @@ fn yarn_keeps_its_applications_and_a_node_manager_depends_on_the_resource_manage
         "store.class</name><value>org.apache.hadoop.yarn.server.resourcemanager.recovery.FileSystemRMStateStore<",
         "fs.state-store.uri</name><value>file://${hearsay.storage}/state<",
     ] {
-        assert!(site.contains(&format!("<name>yarn.resourcemanager.{property}")), "{site}");
+        assert!(
+            site.contains(&format!("<name>yarn.resourcemanager.{property}")),
+            "{site}"
+        );
     }
 
     // The failures below must have exit code 124 (no response in time). With any other code, a change would stop the
@@ -146,10 +181,18 @@ fn yarn_keeps_its_applications_and_a_node_manager_depends_on_the_resource_manage
 
     hadoop.pages.set_document(NODE_PATH, None);
     let verdict = hadoop.check("nodemanager");
-    assert!(verdict.starts_with("124 not known to be registered: HTTP 404"), "{verdict}");
+    assert!(
+        verdict.starts_with("124 not known to be registered: HTTP 404"),
+        "{verdict}"
+    );
 
     hadoop.pages.set("NodeManagerMetrics", "ContainersRunning", 2);
-    let ended = hadoop.cluster.ends(&["restart", "yarn", "--on", "h2", "--ready", "1s"], 1, "restart yarn");
-    assert!(ended.out.contains("not safe to stop: it runs 2 containers"), "{ended:?}");
+    let ended = hadoop
+        .cluster
+        .ends(&["restart", "yarn", "--on", "h2", "--ready", "1s"], 1, "restart yarn");
+    assert!(
+        ended.out.contains("not safe to stop: it runs 2 containers"),
+        "{ended:?}"
+    );
     assert_eq!(hadoop.cluster.read("nodemanager.starts").lines().count(), 1);
 }

@@ -47,9 +47,15 @@ struct Hadoop {
 impl Hadoop {
     /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66.
     fn up() -> Self {
-        let this = Self { cluster: Cluster(Demo::up("2")), pages: Pages::serve() };
+        let this = Self {
+            cluster: Cluster(Demo::up("2")),
+            pages: Pages::serve(),
+        };
         this.program("bin/java", "#!/bin/sh\n");
-        this.cluster.0.0.write("env", &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", this.cluster.path("")));
+        this.cluster.0.0.write(
+            "env",
+            &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", this.cluster.path("")),
+        );
 
         this.add("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
         this
@@ -57,7 +63,11 @@ impl Hadoop {
 
     /// Adds a YARN service that uses the service `fs`.
     fn add_yarn(&self) {
-        self.add("yarn", &["--stack", "yarn", "--use", "fs"], ["http_port", "node_http_port"]);
+        self.add(
+            "yarn",
+            &["--stack", "yarn", "--use", "fs"],
+            ["http_port", "node_http_port"],
+        );
     }
 
     /// Adds a service whose two members both seem to serve their web pages at the test's port. `ports` names the two
@@ -84,11 +94,16 @@ impl Hadoop {
     /// Packs a stand-in Hadoop release with this storage layout, and returns the path of the archive.
     fn package(&self, layout: i32) -> String {
         for name in ["hadoop", "hdfs", "yarn"] {
-            self.program(&format!("hadoop/bin/{name}"), &PROGRAM.replace("$LAYOUT", &layout.to_string()));
+            self.program(
+                &format!("hadoop/bin/{name}"),
+                &PROGRAM.replace("$LAYOUT", &layout.to_string()),
+            );
         }
 
         let archive = self.cluster.path(&format!("hadoop{layout}.tar"));
-        let packed = Command::new("tar").args(["-cf", &archive, "-C", &self.cluster.path(""), "hadoop"]).status();
+        let packed = Command::new("tar")
+            .args(["-cf", &archive, "-C", &self.cluster.path(""), "hadoop"])
+            .status();
         assert!(packed.unwrap().success());
         archive
     }
@@ -97,7 +112,8 @@ impl Hadoop {
     fn variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
             let all = self.cluster.read(&format!("{daemon}.env"));
-            all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=').map(str::to_owned))
+            all.lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix('=').map(str::to_owned))
         };
         test_support::until("the daemon", || find().is_some());
         find().unwrap()
@@ -105,7 +121,9 @@ impl Hadoop {
 
     /// Waits until the namenode has recorded exactly these starts. Each entry has the layout and the arguments.
     fn expect_starts(&self, starts: &[&str]) {
-        test_support::until("the starts", || self.cluster.read("namenode.starts") == starts.join("\n"));
+        test_support::until("the starts", || {
+            self.cluster.read("namenode.starts") == starts.join("\n")
+        });
     }
 
     /// Runs the health check of a member, and returns the result in the same form as `script`.
@@ -122,7 +140,9 @@ impl Hadoop {
         command.envs(variables.iter().copied());
 
         let ended = Ended::from(command.output().unwrap());
-        format!("{} {}{}", ended.code.unwrap(), ended.out, ended.error).trim_end().to_owned()
+        format!("{} {}{}", ended.code.unwrap(), ended.out, ended.error)
+            .trim_end()
+            .to_owned()
     }
 }
 
@@ -142,14 +162,20 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
 
     let remedy = "`hearsay service stop fs`, then `set` with the package and upgrade_layout=-67, then `start`";
     refused(&["set", "fs", "--package", &new], remedy);
-    refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
+    refused(
+        &["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"],
+        remedy,
+    );
 
     // A change would restart a namenode that has crashed, so it must be refused in that state too.
     let pid = fs::read_to_string(hadoop.variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
     cluster.0.0.write("namenode.pid", &pid);
     cluster.kill("namenode");
     test_support::until("the crash", || !super::runs(pid.trim()));
-    refused(&["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"], remedy);
+    refused(
+        &["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"],
+        remedy,
+    );
 
     succeeds(&["stop", "fs"]);
     refused(&["set", "fs", "--package", &new, "upgrade_layout=-68"], remedy);
@@ -161,7 +187,10 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     assert_eq!(hadoop.check("namenode"), "0 active, upgrade not finalized");
 
     succeeds(&["restart", "fs"]);
-    refused(&["revert", "fs", "1"], "too old for the namenode's storage (layout -66, not -67)");
+    refused(
+        &["revert", "fs", "1"],
+        "too old for the namenode's storage (layout -66, not -67)",
+    );
     let newer = hadoop.package(-68);
     refused(&["set", "fs", "--package", &newer], "-finalizeUpgrade");
 
@@ -171,7 +200,10 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     succeeds(&["stop", "fs"]);
     refused(&["set", "fs", "--package", &newer], "upgrade_layout=-68");
     hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade", "-67 namenode"]);
-    assert_eq!(fs::read_to_string(name.join("current/VERSION")).unwrap(), "layoutVersion=-67\n");
+    assert_eq!(
+        fs::read_to_string(name.join("current/VERSION")).unwrap(),
+        "layoutVersion=-67\n"
+    );
 }
 
 #[test]
@@ -181,10 +213,19 @@ fn all_daemons_and_containers_get_opened_packages_in_a_way_that_java_8_ignores()
 
     for daemon in ["namenode", "datanode", "resourcemanager", "nodemanager"] {
         let options = hadoop.variable(daemon, "JDK_JAVA_OPTIONS");
-        assert!(options.split(' ').any(|it| it == "--add-opens=java.base/java.lang=ALL-UNNAMED"), "{options}");
+        assert!(
+            options
+                .split(' ')
+                .any(|it| it == "--add-opens=java.base/java.lang=ALL-UNNAMED"),
+            "{options}"
+        );
         assert!(!hadoop.variable(daemon, "HADOOP_OPTS").contains("--add-opens"));
     }
 
     let site = fs::read_to_string(hadoop.variable("nodemanager", "HADOOP_CONF_DIR") + "/yarn-site.xml").unwrap();
-    assert!(site.lines().any(|line| line.contains("env-whitelist") && line.contains(",JDK_JAVA_OPTIONS<")), "{site}");
+    assert!(
+        site.lines()
+            .any(|line| line.contains("env-whitelist") && line.contains(",JDK_JAVA_OPTIONS<")),
+        "{site}"
+    );
 }

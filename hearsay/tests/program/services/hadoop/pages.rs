@@ -37,7 +37,10 @@ impl Pages {
     /// addresses in another network.
     pub(super) fn serve() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let pages = Self { port: listener.local_addr().unwrap().port(), content: Arc::default() };
+        let pages = Self {
+            port: listener.local_addr().unwrap().port(),
+            content: Arc::default(),
+        };
 
         for (bean, recorded) in [("DataNodeInfo", DATANODE_ACTORS), ("FSNamesystem", FILE_SYSTEM)] {
             for (name, value) in recorded_bean(recorded).as_object().unwrap() {
@@ -68,12 +71,22 @@ impl Pages {
     /// Sets an attribute of a JMX bean.
     pub(super) fn set(&self, bean: &str, attribute: &str, value: impl Into<Value>) {
         let mut content = self.content.lock().unwrap();
-        content.beans.entry(bean.to_owned()).or_default().insert(attribute.to_owned(), value.into());
+        content
+            .beans
+            .entry(bean.to_owned())
+            .or_default()
+            .insert(attribute.to_owned(), value.into());
     }
 
     /// Removes an attribute from a JMX bean.
     pub(super) fn remove(&self, bean: &str, attribute: &str) {
-        self.content.lock().unwrap().beans.get_mut(bean).unwrap().remove(attribute);
+        self.content
+            .lock()
+            .unwrap()
+            .beans
+            .get_mut(bean)
+            .unwrap()
+            .remove(attribute);
     }
 
     /// Sets the page at `path`, or removes it for `None`.
@@ -108,7 +121,10 @@ impl Pages {
         for (port, changes) in nodes {
             let name = format!("127.0.0.1:{port}");
             let mut node = recorded.clone();
-            change(&mut node, &json!({ "xferaddr": name, "infoAddr": format!("127.0.0.1:{}", self.port) }));
+            change(
+                &mut node,
+                &json!({ "xferaddr": name, "infoAddr": format!("127.0.0.1:{}", self.port) }),
+            );
             change(&mut node, changes);
             listed[name] = node;
         }
@@ -124,18 +140,26 @@ impl Content {
         }
 
         let path = head[0].split(' ').nth(1).unwrap();
-        let body = if path.starts_with("/jmx?") { self.jmx(path) } else { self.documents.get(path).cloned() };
+        let body = if path.starts_with("/jmx?") {
+            self.jmx(path)
+        } else {
+            self.documents.get(path).cloned()
+        };
         body.map_or(("404 Not Found", String::new()), |body| ("200 OK", body))
     }
 
     /// Returns a whole bean for `?qry=BEAN`, and one attribute for `?get=BEAN::ATTRIBUTE`.
     fn jmx(&self, path: &str) -> Option<String> {
         let (_, wanted) = path.split_once(",name=")?;
-        let (bean, attribute) = wanted.split_once("::").map_or((wanted, None), |(bean, name)| (bean, Some(name)));
+        let (bean, attribute) = wanted
+            .split_once("::")
+            .map_or((wanted, None), |(bean, name)| (bean, Some(name)));
 
         let attributes = self.beans.get(bean)?.iter();
         let chosen = attributes.filter(|(name, _)| attribute.is_none_or(|attribute| attribute == *name));
-        let lines: Vec<String> = chosen.map(|(name, value)| format!("    \"{name}\" : {value}")).collect();
+        let lines: Vec<String> = chosen
+            .map(|(name, value)| format!("    \"{name}\" : {value}"))
+            .collect();
 
         (!lines.is_empty()).then(|| format!("{{\n  \"beans\" : [ {{\n{}\n  }} ]\n}}", lines.join(",\n")))
     }

@@ -105,7 +105,12 @@ struct Reader {
 pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Page {
     aborted.sort_unstable_by_key(|it| Reverse(it.first_offset));
     let page = Page { entries: Vec::new(), next: from };
-    let mut reader = Reader { page, upcoming: aborted, aborting: BTreeSet::new(), bytes: 0 };
+    let mut reader = Reader {
+        page,
+        upcoming: aborted,
+        aborting: BTreeSet::new(),
+        bytes: 0,
+    };
 
     while reader.page.entries.len() < ENTRIES_MAX
         && reader.bytes < BYTES_MAX
@@ -187,7 +192,11 @@ impl Reader {
 
             self.page.entries.push(Entry {
                 offset,
-                time: time(if batch.has(LOG_APPEND_TIME) { batch.max_time } else { created_at }),
+                time: time(if batch.has(LOG_APPEND_TIME) {
+                    batch.max_time
+                } else {
+                    created_at
+                }),
                 created_at: time(created_at),
                 body: value.filter(|_| !is_hidden).map_or(Body::Hidden, Body::Value),
             });
@@ -197,7 +206,12 @@ impl Reader {
     }
 
     fn add_unreadable(&mut self, offset: i64, time: Time, error: &io::Error) {
-        self.page.entries.push(Entry { offset, time, created_at: time, body: Body::Unreadable(error.to_string()) });
+        self.page.entries.push(Entry {
+            offset,
+            time,
+            created_at: time,
+            body: Body::Unreadable(error.to_string()),
+        });
         self.page.next = offset.saturating_add(1);
     }
 }
@@ -208,7 +222,9 @@ impl Batch {
         let magic = bytes.try_get_i8()?;
         if magic != 2 {
             let remedy = "set message.format.version of the topic to 0.11.0 or later";
-            return Err(io::Error::other(format!("it has the message format {magic}, not 2: {remedy}")));
+            return Err(io::Error::other(format!(
+                "it has the message format {magic}, not 2: {remedy}"
+            )));
         }
         if bytes.try_get_u32()? != crc_fast::crc32_iscsi(&bytes) {
             return Err(io::Error::other("its checksum is wrong"));
@@ -223,7 +239,16 @@ impl Batch {
         let _sequence = bytes.try_get_i32()?;
         let count = bytes.try_get_i32()?;
         let last_offset = base_offset.saturating_add(last_delta.max(0).into());
-        Ok(Self { base_offset, last_offset, attributes, base_time, max_time, producer, count, records: bytes })
+        Ok(Self {
+            base_offset,
+            last_offset,
+            attributes,
+            base_time,
+            max_time,
+            producer,
+            count,
+            records: bytes,
+        })
     }
 
     fn has(&self, attribute: i16) -> bool {
@@ -241,7 +266,12 @@ impl Batch {
             return Err(io::Error::other("the offset of a record is outside of it"));
         }
 
-        Ok(Record { offset, time, key: nullable(record)?, value: nullable(record)? })
+        Ok(Record {
+            offset,
+            time,
+            key: nullable(record)?,
+            value: nullable(record)?,
+        })
     }
 }
 
@@ -251,7 +281,9 @@ fn time(milliseconds: i64) -> Time {
 
 fn split(bytes: &mut Bytes, length: i64) -> io::Result<Bytes> {
     let length = usize::try_from(length).ok().filter(|&length| length <= bytes.len());
-    length.map(|length| bytes.split_to(length)).ok_or_else(|| io::Error::other("a length in it is wrong"))
+    length
+        .map(|length| bytes.split_to(length))
+        .ok_or_else(|| io::Error::other("a length in it is wrong"))
 }
 
 /// Reads bytes with a length prefix, where the length -1 means null.

@@ -15,7 +15,14 @@ use batch::{Batch, LOG_APPEND_TIME, seal};
 type Compress = fn(&[u8]) -> Vec<u8>;
 
 /// Each compression codec with its number in a batch's attributes. Snappy has two framings.
-const CODECS: [(i16, Compress); 6] = [(0, <[u8]>::to_vec), (1, gzip), (2, snappy), (2, xerial), (3, lz4), (4, zstd)];
+const CODECS: [(i16, Compress); 6] = [
+    (0, <[u8]>::to_vec),
+    (1, gzip),
+    (2, snappy),
+    (2, xerial),
+    (3, lz4),
+    (4, zstd),
+];
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -30,8 +37,15 @@ fn snappy(bytes: &[u8]) -> Vec<u8> {
 /// Compresses with snappy in the framing of the Java library xerial: a header, and then blocks that each begin with
 /// their length.
 fn xerial(bytes: &[u8]) -> Vec<u8> {
-    let blocks = bytes.chunks(10).map(snappy).flat_map(|it| [(it.len() as u32).to_be_bytes().to_vec(), it].concat());
-    b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01".iter().copied().chain(blocks).collect()
+    let blocks = bytes
+        .chunks(10)
+        .map(snappy)
+        .flat_map(|it| [(it.len() as u32).to_be_bytes().to_vec(), it].concat());
+    b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01"
+        .iter()
+        .copied()
+        .chain(blocks)
+        .collect()
 }
 
 fn lz4(bytes: &[u8]) -> Vec<u8> {
@@ -66,7 +80,11 @@ fn no_header_is_wrong() {
     batch.records[0].headers = vec![(b"trace", None), (b"trace", Some(b"again")), (b"", Some(b""))];
 
     let decoded = kafka_protocol::records::RecordBatchDecoder::decode(&mut &batch.encode(5)[..]).unwrap();
-    assert_eq!((decoded.records.len(), decoded.records[2].offset), (3, 7), "another decoder agrees");
+    assert_eq!(
+        (decoded.records.len(), decoded.records[2].offset),
+        (3, 7),
+        "another decoder agrees"
+    );
 
     // This header's name is not UTF-8.
     batch.records[1].headers = vec![(b"\xff", Some(b"x"))];
@@ -83,10 +101,19 @@ fn each_compression_is_read_from_within_a_batch() {
 
 #[test]
 fn the_time_is_the_brokers_if_the_batch_says_so() {
-    let mut batch = Batch { max_time: 9000, ..Batch::new(1000, ["a", "b", "c"]) };
+    let mut batch = Batch {
+        max_time: 9000,
+        ..Batch::new(1000, ["a", "b", "c"])
+    };
     (batch.records[1].time_delta, batch.records[2].time_delta) = (1 << 40, -1001);
 
-    let times = |batch: &Batch| page(&[batch.encode(0)], 0).entries.iter().map(|it| it.time.0).collect::<Vec<_>>();
+    let times = |batch: &Batch| {
+        page(&[batch.encode(0)], 0)
+            .entries
+            .iter()
+            .map(|it| it.time.0)
+            .collect::<Vec<_>>()
+    };
     // The third record's time is negative, which is read as 0.
     assert_eq!(times(&batch), [1000, 1000 + (1 << 40), 0]);
     assert_eq!(times(&Batch { attributes: LOG_APPEND_TIME, ..batch }), [9000; 3]);
@@ -140,12 +167,18 @@ fn memory_is_bounded() {
 
     // Both inputs expand to 4 GiB. The first has 4096 concatenated zstd frames of 1 MiB each, and the second is a
     // snappy block that claims this length in its first bytes.
-    for (codec, bomb) in [(4, zstd(&vec![0; 1 << 20]).repeat(4096)), (2, vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0])] {
+    for (codec, bomb) in [
+        (4, zstd(&vec![0; 1 << 20]).repeat(4096)),
+        (2, vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0]),
+    ] {
         let shown = shown(&page(&[batch.encode_with(0, codec, |_| bomb)], 0));
         assert!(shown[0].contains("more than 64 MiB"), "{shown:?}");
     }
 
-    let many = [Batch::new(1, vec![""; ENTRIES_MAX + 2]).encode_with(0, 4, zstd), batch.encode(20_000)];
+    let many = [
+        Batch::new(1, vec![""; ENTRIES_MAX + 2]).encode_with(0, 4, zstd),
+        batch.encode(20_000),
+    ];
     let first = page(&many, 0);
     assert_eq!((first.entries.len(), first.next), (ENTRIES_MAX, ENTRIES_MAX as i64));
     assert_eq!(shown(&page(&many, first.next)), ["10000 ", "10001 ", "20000 a"]);
@@ -190,7 +223,9 @@ impl History {
                 Batch::marker(1, producer, deed == 1)
             };
 
-            history.batches.push((next + i64::from(batch.last_delta), batch.encode(next)));
+            history
+                .batches
+                .push((next + i64::from(batch.last_delta), batch.encode(next)));
             next += i64::from(batch.last_delta) + 1;
         }
 
@@ -200,8 +235,17 @@ impl History {
 
     /// Decodes the response to a fetch at the offset `from`, for which the broker returns at most `batches` batches.
     fn fetch(&self, from: i64, batches: usize) -> Page {
-        let data = self.batches.iter().filter(|it| it.0 >= from).take(batches).flat_map(|it| it.1.clone());
-        read(data.collect(), from, self.aborted.iter().filter(|it| it.1 >= from).map(|it| it.0).collect())
+        let data = self
+            .batches
+            .iter()
+            .filter(|it| it.0 >= from)
+            .take(batches)
+            .flat_map(|it| it.1.clone());
+        read(
+            data.collect(),
+            from,
+            self.aborted.iter().filter(|it| it.1 >= from).map(|it| it.0).collect(),
+        )
     }
 }
 

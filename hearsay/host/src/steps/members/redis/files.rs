@@ -49,7 +49,9 @@ fn open(path: &Path) -> io::Result<Option<(File, Metadata)>> {
 /// Returns the first `READ_MAX` bytes of a file, or no bytes if the file is missing.
 pub(super) fn head(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    open(path)?.map(|(file, _)| file.take(READ_MAX).read_to_end(&mut bytes)).transpose()?;
+    open(path)?
+        .map(|(file, _)| file.take(READ_MAX).read_to_end(&mut bytes))
+        .transpose()?;
     Ok(bytes)
 }
 
@@ -58,14 +60,19 @@ pub(super) fn head(path: &Path) -> io::Result<Vec<u8>> {
 fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
     let manifest = head(&storage.join(LOGS).join("appendonly.aof.manifest"))?;
     let part = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
-        ["file", name, "seq", number, "type", kind @ ("b" | "i"), ..] if !name.contains('/') => {
-            Some((storage.join(LOGS).join(name), number.parse().ok().filter(|_| kind == "i").or(Some(0))))
-        }
+        ["file", name, "seq", number, "type", kind @ ("b" | "i"), ..] if !name.contains('/') => Some((
+            storage.join(LOGS).join(name),
+            number.parse().ok().filter(|_| kind == "i").or(Some(0)),
+        )),
         _ => None,
     };
 
     let parts: Vec<_> = String::from_utf8_lossy(&manifest).lines().filter_map(part).collect();
-    Ok(if parts.is_empty() { vec![(storage.join(LOG), None)] } else { parts })
+    Ok(if parts.is_empty() {
+        vec![(storage.join(LOG), None)]
+    } else {
+        parts
+    })
 }
 
 /// Summarises the log and the snapshot in a storage.
@@ -119,7 +126,9 @@ fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
 
     while let [AUX, field @ ..] = rest {
         rest = field;
-        let Some((key, value)) = string(&mut rest).zip(string(&mut rest)) else { break };
+        let Some((key, value)) = string(&mut rest).zip(string(&mut rest)) else {
+            break;
+        };
         match &*key {
             "ctime" => made_at = value.parse().unwrap_or(0),
             "repl-id" => id = value,
@@ -129,7 +138,14 @@ fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
     }
 
     let is_empty = head.is_empty() || matches!(rest, [END, checksum @ ..] if checksum.len() == 8);
-    (Snapshot { made_at, length, position: super::info::position(&id, &offset) }, !is_empty)
+    (
+        Snapshot {
+            made_at,
+            length,
+            position: super::info::position(&id, &offset),
+        },
+        !is_empty,
+    )
 }
 
 /// Takes a short string or an integer in the RDB encoding from the front of `rest`. Returns `None` for any other
@@ -140,7 +156,12 @@ fn string(rest: &mut &[u8]) -> Option<String> {
         // These bytes announce a little-endian integer of 1, 2 or 4 bytes.
         width @ 0xc0..=0xc2 => {
             let bytes = rest.split_off(..1 << (width & 3))?;
-            Some(bytes.iter().rfold(0, |number, &byte| number << 8 | u64::from(byte)).to_string())
+            Some(
+                bytes
+                    .iter()
+                    .rfold(0, |number, &byte| number << 8 | u64::from(byte))
+                    .to_string(),
+            )
         }
         _ => None,
     }
@@ -150,9 +171,16 @@ fn string(rest: &mut &[u8]) -> Option<String> {
 /// itself.
 fn last_writes(tail: &[u8]) -> Vec<u32> {
     let text = tail.escape_ascii().to_string();
-    let commands = text.strip_suffix(r"\r\n").into_iter().flat_map(|text| text.rsplit(r"\r\n*"));
+    let commands = text
+        .strip_suffix(r"\r\n")
+        .into_iter()
+        .flat_map(|text| text.rsplit(r"\r\n*"));
     let is_write = |command: &&str| !matches!(command.split(r"\r\n").nth(2), Some("SELECT" | "MULTI" | "EXEC"));
-    let hash = |command| Sha256::digest(command)[..4].iter().fold(0, |hash, &byte| hash << 8 | u32::from(byte));
+    let hash = |command| {
+        Sha256::digest(command)[..4]
+            .iter()
+            .fold(0, |hash, &byte| hash << 8 | u32::from(byte))
+    };
     commands.filter(is_write).take(WRITES_MAX).map(hash).collect()
 }
 
@@ -165,8 +193,16 @@ pub(super) fn sync_log(storage: &Path) -> io::Result<()> {
 /// Reads the note of a storage. Returns an empty note if the storage has none yet.
 pub(super) fn read_note(storage: &Path) -> io::Result<Note> {
     let bytes = head(&storage.join(NOTE))?;
-    let note = if bytes.is_empty() { Some(Note::default()) } else { serde_json::from_slice(&bytes).ok() };
-    let unreadable = || io::Error::other(format!("{NOTE} is damaged, or of a newer version of Hearsay: move it away"));
+    let note = if bytes.is_empty() {
+        Some(Note::default())
+    } else {
+        serde_json::from_slice(&bytes).ok()
+    };
+    let unreadable = || {
+        io::Error::other(format!(
+            "{NOTE} is damaged, or of a newer version of Hearsay: move it away"
+        ))
+    };
     note.filter(|note| note.format <= FORMAT).ok_or_else(unreadable)
 }
 
@@ -193,7 +229,10 @@ pub(super) fn adopt_snapshot(storage: &Path) -> io::Result<()> {
 
 /// Creates or replaces a file in the storage, atomically and durably. The file belongs to the storage's owner.
 fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Result<()>) -> io::Result<()> {
-    let draft = Draft::named(storage.join(format!("{NOTE}.{}", std::process::id())), &storage.join(name))?;
+    let draft = Draft::named(
+        storage.join(format!("{NOTE}.{}", std::process::id())),
+        &storage.join(name),
+    )?;
     // A failure is ignored: only root may change a file's owner, and only root runs a member as another user.
     let _ = fchown(draft.file(), Some(fs::metadata(storage)?.uid()), None);
     fill(&mut draft.file())?;
@@ -204,13 +243,24 @@ fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Resu
 /// because the storage may be a file system of its own.
 pub(in crate::steps::members) fn set_aside(storage: &Path, names: &[&str]) -> io::Result<PathBuf> {
     let mut folders = (1..u32::MAX).map(|number| storage.join(format!("set-aside-{number}")));
-    let folder = folders.find(|it| fs::symlink_metadata(it).is_err()).ok_or(ErrorKind::AlreadyExists)?;
+    let folder = folders
+        .find(|it| fs::symlink_metadata(it).is_err())
+        .ok_or(ErrorKind::AlreadyExists)?;
     fs::create_dir(&folder)?;
 
-    let target = rustix::fs::open(&folder, OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-    for name in names.iter().filter(|name| fs::symlink_metadata(storage.join(name)).is_ok()) {
+    let target = rustix::fs::open(
+        &folder,
+        OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
+        Mode::empty(),
+    )?;
+    for name in names
+        .iter()
+        .filter(|name| fs::symlink_metadata(storage.join(name)).is_ok())
+    {
         rustix::fs::renameat(rustix::fs::CWD, storage.join(name), &target, *name)?;
     }
 
-    sync_folder(&folder).and_then(|()| sync_folder(storage)).map(|()| folder)
+    sync_folder(&folder)
+        .and_then(|()| sync_folder(storage))
+        .map(|()| folder)
 }

@@ -31,11 +31,21 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
 
     // The password can be passed as it is, because inline commands use the same quoting as the configuration file.
-    let login = setting("requirepass ").map(|password| format!("AUTH {password}\r\n")).unwrap_or_default();
+    let login = setting("requirepass ")
+        .map(|password| format!("AUTH {password}\r\n"))
+        .unwrap_or_default();
     stream.write_all(format!("{login}INFO\r\nQUIT\r\n").as_bytes()).ok()?;
-    let lines: Vec<String> = BufReader::new(stream.take(RESPONSE_MAX)).lines().map_while(Result::ok).collect();
+    let lines: Vec<String> = BufReader::new(stream.take(RESPONSE_MAX))
+        .lines()
+        .map_while(Result::ok)
+        .collect();
 
-    let field = |name: &str| lines.iter().find_map(|it| it.strip_prefix(name)?.strip_prefix(':')).unwrap_or_default();
+    let field = |name: &str| {
+        lines
+            .iter()
+            .find_map(|it| it.strip_prefix(name)?.strip_prefix(':'))
+            .unwrap_or_default()
+    };
     if Path::new(field("config_file")) != file || field("loading") != "0" {
         return None;
     }
@@ -43,11 +53,17 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
     let current = position(field("master_replid"), field("master_repl_offset"))?;
     // Until its first write, a promoted replica counts as being at the end of its former primary's stream.
     let former = position(field("master_replid2"), field("second_repl_offset"));
-    let former = former.filter(|(_, next)| *next > current.1).map(|(id, _)| (id, current.1));
+    let former = former
+        .filter(|(_, next)| *next > current.1)
+        .map(|(id, _)| (id, current.1));
 
     // Without a replication backlog the offset does not advance, so it says nothing about the data.
     let position = (field("repl_backlog_active") == "1").then_some(former.unwrap_or(current));
-    Some(Live { is_master: field("role") == "master", is_logging: field("aof_enabled") == "1", position })
+    Some(Live {
+        is_master: field("role") == "master",
+        is_logging: field("aof_enabled") == "1",
+        position,
+    })
 }
 
 /// Parses a replication id and an offset. Only the first 8 hexadecimal digits of the id are kept.

@@ -63,12 +63,21 @@ impl Redis {
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
         let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
 
-        let ask = || is_running.then(|| info::ask(&folder.root().join("redis.conf"))).flatten();
+        let ask = || {
+            is_running
+                .then(|| info::ask(&folder.root().join("redis.conf")))
+                .flatten()
+        };
         // A replica is queried before its files are read, and a primary afterwards. In this order, writes between the
         // two readings never make a replica seem ahead.
         let early = (!is_primary).then(ask);
         let files = files::read(&storage).map_err(cannot("read", &storage))?;
-        let look = Look { is_primary, is_running, files, live: early.unwrap_or_else(ask) };
+        let look = Look {
+            is_primary,
+            is_running,
+            files,
+            live: early.unwrap_or_else(ask),
+        };
 
         Ok(Self { folder: folder.clone(), look, note, mark })
     }
@@ -81,7 +90,9 @@ impl Redis {
         }
 
         let storage = self.folder.storage();
-        files::sync_log(&storage).and_then(|()| files::write_note(&storage, note)).map_err(cannot("write in", &storage))
+        files::sync_log(&storage)
+            .and_then(|()| files::write_note(&storage, note))
+            .map_err(cannot("write in", &storage))
     }
 
     /// Saves the replication position of a member that is running, or has just stopped. Saves nothing for a primary
@@ -99,7 +110,11 @@ impl Redis {
 
         let mark = self.mark.after(&self.look);
         let path = self.folder.state(MARK);
-        if mark == self.mark { Ok(()) } else { reserved::write(&path, &mark).map_err(cannot("write", &path)) }
+        if mark == self.mark {
+            Ok(())
+        } else {
+            reserved::write(&path, &mark).map_err(cannot("write", &path))
+        }
     }
 
     /// Sets aside a snapshot that somebody has restored while the server was running, because the server overwrites it
@@ -116,7 +131,10 @@ impl Redis {
     /// snapshot.
     pub(super) fn before_start(&self, site: &mut Site) -> Result<(), String> {
         let storage = self.folder.storage();
-        let mut note = Note { since: Since::Unknown, ..self.note.after(&self.look) };
+        let mut note = Note {
+            since: Since::Unknown,
+            ..self.note.after(&self.look)
+        };
 
         if self.note.has_foreign_snapshot(&self.look) {
             self.set_aside(site, &[files::SNAPSHOT])?;
@@ -132,7 +150,8 @@ impl Redis {
         }
 
         // A failure to save the note is only a warning, so that Redis also starts on a full disk.
-        self.write(&note).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+        self.write(&note)
+            .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         delete(&self.folder.state(MARK))
     }
 
@@ -140,10 +159,14 @@ impl Redis {
     pub(super) fn guard(&self) -> Result<(), String> {
         let remedy = format!("`hearsay service start {}` compares the members", self.folder.service());
         if self.mark.is_rewound(&self.look) {
-            return Err(format!("this primary has lost data, and would erase it on its replicas: {remedy}"));
+            return Err(format!(
+                "this primary has lost data, and would erase it on its replicas: {remedy}"
+            ));
         }
         if self.mark.after(&self.look).is_promoted {
-            return Err(format!("this replica was promoted, and the primary would erase its data: {remedy}"));
+            return Err(format!(
+                "this replica was promoted, and the primary would erase its data: {remedy}"
+            ));
         }
 
         self.check_snapshot()
@@ -174,7 +197,11 @@ impl Redis {
         self.check_former_role(site, step, &extent)?;
 
         let is_new = self.look.files.log.is_none() || self.folder.record()?.current.is_none();
-        if let Some(host) = step.unasked.first().filter(|_| is_new || self.mark.is_rewound(&self.look)) {
+        if let Some(host) = step
+            .unasked
+            .first()
+            .filter(|_| is_new || self.mark.is_rewound(&self.look))
+        {
             return Err(format!(
                 "this primary's storage is new, empty or restored, and the replica on {host} may have newer data: \
                  connect an up-to-date agent there, or stop its Redis and run `hearsay host rm {host}`"
@@ -182,7 +209,8 @@ impl Redis {
         }
 
         if self.look.is_running {
-            self.save(false).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+            self.save(false)
+                .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         }
         fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
     }
@@ -191,8 +219,12 @@ impl Redis {
     /// instead.
     pub(super) fn compare(&self, site: &mut Site, step: &ServiceStep) -> Result<(), String> {
         // The result of the primary's survey arrives in an environment variable.
-        let primary: Option<Extent> = std::env::var(VARIABLE).ok().and_then(|it| serde_json::from_str(&it).ok());
-        primary.iter().try_for_each(|primary| self.check_former_role(site, step, primary))?;
+        let primary: Option<Extent> = std::env::var(VARIABLE)
+            .ok()
+            .and_then(|it| serde_json::from_str(&it).ok());
+        primary
+            .iter()
+            .try_for_each(|primary| self.check_former_role(site, step, primary))?;
 
         let own = self.note.extent(&self.look, &self.mark);
         let mut record = self.folder.record()?;
@@ -221,7 +253,10 @@ impl Redis {
         record.has_data = false;
         site.write(&record)?;
         self.set_aside(site, &files::ALL)?;
-        record.current.filter(|_| self.look.is_running).map_or(Ok(()), |release| site.start(&release))
+        record
+            .current
+            .filter(|_| self.look.is_running)
+            .map_or(Ok(()), |release| site.start(&release))
     }
 
     /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
@@ -239,8 +274,11 @@ impl Redis {
             return Ok(());
         }
 
-        let found =
-            format!("the former {role} on {} has data that the primary lacks, in {}", host(), storage.display());
+        let found = format!(
+            "the former {role} on {} has data that the primary lacks, in {}",
+            host(),
+            storage.display()
+        );
         if step.manner.force {
             site.say(&format!("{found}. It stays there"));
             return Ok(());
@@ -254,7 +292,10 @@ impl Redis {
     fn set_aside(&self, site: &mut Site, names: &[&str]) -> Result<(), String> {
         let storage = self.folder.storage();
         let folder = files::set_aside(&storage, names).map_err(cannot("set aside the files in", &storage))?;
-        site.say(&format!("data that would be erased is set aside in {}", folder.display()));
+        site.say(&format!(
+            "data that would be erased is set aside in {}",
+            folder.display()
+        ));
         Ok(())
     }
 }

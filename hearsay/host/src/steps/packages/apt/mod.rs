@@ -80,14 +80,20 @@ impl Manager for Apt {
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for some in packages.chunks(20) {
             let mut list = tool("dpkg-query", &["--listfiles", "--"]);
-            paths += &at.shell.ask("dpkg-query", list.args(some.iter().copied().map(qualified)))?;
+            paths += &at
+                .shell
+                .ask("dpkg-query", list.args(some.iter().copied().map(qualified)))?;
         }
         Ok(paths)
     }
 
     fn refresh(&self, at: &mut Bench) -> Result<(), String> {
-        at.shell.await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
-        let mut update = tool("apt-get", &["update", "--option=quiet=1", "--option=APT::Update::Error-Mode=any"]);
+        at.shell
+            .await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
+        let mut update = tool(
+            "apt-get",
+            &["update", "--option=quiet=1", "--option=APT::Update::Error-Mode=any"],
+        );
         output::success(at.shell.execute("apt-get update", &mut update, Mode::Shown)?).map(drop)
     }
 
@@ -96,7 +102,10 @@ impl Manager for Apt {
     }
 
     fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
-        Ok(resolve::fetch(at, wanted, folder)?.into_iter().map(Change::adding).collect())
+        Ok(resolve::fetch(at, wanted, folder)?
+            .into_iter()
+            .map(Change::adding)
+            .collect())
     }
 
     fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
@@ -126,17 +135,26 @@ impl Manager for Apt {
 
     fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
         let mut mark = tool("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
-        at.shell.ask("apt-mark", mark.args(packages.iter().copied().map(qualified))).map(drop)
+        at.shell
+            .ask("apt-mark", mark.args(packages.iter().copied().map(qualified)))
+            .map(drop)
     }
 
     fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
         let names = at.shell.ask("apt-mark", &mut tool("apt-mark", &["showmanual"])).ok()?;
-        Some(names.lines().map(|name| name.split(':').next().unwrap_or(name).to_owned()).collect())
+        Some(
+            names
+                .lines()
+                .map(|name| name.split(':').next().unwrap_or(name).to_owned())
+                .collect(),
+        )
     }
 
     fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
         let format = format!("--showformat=${{db:Status-Status}} {}", relations::FORMAT);
-        let all = at.shell.ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
+        let all = at
+            .shell
+            .ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
         let all = all.lines().filter_map(|line| line.split_once(' '));
         let installed = all.filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
 
@@ -145,14 +163,21 @@ impl Manager for Apt {
             changes.iter().any(|change| change.new.is_same(&package))
         });
 
-        let old = old.iter().map(|file| show(at, file, relations::FORMAT)).collect::<Result<String, _>>()?;
+        let old = old
+            .iter()
+            .map(|file| show(at, file, relations::FORMAT))
+            .collect::<Result<String, _>>()?;
         let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
 
         // Each comparison of versions runs dpkg, so the results are cached. Errors are reported afterwards.
         let mut answers = BTreeMap::new();
         let needs = relations::needs([&staying, &going, &coming], &mut |words| {
             let mut compare = tool("dpkg", &["--compare-versions"]);
-            let ask = || at.shell.execute("dpkg", compare.args(words), Mode::Asked).map(|ended| ended.status.success());
+            let ask = || {
+                at.shell
+                    .execute("dpkg", compare.args(words), Mode::Asked)
+                    .map(|ended| ended.status.success())
+            };
             *answers.entry(words.join(" ")).or_insert_with(ask) == Ok(true)
         });
 
@@ -167,7 +192,9 @@ pub(in crate::steps) fn has_other_root() -> bool {
 
 /// Resolves a path below `DPKG_ROOT`, or below `/` if that variable is not set.
 fn in_root(path: &str) -> PathBuf {
-    Path::new("/").join(std::env::var_os("DPKG_ROOT").unwrap_or_default()).join(path)
+    Path::new("/")
+        .join(std::env::var_os("DPKG_ROOT").unwrap_or_default())
+        .join(path)
 }
 
 /// Returns the path of dpkg's list of installed packages.
@@ -181,12 +208,19 @@ fn query(at: &mut Bench, format: &str, names: &[&str]) -> Result<String, String>
     let mut query = tool("dpkg-query", &["--show", "--showformat", format, "--"]);
     let ended = at.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
     // The exit code 1 only says that one of the packages is unknown.
-    if ended.status.code() == Some(1) { Ok(ended.out) } else { ended.success("dpkg-query") }
+    if ended.status.code() == Some(1) {
+        Ok(ended.out)
+    } else {
+        ended.success("dpkg-query")
+    }
 }
 
 /// Returns fields of a package file, in a format of `dpkg-deb`.
 fn show(at: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
-    at.shell.ask("dpkg-deb", tool("dpkg-deb", &["--show", "--showformat", format]).arg(file))
+    at.shell.ask(
+        "dpkg-deb",
+        tool("dpkg-deb", &["--show", "--showformat", format]).arg(file),
+    )
 }
 
 /// Returns a package's name as `name:architecture`, or only the name if it has no specific architecture.

@@ -62,7 +62,11 @@ pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
     }
 
     let section = text.lines().skip_while(|line| !line.ends_with("kept back:")).skip(1);
-    let entry = |line: &str| match line.split([' ', '(', ')']).filter(|it| !it.is_empty()).collect::<Vec<_>>()[..] {
+    let entry = |line: &str| match line
+        .split([' ', '(', ')'])
+        .filter(|it| !it.is_empty())
+        .collect::<Vec<_>>()[..]
+    {
         [name, old, "=>", new] => Some([name, old, new].map(str::to_owned)),
         _ => None,
     };
@@ -76,9 +80,16 @@ fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
     let (before, after) = line.split_once('(')?;
     let (version, rest) = after.split_once(' ')?;
     let (origins, architecture) = rest.split_once("])")?.0.rsplit_once('[')?;
-    let old = before.split_once('[').and_then(|(_, rest)| rest.split_once(']')).map(|(old, _)| old.to_owned());
+    let old = before
+        .split_once('[')
+        .and_then(|(_, rest)| rest.split_once(']'))
+        .map(|(old, _)| old.to_owned());
     let package = Package::new(name.split(':').next()?, version, architecture);
-    Some(Unpacked { package, old, is_security: origins.to_lowercase().contains("-security") })
+    Some(Unpacked {
+        package,
+        old,
+        is_security: origins.to_lowercase().contains("-security"),
+    })
 }
 
 /// Parses the output of `apt-cache policy`. The keys are the names that apt prints, which include the architecture only
@@ -110,7 +121,12 @@ pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
 pub(super) fn success(ended: Ended) -> Result<String, String> {
     let text = format!("{}\n{}", ended.out, ended.error);
     let cause = first_error(&text).or_else(|| unmet_dependency(&text));
-    let cause = cause.or_else(|| Some(format!("apt: {}", text.lines().find_map(|line| line.strip_prefix("E: "))?)));
+    let cause = cause.or_else(|| {
+        Some(format!(
+            "apt: {}",
+            text.lines().find_map(|line| line.strip_prefix("E: "))?
+        ))
+    });
     ended.success("apt").map_err(|error| cause.unwrap_or(error))
 }
 
@@ -126,7 +142,10 @@ fn first_error(output: &str) -> Option<String> {
 }
 
 fn unmet_dependency(output: &str) -> Option<String> {
-    let line = output.lines().skip_while(|line| !line.ends_with("unmet dependencies:")).nth(1)?;
+    let line = output
+        .lines()
+        .skip_while(|line| !line.ends_with("unmet dependencies:"))
+        .nth(1)?;
     Some(format!("apt has unmet dependencies: {}", line.trim()))
 }
 
@@ -144,7 +163,11 @@ mod tests {
             Inst web [1.0] (2.0 example (old) [amd64])\nRemv mail [1.0]\n";
 
         let Simulation { installed, removed, kept_back } = simulation(text).unwrap();
-        let found = Vec::from_iter(installed.iter().map(|it| (it.package.clone(), it.old.as_deref(), it.is_security)));
+        let found = Vec::from_iter(
+            installed
+                .iter()
+                .map(|it| (it.package.clone(), it.old.as_deref(), it.is_security)),
+        );
         let expected = [
             (Package::new("libc6", "2.36-9+u4", "i386"), Some("2.36-9"), true),
             (Package::new("web-data", "1:2.0~rc1", "all"), None, false),
@@ -165,7 +188,10 @@ mod tests {
         };
 
         let available = vec!["3".to_owned(), "2".to_owned()];
-        assert_eq!(policies(&table("    ", " ***"))["web"], Policy { available, has_security_update: true });
+        assert_eq!(
+            policies(&table("    ", " ***"))["web"],
+            Policy { available, has_security_update: true }
+        );
         assert!(!policies(&table(" ***", "    "))["web"].has_security_update);
     }
 
@@ -178,6 +204,9 @@ mod tests {
         assert_eq!(state("deinstall ok config-files"), None);
 
         let output = "Unpacking\ndpkg: error processing archive /a/web.deb (--install):\n no space\nErrors:\n web\n";
-        assert_eq!(first_error(output).unwrap(), "dpkg: error processing archive web.deb (--install): no space");
+        assert_eq!(
+            first_error(output).unwrap(),
+            "dpkg: error processing archive web.deb (--install): no space"
+        );
     }
 }

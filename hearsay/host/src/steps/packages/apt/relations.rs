@@ -32,21 +32,36 @@ fn clauses(list: &str) -> impl Iterator<Item = &str> {
 /// Splits a relation such as `perl:any (>= 5.36)` into the name, and the operator and version if it has them.
 fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
     let (name, limit) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
-    (name.split(':').next().unwrap_or(name), limit.trim_end_matches(')').split_once(' '))
+    (
+        name.split(':').next().unwrap_or(name),
+        limit.trim_end_matches(')').split_once(' '),
+    )
 }
 
 impl<'a> Entry<'a> {
     pub(super) fn parse(line: &'a str) -> Option<Self> {
         let [name, version, architecture, multi_arch, provides, depends, breaks] =
             line.split('\t').collect::<Vec<_>>().try_into().ok()?;
-        Some(Self { name, version, architecture, multi_arch, provides, depends, breaks })
+        Some(Self {
+            name,
+            version,
+            architecture,
+            multi_arch,
+            provides,
+            depends,
+            breaks,
+        })
     }
 
     /// Returns whether this package is, or provides, one of a clause's alternatives.
     fn matches(&self, clause: &str, compare: &mut Compare<'_>) -> bool {
         clause.split('|').map(split).any(|(wanted, limit)| {
-            let provided = clauses(self.provides).map(split).map(|(name, exact)| (name, exact.map(|it| it.1)));
-            let mut versions = provided.chain([(self.name, Some(self.version))]).filter(|(name, _)| *name == wanted);
+            let provided = clauses(self.provides)
+                .map(split)
+                .map(|(name, exact)| (name, exact.map(|it| it.1)));
+            let mut versions = provided
+                .chain([(self.name, Some(self.version))])
+                .filter(|(name, _)| *name == wanted);
             versions.any(|(_, own)| limit.is_none_or(|(is, other)| own.is_some_and(|own| compare([own, is, other]))))
         })
     }
@@ -90,8 +105,14 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
         for clause in clauses(old.depends).filter(|clause| !after().any(|it| it.serves(old, clause, compare))) {
             keep(old, format!("{} {} needs {clause}", old.name, old.version));
         }
-        for other in staying.iter().filter(|it| it.excludes(old, compare) || old.excludes(it, compare)) {
-            keep(old, format!("{} conflicts with {} {}", other.name, old.name, old.version));
+        for other in staying
+            .iter()
+            .filter(|it| it.excludes(old, compare) || old.excludes(it, compare))
+        {
+            keep(
+                old,
+                format!("{} conflicts with {} {}", other.name, old.name, old.version),
+            );
         }
     }
 
@@ -105,7 +126,15 @@ mod tests {
     use crate::steps::packages::needs::choose;
 
     fn entry<'a>(name: &'a str, version: &'a str, depends: &'a str) -> Entry<'a> {
-        Entry { name, version, architecture: "amd64", multi_arch: "", provides: "", depends, breaks: "" }
+        Entry {
+            name,
+            version,
+            architecture: "amd64",
+            multi_arch: "",
+            provides: "",
+            depends,
+            breaks: "",
+        }
     }
 
     /// Returns the packages that a rollback of `client` undoes after the package `later` was installed.
@@ -114,7 +143,10 @@ mod tests {
             entry("client", "2", "readline, perl"),
             entry("readline", "2", "common"),
             entry("common", "2", ""),
-            Entry { provides: "digest (= 6)", ..entry("perl", "2", "base (= 2)") },
+            Entry {
+                provides: "digest (= 6)",
+                ..entry("perl", "2", "base (= 2)")
+            },
             entry("base", "2", ""),
         ];
         let old = [entry("base", "1", "")];
@@ -124,16 +156,25 @@ mod tests {
             let is_undone = |it: &Entry<'_>| undone.iter().any(|change| change.new.name == it.name);
             let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);
             let coming: Vec<_> = old.into_iter().filter(is_undone).collect();
-            Ok(needs([&staying, &going, &coming], &mut |[a, is, b]| if is == "<<" { a < b } else { a >= b }))
+            Ok(needs([&staying, &going, &coming], &mut |[a, is, b]| {
+                if is == "<<" { a < b } else { a >= b }
+            }))
         })?;
 
-        Ok(undone.iter().map(|change| &*change.new.name).collect::<Vec<_>>().join(" "))
+        Ok(undone
+            .iter()
+            .map(|change| &*change.new.name)
+            .collect::<Vec<_>>()
+            .join(" "))
     }
 
     #[test]
     fn a_rollback_keeps_what_later_packages_need() {
         let needing = |depends| undone(entry("later", "1", depends));
-        assert_eq!(needing("readline | base, missing").unwrap(), "client readline common perl base");
+        assert_eq!(
+            needing("readline | base, missing").unwrap(),
+            "client readline common perl base"
+        );
         assert_eq!(needing(",readline (>= 2)").unwrap(), "client perl base");
         assert_eq!(needing("perl:any").unwrap(), "client readline common");
         assert_eq!(needing("digest (>= 5)").unwrap(), "client readline common");

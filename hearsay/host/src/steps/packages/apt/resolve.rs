@@ -18,15 +18,24 @@ use crate::steps::shell::{Mode, tool};
 
 /// The options for every transaction. They override a host's settings that would hide apt's plan, or make apt remove or
 /// purge more packages.
-pub(super) const OPTIONS: [&str; 4] =
-    ["--yes", "--option=quiet=1", "--option=APT::Get::AutomaticRemove=false", "--option=APT::Get::Purge=false"];
+pub(super) const OPTIONS: [&str; 4] = [
+    "--yes",
+    "--option=quiet=1",
+    "--option=APT::Get::AutomaticRemove=false",
+    "--option=APT::Get::Purge=false",
+];
 
 /// Lets apt offer the upgrades that a distribution is still phasing in.
 const WITH_PHASED: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
 
 fn simulate_upgrade(at: &mut Bench, more_options: &[&str]) -> Result<Simulation, String> {
-    let mut upgrade = tool("apt-get", &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"]);
-    let ended = at.shell.execute("apt-get", upgrade.args(OPTIONS).args(more_options), Mode::Asked)?;
+    let mut upgrade = tool(
+        "apt-get",
+        &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"],
+    );
+    let ended = at
+        .shell
+        .execute("apt-get", upgrade.args(OPTIONS).args(more_options), Mode::Asked)?;
     output::simulation(&output::success(ended)?)
 }
 
@@ -35,7 +44,11 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
     // Depending on its version, apt lists phased upgrades as kept back, under a heading of their own, or not at all.
     // Comparing a simulation that includes them with one that does not finds them with every version.
     let Simulation { installed, kept_back, .. } = simulate_upgrade(at, &[WITH_PHASED])?;
-    let released = if installed.is_empty() { Vec::new() } else { simulate_upgrade(at, &[])?.installed };
+    let released = if installed.is_empty() {
+        Vec::new()
+    } else {
+        simulate_upgrade(at, &[])?.installed
+    };
 
     let mut pending = Vec::new();
     for found in installed.iter().filter(|found| found.old.is_some()) {
@@ -50,17 +63,28 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
     }
 
     let names = Vec::from_iter(kept_back.iter().map(|[name, ..]| &**name));
-    let present = if names.is_empty() { Vec::new() } else { Apt.installed(at, &names)? };
+    let present = if names.is_empty() {
+        Vec::new()
+    } else {
+        Apt.installed(at, &names)?
+    };
     for found in present {
         let is_own = |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified(&found.package);
-        let Some([_, old, new]) = kept_back.iter().find(is_own) else { continue };
+        let Some([_, old, new]) = kept_back.iter().find(is_own) else {
+            continue;
+        };
         let mut upgrade = Package { version: new.clone(), ..found.package.clone() }.upgrade(Some(old));
         upgrade.kept_back = true;
         pending.push((upgrade, found.package));
     }
 
     // An upgrade also counts as a security update if it includes an earlier version from a security suite.
-    let unmarked = Vec::from_iter(pending.iter().filter(|(it, _)| !it.security).map(|(_, package)| package.clone()));
+    let unmarked = Vec::from_iter(
+        pending
+            .iter()
+            .filter(|(it, _)| !it.security)
+            .map(|(_, package)| package.clone()),
+    );
     let marked = with_policy(at, &Vec::from_iter(&unmarked), |_, policy| policy.has_security_update)?;
     for (upgrade, package) in &mut pending {
         upgrade.security |= marked.contains(&&*package);
@@ -81,11 +105,21 @@ fn with_policy<'a>(
     }
 
     let mut policy = tool("apt-cache", &["policy", "--"]);
-    let text = at.shell.ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
+    let text = at
+        .shell
+        .ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
     let policies = output::policies(&text);
 
-    let policy = |package: &Package| policies.get(&*qualified(package)).or_else(|| policies.get(&*package.name));
-    Ok(packages.iter().copied().filter(|package| policy(package).is_some_and(|it| test(package, it))).collect())
+    let policy = |package: &Package| {
+        policies
+            .get(&*qualified(package))
+            .or_else(|| policies.get(&*package.name))
+    };
+    Ok(packages
+        .iter()
+        .copied()
+        .filter(|package| policy(package).is_some_and(|it| test(package, it)))
+        .collect())
 }
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns them all. If apt cannot
@@ -103,7 +137,11 @@ pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Ve
     };
 
     let file = |package| folder.join(Apt.file_name(package));
-    download(at, &Vec::from_iter(packages.iter().filter(|package| !file(package).exists())), folder)?;
+    download(
+        at,
+        &Vec::from_iter(packages.iter().filter(|package| !file(package).exists())),
+        folder,
+    )?;
     check_room(at, &packages, folder)?;
     Ok(packages)
 }
@@ -112,7 +150,13 @@ pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Ve
 /// Fails if apt would remove a package.
 fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
     // Held packages are allowed here, because the caller refuses them with a clearer message.
-    let options = ["install", "--simulate", "--reinstall", "--allow-downgrades", "--allow-change-held-packages"];
+    let options = [
+        "install",
+        "--simulate",
+        "--reinstall",
+        "--allow-downgrades",
+        "--allow-change-held-packages",
+    ];
     let mut simulate = tool("apt-get", &options);
     if let Some(file) = preferences {
         let mut option = OsString::from("--option=Dir::Etc::Preferences=");
@@ -126,8 +170,11 @@ fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Resu
         None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(spec)),
     };
 
-    let Simulation { installed, removed, .. } =
-        output::simulation(&output::success(at.shell.execute("apt-get", &mut simulate, Mode::Asked)?)?)?;
+    let Simulation { installed, removed, .. } = output::simulation(&output::success(at.shell.execute(
+        "apt-get",
+        &mut simulate,
+        Mode::Asked,
+    )?)?)?;
     removed.first().map_or(Ok(()), |name| Err(would_remove(name)))?;
     Ok(installed.into_iter().map(|found| found.package).collect())
 }
@@ -139,17 +186,27 @@ fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
     for package in &wanted.pinned {
         let fields = match &wanted.file {
             Some(file) => show(at, file, "Source: ${Source}\n")?,
-            None => at.shell.ask("apt-cache", &mut tool("apt-cache", &["show", "--", &spec(package)]))?,
+            None => at
+                .shell
+                .ask("apt-cache", &mut tool("apt-cache", &["show", "--", &spec(package)]))?,
         };
-        let source = fields.lines().find_map(|line| line.strip_prefix("Source: ")?.split_whitespace().next());
+        let source = fields
+            .lines()
+            .find_map(|line| line.strip_prefix("Source: ")?.split_whitespace().next());
         let source = source.unwrap_or(&package.name);
 
         // Siblings may have another epoch, and only some of them may have a rebuild suffix such as `+b1`. So the pins
         // ignore the epoch, and the version without the suffix is the second choice.
         let version = package.version.rsplit(':').next().unwrap_or_default();
-        let base = version.rsplit_once("+b").filter(|(_, it)| it.parse::<u32>().is_ok()).map_or(version, |it| it.0);
+        let base = version
+            .rsplit_once("+b")
+            .filter(|(_, it)| it.parse::<u32>().is_ok())
+            .map_or(version, |it| it.0);
         for (version, priority) in [(version, 1002), (base, 1001)] {
-            let _ = write!(pins, "Package: src:{source}:any\nPin: version *{version}\nPin-Priority: {priority}\n\n");
+            let _ = write!(
+                pins,
+                "Package: src:{source}:any\nPin: version *{version}\nPin-Priority: {priority}\n\n"
+            );
         }
     }
     Ok(pins)
@@ -163,12 +220,19 @@ fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(),
 
     let names = Vec::from_iter(packages.iter().map(|package| &*package.name));
     let old = query(at, "${db:Status-Status} ${Installed-Size}\n", &names)?;
-    let old: u64 = old.lines().filter_map(|line| line.strip_prefix("installed ")).map(number).sum();
+    let old: u64 = old
+        .lines()
+        .filter_map(|line| line.strip_prefix("installed "))
+        .map(number)
+        .sum();
 
     let all: u64 = sizes.iter().sum();
     let kibibytes = all.min(all.saturating_sub(old) + sizes.iter().max().unwrap_or(&0));
     if statvfs(in_root("usr")).is_ok_and(|disk| disk.f_bavail * disk.f_frsize / 1024 < kibibytes) {
-        return Err(format!("the packages need {} MiB, which /usr does not have: make room", kibibytes >> 10));
+        return Err(format!(
+            "the packages need {} MiB, which /usr does not have: make room",
+            kibibytes >> 10
+        ));
     }
     Ok(())
 }
@@ -176,7 +240,9 @@ fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(),
 /// Downloads those of the packages that a repository has. The others are filtered out first, because apt downloads
 /// nothing if it does not know one of the packages.
 pub(super) fn download_available(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
-    let available = with_policy(at, packages, |package, policy| policy.available.contains(&package.version))?;
+    let available = with_policy(at, packages, |package, policy| {
+        policy.available.contains(&package.version)
+    })?;
     download(at, &available, folder)
 }
 
@@ -188,12 +254,18 @@ fn download(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), 
     let specs = Vec::from_iter(packages.iter().copied().map(spec));
     at.shell.say(&format!("downloading {}", specs.join(" ")));
     let mut download = tool("apt-get", &["download", "--"]);
-    let ended = at.shell.execute("apt-get download", download.args(specs).current_dir(folder), Mode::Asked);
+    let ended = at.shell.execute(
+        "apt-get download",
+        download.args(specs).current_dir(folder),
+        Mode::Asked,
+    );
     let downloaded = ended.and_then(output::success);
 
     if downloaded.is_err() {
         // apt writes each file under its final name, so a partial file would later pass as complete.
-        packages.iter().for_each(|package| drop(fs::remove_file(folder.join(Apt.file_name(package)))));
+        packages
+            .iter()
+            .for_each(|package| drop(fs::remove_file(folder.join(Apt.file_name(package)))));
     }
     downloaded.map(drop)
 }

@@ -26,20 +26,34 @@ const OFFLINE: [&str; 10] = [
 ];
 
 fn command(transaction: &Transaction, options: &[&str]) -> Command {
-    let mut apt = tool("apt-get", &["install", "--mark-auto", "--reinstall", "--allow-downgrades"]);
-    apt.args(OPTIONS).args(OFFLINE.map(|setting| format!("--option={setting}"))).args(options);
+    let mut apt = tool(
+        "apt-get",
+        &["install", "--mark-auto", "--reinstall", "--allow-downgrades"],
+    );
+    apt.args(OPTIONS)
+        .args(OFFLINE.map(|setting| format!("--option={setting}")))
+        .args(options);
     // Removing an essential package is allowed, because only packages that the update has added are ever removed.
     apt.args((!transaction.removed.is_empty()).then_some("--allow-remove-essential"));
-    apt.arg("--").args(transaction.files()).args(transaction.removed.iter().map(|package| qualified(package) + "-"));
+    apt.arg("--")
+        .args(transaction.files())
+        .args(transaction.removed.iter().map(|package| qualified(package) + "-"));
     apt
 }
 
 /// Simulates a transaction, and fails if apt would remove an unexpected package or leave out a planned one.
 pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    let ended = at.shell.execute("apt-get", &mut command(transaction, &["--simulate"]), Mode::Asked)?;
+    let ended = at
+        .shell
+        .execute("apt-get", &mut command(transaction, &["--simulate"]), Mode::Asked)?;
     let simulation = output::simulation(&output::success(ended)?)?;
 
-    let is_meant = |name: &&String| transaction.removed.iter().any(|it| it.name == **name || qualified(it) == **name);
+    let is_meant = |name: &&String| {
+        transaction
+            .removed
+            .iter()
+            .any(|it| it.name == **name || qualified(it) == **name)
+    };
     if let Some(name) = simulation.removed.iter().find(|name| !is_meant(name)) {
         return Err(would_remove(name));
     }
@@ -76,10 +90,17 @@ pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Re
         return Err(error);
     }
 
-    at.shell.say(&format!("{error}. Repairing the interrupted run with dpkg"));
+    at.shell
+        .say(&format!("{error}. Repairing the interrupted run with dpkg"));
     let transaction = plan(at, true)?;
     let install = |at: &mut Bench| {
-        let options = ["--install", "--auto-deconfigure", "--force-confdef", "--force-confold", "--force-downgrade"];
+        let options = [
+            "--install",
+            "--auto-deconfigure",
+            "--force-confdef",
+            "--force-confold",
+            "--force-downgrade",
+        ];
         change(at, "dpkg", tool("dpkg", &options).args(transaction.files()))
     };
 
@@ -102,7 +123,10 @@ pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Re
 
 /// Runs apt or dpkg without prompts, for a step that already holds dpkg's frontend lock.
 fn change(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
-    command.env("DPKG_FRONTEND_LOCKED", "1").env("DEBIAN_FRONTEND", "noninteractive").env("UCF_FORCE_CONFFOLD", "1");
+    command
+        .env("DPKG_FRONTEND_LOCKED", "1")
+        .env("DEBIAN_FRONTEND", "noninteractive")
+        .env("UCF_FORCE_CONFFOLD", "1");
     // apt-listbugs is switched off, because it needs the network. `LC_ALL` is removed, because the scripts of packages
     // may create databases, which would get the C locale that `tool` sets.
     command.env("APT_LISTBUGS_FRONTEND", "none").env_remove("LC_ALL");

@@ -17,13 +17,19 @@ use crate::steps::shell::{Mode, tool};
 /// old versions. Fails if a package would be removed, or if rpm finds that the files cannot be installed.
 pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
     let Wanted { pinned, file, offered } = wanted;
-    let specs = pinned.iter().map(|it| format!("{}-{}", it.name, it.version)).chain(offered.iter().map(label));
-    let specs: Vec<OsString> = file.as_ref().map_or_else(|| specs.map(OsString::from).collect(), |it| vec![it.into()]);
+    let specs = pinned
+        .iter()
+        .map(|it| format!("{}-{}", it.name, it.version))
+        .chain(offered.iter().map(label));
+    let specs: Vec<OsString> = file
+        .as_ref()
+        .map_or_else(|| specs.map(OsString::from).collect(), |it| vec![it.into()]);
 
     let is_installed = match &pinned[..] {
-        [only] if offered.is_empty() => {
-            Dnf.installed(at, &[&only.name])?.iter().any(|found| Dnf.has_version(&found.package, &only.version))
-        }
+        [only] if offered.is_empty() => Dnf
+            .installed(at, &[&only.name])?
+            .iter()
+            .any(|found| Dnf.has_version(&found.package, &only.version)),
         _ => false,
     };
 
@@ -49,7 +55,11 @@ pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<
     // This test finds conflicts, a wrong architecture and a lack of disk space. It is skipped for packages that are
     // installed side by side, because `rpm --upgrade` would replace the other kernels.
     if !changes.is_empty() && changes.iter().all(|change| !change.is_beside) {
-        transaction::run_checked(at, "rpm", tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)))?;
+        transaction::run_checked(
+            at,
+            "rpm",
+            tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)),
+        )?;
     }
     Ok(changes)
 }
@@ -67,13 +77,20 @@ pub(super) fn fetch(
     delete(&incoming)?;
     create_folder(&incoming, 0o755)?;
 
-    let mut command = tool(frontend.name(), &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS]);
+    let mut command = tool(
+        frontend.name(),
+        &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS],
+    );
     let mut destination = OsString::from(destination_option(frontend));
     destination.push(&incoming);
     let output = at.shell.run(frontend.name(), command.arg(destination).args(specs))?;
 
     let mut packages = Vec::new();
-    for name in list(&incoming).map_err(cannot("read", &incoming))?.iter().filter(|name| name.ends_with(".rpm")) {
+    for name in list(&incoming)
+        .map_err(cannot("read", &incoming))?
+        .iter()
+        .filter(|name| name.ends_with(".rpm"))
+    {
         let file = incoming.join(name);
         // yum and dnf 5 check signatures only when they install from a repository, so the check is made here. A file
         // that the user gave is not checked.
@@ -100,7 +117,9 @@ fn destination_option(frontend: Frontend) -> &'static str {
 /// Fails unless a package file has a valid signature. With dnf 5, it also passes if its repositories require no
 /// signature.
 fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
-    let ended = at.shell.execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
+    let ended = at
+        .shell
+        .execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
     if ended.status.success() && (frontend == Frontend::Yum || ended.out.contains("signatures OK")) {
         return Ok(());
     }
@@ -109,20 +128,27 @@ fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<()
     if frontend == Frontend::Dnf5 {
         let mut find = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
         let repositories = Vec::from_iter(at.shell.ask("dnf", &mut find)?.split_whitespace()).join(",");
-        let settings = at.shell.ask("dnf", &mut tool("dnf", &[&format!("--dump-repo-config={repositories}")]))?;
+        let settings = at.shell.ask(
+            "dnf",
+            &mut tool("dnf", &[&format!("--dump-repo-config={repositories}")]),
+        )?;
         if !repositories.is_empty() && needs_no_signature(&settings) {
             return Ok(());
         }
     }
 
-    Err(format!("{package} has no valid signature: import the key of its repository with `rpm --import`"))
+    Err(format!(
+        "{package} has no valid signature: import the key of its repository with `rpm --import`"
+    ))
 }
 
 /// Returns whether the output of `dnf --dump-repo-config` switches off the signature check of packages in every listed
 /// repository.
 fn needs_no_signature(settings: &str) -> bool {
     let pairs = settings.lines().filter_map(|line| line.split_once(" = "));
-    let mut values = pairs.filter(|(key, _)| matches!(*key, "gpgcheck" | "pkg_gpgcheck")).peekable();
+    let mut values = pairs
+        .filter(|(key, _)| matches!(*key, "gpgcheck" | "pkg_gpgcheck"))
+        .peekable();
     values.peek().is_some() && values.all(|(_, value)| value == "0")
 }
 
@@ -132,8 +158,11 @@ mod tests {
 
     #[test]
     fn an_unsigned_package_needs_repositories_that_all_allow_it() {
-        let settings =
-            ["gpgcheck = 0\nrepo_gpgcheck = 1\n", "pkg_gpgcheck = 0\npkg_gpgcheck = 1\n", "repo_gpgcheck = 0\n"];
+        let settings = [
+            "gpgcheck = 0\nrepo_gpgcheck = 1\n",
+            "pkg_gpgcheck = 0\npkg_gpgcheck = 1\n",
+            "repo_gpgcheck = 0\n",
+        ];
         assert_eq!(settings.map(needs_no_signature), [true, false, false]);
     }
 }

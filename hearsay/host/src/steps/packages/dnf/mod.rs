@@ -73,7 +73,8 @@ impl Manager for Dnf {
     /// instead of waiting for it.
     fn acquire(&self, at: &mut Bench) -> Result<(), String> {
         let path = at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
-        at.shell.await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
+        at.shell
+            .await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
     }
 
     /// Returns a version with and without its epoch and its release, since users may leave out either.
@@ -89,11 +90,16 @@ impl Manager for Dnf {
 
     fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
         let text = query(at, file, FORMAT).map_err(|error| format!("the file is not an RPM package: {error}"))?;
-        text.lines().find_map(parse).ok_or_else(|| "the file is not an RPM package".to_owned())
+        text.lines()
+            .find_map(parse)
+            .ok_or_else(|| "the file is not an RPM package".to_owned())
     }
 
     fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
-        let mut query = tool("rpm", &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }]);
+        let mut query = tool(
+            "rpm",
+            &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }],
+        );
         query.args(names);
         let ended = at.shell.execute("rpm", &mut query, Mode::Asked)?;
 
@@ -101,16 +107,21 @@ impl Manager for Dnf {
         let is_answer = ended.status.code().is_some() && !ended.error.contains("error:");
         let text = if is_answer { ended.out } else { ended.success("rpm")? };
 
-        let packages =
-            text.lines().filter_map(parse).filter(|package| names.is_empty() || names.contains(&&*package.name));
+        let packages = text
+            .lines()
+            .filter_map(parse)
+            .filter(|package| names.is_empty() || names.contains(&&*package.name));
         let mut packages: Vec<Package> = packages.collect();
         packages.sort_by_key(label);
         packages.dedup();
 
         // An interrupted upgrade leaves both versions in the database.
         let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same(package)).count() == 1;
-        let installed =
-            |package: &Package| Installed { package: package.clone(), is_complete: is_alone(package), is_held: false };
+        let installed = |package: &Package| Installed {
+            package: package.clone(),
+            is_complete: is_alone(package),
+            is_held: false,
+        };
         Ok(packages.iter().map(installed).collect())
     }
 
@@ -118,9 +129,10 @@ impl Manager for Dnf {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for some in packages.chunks(20) {
-            paths += &at
-                .shell
-                .ask("rpm", tool("rpm", &["--query", "--list", "--"]).args(some.iter().copied().map(label)))?;
+            paths += &at.shell.ask(
+                "rpm",
+                tool("rpm", &["--query", "--list", "--"]).args(some.iter().copied().map(label)),
+            )?;
         }
         Ok(paths)
     }
@@ -135,7 +147,11 @@ impl Manager for Dnf {
     fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
         let all = check_update(at, &[])?;
         let installed = self.installed(at, &[])?;
-        let security = if all.is_empty() { Vec::new() } else { check_update(at, &["--security"])? };
+        let security = if all.is_empty() {
+            Vec::new()
+        } else {
+            check_update(at, &["--security"])?
+        };
 
         let upgrade = |new: &Package| {
             let old = installed.iter().rfind(|found| found.package.is_same(new))?;
@@ -143,7 +159,11 @@ impl Manager for Dnf {
             upgrade.security = security.iter().any(|fixed| fixed.is_same(new));
             Some(upgrade)
         };
-        Ok(all.iter().filter(|new| new.architecture != "src").filter_map(upgrade).collect())
+        Ok(all
+            .iter()
+            .filter(|new| new.architecture != "src")
+            .filter_map(upgrade)
+            .collect())
     }
 
     fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
@@ -154,7 +174,9 @@ impl Manager for Dnf {
         let labels: Vec<OsString> = packages.iter().map(|package| label(package).into()).collect();
         // Some frontends download nothing if one package is missing, so after a failure each package is tried alone.
         if download::fetch(at, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
-            labels.chunks(1).for_each(|one| drop(download::fetch(at, "reinstall", one, folder)));
+            labels
+                .chunks(1)
+                .for_each(|one| drop(download::fetch(at, "reinstall", one, folder)));
         }
         Ok(())
     }
@@ -178,7 +200,9 @@ impl Manager for Dnf {
             (Frontend::Dnf4, _) => transaction::offline(&["mark", if is_dependency { "remove" } else { "install" }]),
             (Frontend::Dnf5, _) => transaction::offline(&["mark", if is_dependency { "dependency" } else { "user" }]),
         };
-        at.shell.ask("dnf mark", mark.args(packages.iter().copied().map(label))).map(drop)
+        at.shell
+            .ask("dnf mark", mark.args(packages.iter().copied().map(label)))
+            .map(drop)
     }
 
     fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
@@ -197,7 +221,10 @@ impl Manager for Dnf {
         let mut erase = tool("rpm", &["--erase", "--test", "--"]);
         let mut downgrade = tool("rpm", &UPGRADE);
         let mut errors = String::new();
-        for trial in [erase.args(added.iter().map(|it| label(&it.package))), downgrade.arg("--test").args(old)] {
+        for trial in [
+            erase.args(added.iter().map(|it| label(&it.package))),
+            downgrade.arg("--test").args(old),
+        ] {
             errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
         }
 
@@ -205,12 +232,20 @@ impl Manager for Dnf {
         let is_undone = |name: &str| changes.iter().any(|change| change.new.name == name);
         for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
             let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
-            let words = capability
-                .split(' ')
-                .map(|it| if capability.starts_with('(') { it.trim_matches(['(', ')']) } else { it });
+            let words = capability.split(' ').map(|it| {
+                if capability.starts_with('(') {
+                    it.trim_matches(['(', ')'])
+                } else {
+                    it
+                }
+            });
             let providers = at.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
-            let providers: Vec<_> =
-                providers.lines().filter_map(parse).map(|it| it.name).filter(|it| is_undone(it)).collect();
+            let providers: Vec<_> = providers
+                .lines()
+                .filter_map(parse)
+                .map(|it| it.name)
+                .filter(|it| is_undone(it))
+                .collect();
 
             // If a package that stays has the problem, the providers of the capability are kept. If an old version has
             // it, and no changed package provides the capability, that package itself is not downgraded.
@@ -219,7 +254,10 @@ impl Manager for Dnf {
                 false if providers.is_empty() => vec![user.to_owned()],
                 _ => continue,
             };
-            needs.extend(kept.into_iter().map(|package| Need { package, reason: reason.to_owned() }));
+            needs.extend(
+                kept.into_iter()
+                    .map(|package| Need { package, reason: reason.to_owned() }),
+            );
         }
 
         Ok(needs)
@@ -229,14 +267,25 @@ impl Manager for Dnf {
 /// Returns the upgrades that `check-update` lists with these options.
 fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
     let name = Frontend::find().name();
-    let ended = at.shell.execute(name, tool(name, &["--quiet", "check-update"]).args(options), Mode::Asked)?;
-    let text = if ended.status.code() == Some(HAS_UPGRADES) { ended.out } else { ended.success(name)? };
+    let ended = at.shell.execute(
+        name,
+        tool(name, &["--quiet", "check-update"]).args(options),
+        Mode::Asked,
+    )?;
+    let text = if ended.status.code() == Some(HAS_UPGRADES) {
+        ended.out
+    } else {
+        ended.success(name)?
+    };
     Ok(output::upgrades(&text))
 }
 
 /// Queries a package file with rpm. Without `--nomanifest`, rpm would read a text file as a list of packages.
 fn query(at: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
-    at.shell.ask("rpm", tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file))
+    at.shell.ask(
+        "rpm",
+        tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),
+    )
 }
 
 /// Returns a package's full name, `name-version.architecture`, as rpm and dnf accept it.

@@ -9,18 +9,22 @@ pub(super) const FORMAT: &str = "--queryformat=%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%
 /// Returns the warning about a failed `%post` or `%posttrans`, after which rpm may still exit with 0.
 pub(super) fn failed_script(output: &str) -> Option<&str> {
     let is_post = |line: &str| line.contains("%post(") || line.contains("%posttrans(");
-    let line = output.lines().find(|line| is_post(line) && line.contains("scriptlet failed"))?;
+    let line = output
+        .lines()
+        .find(|line| is_post(line) && line.contains("scriptlet failed"))?;
     Some(line.trim_start_matches("warning: "))
 }
 
 /// Returns the name of a package that the transaction would replace by a package with another name. `new` has the
 /// packages that the transaction installs.
 pub(super) fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str> {
-    let replaced =
-        output.lines().filter_map(|line| line.trim_start().strip_prefix("replacing ")?.split_whitespace().next());
+    let replaced = output
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("replacing ")?.split_whitespace().next());
     // dnf 5 also lists the old version of each upgraded package as replaced, and does so without its architecture.
     let is_new = |name: &str| {
-        new.iter().any(|package| package.name == name || name.rsplit_once('.').is_some_and(|it| it.0 == package.name))
+        new.iter()
+            .any(|package| package.name == name || name.rsplit_once('.').is_some_and(|it| it.0 == package.name))
     };
     replaced.into_iter().find(|name| !is_new(name))
 }
@@ -39,7 +43,12 @@ pub(super) fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
 
 /// Parses a line with a package's name, version and architecture, separated by tabs.
 pub(super) fn parse(line: &str) -> Option<Package> {
-    let [name, version, architecture] = line.split('\t').map(str::to_owned).collect::<Vec<_>>().try_into().ok()?;
+    let [name, version, architecture] = line
+        .split('\t')
+        .map(str::to_owned)
+        .collect::<Vec<_>>()
+        .try_into()
+        .ok()?;
     Some(Package { name, version, architecture })
 }
 
@@ -47,7 +56,10 @@ pub(super) fn parse(line: &str) -> Option<Package> {
 /// of its row onto the next line.
 pub(super) fn upgrades(output: &str) -> Vec<Package> {
     let rows = output.lines().take_while(|line| !line.starts_with("Obsoleting"));
-    let words: Vec<&str> = rows.filter(|line| !line.starts_with("Security:")).flat_map(str::split_whitespace).collect();
+    let words: Vec<&str> = rows
+        .filter(|line| !line.starts_with("Security:"))
+        .flat_map(str::split_whitespace)
+        .collect();
 
     let package = |pair: &[&str]| {
         let (name, architecture) = pair[0].rsplit_once('.')?;
@@ -66,8 +78,10 @@ mod tests {
     fn upgrades_are_read_across_lines() {
         let output = "\nUpgrades\nweb.noarch   1:2.0-1.el9   base\npython3.11-long-name.x86_64\n   3.11-2   updates\n\
                       Obsoleting Packages\nsite.noarch  1.0-1  base\n";
-        let expected =
-            [Package::new("web", "1:2.0-1.el9", "noarch"), Package::new("python3.11-long-name", "3.11-2", "x86_64")];
+        let expected = [
+            Package::new("web", "1:2.0-1.el9", "noarch"),
+            Package::new("python3.11-long-name", "3.11-2", "x86_64"),
+        ];
         assert_eq!(upgrades(output), expected);
         assert_eq!(parse("package web is not installed"), None);
     }
@@ -75,11 +89,23 @@ mod tests {
     #[test]
     fn failed_scripts_and_obsoleted_packages_are_found() {
         let post = "%post(web-2.0-1.noarch) scriptlet failed, exit status 1";
-        assert_eq!(failed_script(&format!("web-2.0-1.noarch\nwarning: {post}\n")), Some(post));
-        assert_eq!(failed_script("warning: %postun(web-1.0-1.noarch) scriptlet failed, exit status 1\n"), None);
+        assert_eq!(
+            failed_script(&format!("web-2.0-1.noarch\nwarning: {post}\n")),
+            Some(post)
+        );
+        assert_eq!(
+            failed_script("warning: %postun(web-1.0-1.noarch) scriptlet failed, exit status 1\n"),
+            None
+        );
 
         let new = [parse("web\t2.0-1\tnoarch").unwrap()];
-        assert_eq!(obsoleted(" web noarch 2.0-1\n   replacing web noarch 1.0-1\n", &new), None);
-        assert_eq!(obsoleted(" web noarch 2.0-1\n     replacing  site.noarch 1.0-1\n", &new), Some("site.noarch"));
+        assert_eq!(
+            obsoleted(" web noarch 2.0-1\n   replacing web noarch 1.0-1\n", &new),
+            None
+        );
+        assert_eq!(
+            obsoleted(" web noarch 2.0-1\n     replacing  site.noarch 1.0-1\n", &new),
+            Some("site.noarch")
+        );
     }
 }

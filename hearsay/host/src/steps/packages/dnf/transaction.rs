@@ -24,7 +24,12 @@ const DECLINED: [&str; 2] = ["Operation aborted", "Exiting on user command"];
 /// Returns a command for dnf or yum with all repositories disabled. It removes only the packages that it is told to
 /// remove.
 pub(super) fn offline(arguments: &[&str]) -> Command {
-    let options = ["--assumeyes", "--disablerepo=*", "--setopt=clean_requirements_on_remove=0", KEEP_KERNELS];
+    let options = [
+        "--assumeyes",
+        "--disablerepo=*",
+        "--setopt=clean_requirements_on_remove=0",
+        KEEP_KERNELS,
+    ];
     let mut command = tool(Frontend::find().name(), &options);
     command.args(arguments);
 
@@ -37,13 +42,19 @@ pub(super) fn offline(arguments: &[&str]) -> Command {
 /// Returns the verb of dnf or yum that installs the files of a transaction, and the packages that are not installed in
 /// any version yet.
 fn examine(at: &mut Bench, transaction: &Transaction) -> Result<(&'static str, Vec<Package>), String> {
-    let changes: Vec<Change> = transaction.installed.iter().map(|(it, _)| Change::adding(it.clone())).collect();
+    let changes: Vec<Change> = transaction
+        .installed
+        .iter()
+        .map(|(it, _)| Change::adding(it.clone()))
+        .collect();
     let installed = Dnf.state(at, &changes)?;
 
     let is_there = |change: &Change| installed.iter().any(|found| found.package == change.new);
     let is_older = |Change { new, .. }: &Change| {
         let exceeds = |version| is_newer(Kind::Dnf, version, &new.version);
-        installed.iter().any(|found| found.package.is_same(new) && exceeds(&found.package.version))
+        installed
+            .iter()
+            .any(|found| found.package.is_same(new) && exceeds(&found.package.version))
     };
 
     let verb = match Frontend::find() {
@@ -52,7 +63,14 @@ fn examine(at: &mut Bench, transaction: &Transaction) -> Result<(&'static str, V
         _ => "install",
     };
 
-    Ok((verb, changes.into_iter().filter(|it| it.found(&installed).is_empty()).map(|it| it.new).collect()))
+    Ok((
+        verb,
+        changes
+            .into_iter()
+            .filter(|it| it.found(&installed).is_empty())
+            .map(|it| it.new)
+            .collect(),
+    ))
 }
 
 /// Simulates a transaction, and fails if it cannot be resolved or would remove a package.
@@ -69,7 +87,11 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
     let mut trial = tool(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS, verb]);
     let ended = at.shell.execute(name, trial.args(transaction.files()), Mode::Quiet)?;
 
-    let packages: Vec<Package> = transaction.installed.iter().map(|(package, _)| package.clone()).collect();
+    let packages: Vec<Package> = transaction
+        .installed
+        .iter()
+        .map(|(package, _)| package.clone())
+        .collect();
     if let Some(name) = obsoleted(&ended.out, &packages) {
         return Err(would_remove(name));
     }
@@ -78,8 +100,14 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
     }
 
     at.shell.output.write(ended.out.as_bytes());
-    let cause = ended.out.lines().find(|line| line.contains("nothing provides") || line.contains("Problem"));
-    Err(format!("{name} cannot resolve the transaction: {}", cause.unwrap_or("see the log").trim()))
+    let cause = ended
+        .out
+        .lines()
+        .find(|line| line.contains("nothing provides") || line.contains("Problem"));
+    Err(format!(
+        "{name} cannot resolve the transaction: {}",
+        cause.unwrap_or("see the log").trim()
+    ))
 }
 
 /// Runs a transaction, and marks the packages that it adds as dependencies.
@@ -118,7 +146,11 @@ pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), Strin
         run_checked(at, frontend.name(), &mut command)?;
     }
 
-    if added.is_empty() { Ok(()) } else { Dnf.mark(at, &Vec::from_iter(&added), true) }
+    if added.is_empty() {
+        Ok(())
+    } else {
+        Dnf.mark(at, &Vec::from_iter(&added), true)
+    }
 }
 
 /// Undoes changes with dnf if they were installed completely, and otherwise with rpm.
@@ -160,7 +192,10 @@ fn erase(at: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), S
     run_checked(
         at,
         "rpm",
-        tool("rpm", &["--erase", "--verbose"]).args(options).arg("--").args(packages.iter().map(label)),
+        tool("rpm", &["--erase", "--verbose"])
+            .args(options)
+            .arg("--")
+            .args(packages.iter().map(label)),
     )
 }
 
@@ -181,11 +216,16 @@ mod tests {
     #[test]
     fn a_failed_scriptlet_of_a_long_package_name_survives_the_width_of_dnf_5() {
         let command = offline(&["install"]);
-        let columns = command.get_envs().find(|(name, _)| *name == "FORCE_COLUMNS").and_then(|(_, value)| value);
+        let columns = command
+            .get_envs()
+            .find(|(name, _)| *name == "FORCE_COLUMNS")
+            .and_then(|(_, value)| value);
         let columns = columns.map_or(80, |columns| columns.to_str().unwrap().parse().unwrap());
 
-        let message =
-            format!(">>> [RPM] %posttrans({}-1.0-1.fc41.x86_64) scriptlet failed, exit status 1", "a".repeat(150));
+        let message = format!(
+            ">>> [RPM] %posttrans({}-1.0-1.fc41.x86_64) scriptlet failed, exit status 1",
+            "a".repeat(150)
+        );
         assert!(failed_script(&message[..message.len().min(columns)]).is_some());
     }
 }
