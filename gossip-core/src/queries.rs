@@ -126,17 +126,17 @@ impl<A: Address> Queries<A> {
         self.wakes.insert((deadline, id));
     }
 
-    /// Adds a query of another member, and schedules a receipt if `receipt` is true. The number of queries may then
-    /// exceed the limit until [`shrink`](Self::shrink) is called.
+    /// Adds a query of another member, and schedules a receipt if `wants_receipt` is true. The number of queries may
+    /// then exceed the limit until [`shrink`](Self::shrink) is called.
     pub(crate) fn receive(
         &mut self,
         now: Instant,
         id: EventId<A>,
         deadline: Instant,
-        receipt: bool,
-        draw: &mut Draw<'_>,
+        wants_receipt: bool,
+        delays: &mut Draw<'_>,
     ) {
-        let next = receipt.then(|| now + draw.first(deadline.since(now)));
+        let next = wants_receipt.then(|| now + delays.first(deadline.since(now)));
         let query = ReceivedQuery {
             deadline,
             answer: None,
@@ -151,7 +151,8 @@ impl<A: Address> Queries<A> {
     /// Removes the random delay from the receipt and the answer of a query that was just received.
     pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
         self.update(id, |query| {
-            (query.next, query.is_direct) = (query.next.map(|_| now), true)
+            query.next = query.next.map(|_| now);
+            query.is_direct = true;
         });
     }
 
@@ -198,15 +199,15 @@ impl<A: Address> Queries<A> {
     fn drop_beyond(&mut self, max: usize) -> u64 {
         let mut dropped = 0;
         while self.received.len() > max.max(self.kept.into()) {
-            let first = self
+            let earliest = self
                 .received
                 .iter()
                 .min_by_key(|(id, query)| (query.deadline, **id))
                 .map(|(&id, _)| id);
-            let Some((first, query)) = first.and_then(|id| self.received.remove_entry(&id)) else {
+            let Some((earliest, query)) = earliest.and_then(|id| self.received.remove_entry(&id)) else {
                 break;
             };
-            self.wakes.remove(&(query.wake(), first));
+            self.wakes.remove(&(query.wake(), earliest));
             dropped += 1;
         }
         dropped
@@ -222,32 +223,38 @@ impl<A: Address> Queries<A> {
     }
 
     /// Schedules the answer to a query. Returns false if the query is unknown, has expired or was already answered.
-    pub(crate) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes, draw: &mut Draw<'_>) -> bool {
+    pub(crate) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes, delays: &mut Draw<'_>) -> bool {
         let is_open = |query: &&ReceivedQuery| query.answer.is_none() && query.deadline > now;
         let Some(query) = self.received.get(&id).filter(is_open) else {
             return false;
         };
 
         // If a receipt is still unsent, the answer replaces it and is sent at the receipt's time.
-        let time = match query.next {
+        let send_at = match query.next {
             Some(next) if query.attempts == 0 => next,
             _ if query.is_direct => now,
-            _ => now + draw.first(query.deadline.since(now)),
+            _ => now + delays.first(query.deadline.since(now)),
         };
         self.update(id, |query| {
-            (query.answer, query.next, query.attempts) = (Some(payload), Some(time), 0);
+            query.answer = Some(payload);
+            query.next = Some(send_at);
+            query.attempts = 0;
         });
         true
     }
 
-    /// Records that a member has answered a query of this node, or only received it if `answer` is false.
-    pub(crate) fn note(&mut self, now: Instant, sequence: u64, member: Slot, answer: bool) -> Noted {
+    /// Records that a member has answered a query of this node, or only received it if `is_answer` is false.
+    pub(crate) fn note(&mut self, now: Instant, sequence: u64, member: Slot, is_answer: bool) -> Noted {
         let Some(own) = self.own.get_mut(&sequence).filter(|own| own.deadline > now) else {
             return Noted::Unknown;
         };
         // A member that answers has received the query.
-        let received = own.received.insert(member);
-        let is_new = if answer { own.answered.insert(member) } else { received };
+        let is_first_receipt = own.received.insert(member);
+        let is_new = if is_answer {
+            own.answered.insert(member)
+        } else {
+            is_first_receipt
+        };
         if is_new { Noted::New } else { Noted::Duplicate }
     }
 
@@ -258,24 +265,27 @@ impl<A: Address> Queries<A> {
             .own
             .values_mut()
             .flat_map(|own| [&mut own.received, &mut own.answered]);
-        sets.filter_map(|set| set.words.get_mut(member as usize / 64))
-            .for_each(|word| *word &= !(1 << (member % 64)));
+        for set in sets {
+            if let Some(word) = set.words.get_mut(member as usize / 64) {
+                *word &= !(1 << (member % 64));
+            }
+        }
     }
 
-    /// Handles the origin's acknowledgement of the answer, or of the receipt if `answer` is false. Returns true if the
-    /// acknowledgement ends the retransmissions.
-    pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, answer: bool) -> bool {
+    /// Handles the origin's acknowledgement of the answer, or of the receipt if `is_answer` is false. Returns true if
+    /// the acknowledgement ends the retransmissions.
+    pub(crate) fn on_acknowledged(&mut self, id: EventId<A>, is_answer: bool) -> bool {
         // The acknowledgement of a receipt may arrive after the answer was given, and must not stop the answer.
-        let ends = self
+        let ends_retries = self
             .received
             .get(&id)
-            .is_some_and(|query| query.attempts > 0 && query.answer.is_some() == answer);
-        if ends && answer {
+            .is_some_and(|query| query.attempts > 0 && query.answer.is_some() == is_answer);
+        if ends_retries && is_answer {
             self.forget(id);
-        } else if ends {
+        } else if ends_retries {
             self.update(id, |query| query.next = None);
         }
-        ends
+        ends_retries
     }
 
     /// Returns the origin of each query whose answer is still being sent.
@@ -293,7 +303,7 @@ impl<A: Address> Queries<A> {
     }
 
     /// Returns an action that is due. `local` is the address of this node.
-    pub(crate) fn take_due(&mut self, local: A, now: Instant, draw: &mut Draw<'_>) -> Option<Due<A>> {
+    pub(crate) fn take_due(&mut self, local: A, now: Instant, delays: &mut Draw<'_>) -> Option<Due<A>> {
         let &(_, id) = self.wakes.first().filter(|(wake, _)| *wake <= now)?;
         self.wakes.pop_first();
 
@@ -316,7 +326,7 @@ impl<A: Address> Queries<A> {
 
         let due = if query.attempts < ATTEMPTS_MAX {
             query.attempts += 1;
-            query.next = Some(now + draw.again());
+            query.next = Some(now + delays.again());
             Due::Respond {
                 id,
                 answer: query.answer.clone(),

@@ -286,7 +286,8 @@ impl Recording {
         let value = encode(value)?;
         // Room must remain for the final `End` frame, whose value takes two bytes.
         let end_len = FRAME_HEAD_LEN + 2;
-        if self.taken + (self.bytes.len() + FRAME_HEAD_LEN + value.len() + end_len) as u64 > self.max {
+        let total_len = self.taken + (self.bytes.len() + FRAME_HEAD_LEN + value.len() + end_len) as u64;
+        if total_len > self.max {
             self.push_end(true);
         } else {
             self.push_frame(&value);

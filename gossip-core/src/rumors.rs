@@ -246,13 +246,15 @@ impl<A: Address> Rumors<A> {
         payload: Bytes,
         config: &Config,
     ) -> Evicted {
-        let slot = self.remember(id, Start::new(now, Duration::ZERO), now + remembered(config), false);
-        self.keep(
-            slot,
-            Kept::new(now, payload, attributes, 0, Duration::ZERO, config),
-            config,
-        )
-        .1
+        let slot = self.remember(
+            id,
+            Start::new(now, Duration::ZERO),
+            now + identity_lifetime(config),
+            false,
+        );
+        let event = Kept::new(now, payload, attributes, 0, Duration::ZERO, config);
+        let (_, evicted) = self.keep(slot, event, config);
+        evicted
     }
 
     /// Handles a received copy of an event, which may have waited unread since `delayed_since`. Returns what became of
@@ -270,7 +272,7 @@ impl<A: Address> Rumors<A> {
         let is_expired = age >= lifetime(&rumor.attributes, config);
         let is_too_long = rumor.payload.len() > event_payload_max::<A>(config);
 
-        let kept = || {
+        let copy_event = || {
             let payload = Bytes::copy_from_slice(rumor.payload);
             // The stated age is stored, because the copy may not have waited at all. A higher age would make the event
             // expire early at each node that learns it from this node.
@@ -279,13 +281,14 @@ impl<A: Address> Rumors<A> {
 
         if let Some(&slot) = self.index.get(&id) {
             let record = self.records[slot as usize].as_mut().expect("an indexed record");
-            if is_expired || is_too_long || !core::mem::take(&mut record.is_restored) {
+            if is_expired || is_too_long || !record.is_restored {
                 return (Received::Duplicate, Evicted::default());
             }
+            record.is_restored = false;
 
             // Only the identity was known. The event is now kept for nodes that missed it, and so that digests agree.
             // It is not gossiped from here, because other nodes already do that.
-            let (is_kept, evicted) = self.keep(slot, kept(), config);
+            let (is_kept, evicted) = self.keep(slot, copy_event(), config);
             if is_kept {
                 self.classes[rumor.attributes.priority as usize].backlog.remove(slot);
             }
@@ -299,10 +302,10 @@ impl<A: Address> Rumors<A> {
             return (Received::TooLong, Evicted::default());
         }
 
-        let slot = self.remember(id, Start::new(now, stated_age), now + remembered(config), false);
-        let kept = kept();
-        let payload = kept.payload.clone();
-        let (kept, evicted) = self.keep(slot, kept, config);
+        let slot = self.remember(id, Start::new(now, stated_age), now + identity_lifetime(config), false);
+        let event = copy_event();
+        let payload = event.payload.clone();
+        let (kept, evicted) = self.keep(slot, event, config);
         (Received::New { payload, kept }, evicted)
     }
 
@@ -327,18 +330,13 @@ impl<A: Address> Rumors<A> {
         }
 
         let ids = self.note_identity(now, id, stated_age, config);
-        (
-            Received::New {
-                payload: Bytes::copy_from_slice(rumor.payload),
-                kept: false,
-            },
-            Evicted { events: 0, ids },
-        )
+        let payload = Bytes::copy_from_slice(rumor.payload);
+        (Received::New { payload, kept: false }, Evicted { events: 0, ids })
     }
 
     /// Adds the identity of an event that is not known. Returns the number of identities that this displaces.
     pub(crate) fn note_identity(&mut self, now: Instant, id: EventId<A>, age: Duration, config: &Config) -> u64 {
-        self.remember(id, Start::new(now, age), now + remembered(config), true);
+        self.remember(id, Start::new(now, age), now + identity_lifetime(config), true);
         self.forget_excess(config)
     }
 
@@ -486,7 +484,7 @@ impl<A: Address> Rumors<A> {
             self.deadlines.clear();
             for (slot, record) in (0..).zip(&mut self.records) {
                 let Some(record) = record else { continue };
-                record.forget = record.forget - remembered(old) + remembered(new);
+                record.forget = record.forget - identity_lifetime(old) + identity_lifetime(new);
                 if let Some(event) = &mut record.event {
                     event.expires = event.received + lifetime(&event.attributes, new).saturating_sub(event.age);
                 }
@@ -560,15 +558,12 @@ impl<A: Address> Rumors<A> {
             } else if !self.remembers(&id) {
                 // Copies may now live longer than the former configuration allowed, hence the lower limit. No honest
                 // snapshot states more than the upper limit.
-                let remaining = remaining.clamp(remembered(config).saturating_sub(age), remembered(config));
+                let remaining_max = identity_lifetime(config);
+                let remaining = remaining.clamp(remaining_max.saturating_sub(age), remaining_max);
                 // `taken_ago` comes from a wall clock, so it is not subtracted from `remaining`. An identity that is
                 // forgotten too early would make this node refuse the earlier events of that origin that it missed.
-                self.remember(
-                    id,
-                    Start::new(now, age.saturating_add(taken_ago)),
-                    now + remaining,
-                    true,
-                );
+                let started = Start::new(now, age.saturating_add(taken_ago));
+                self.remember(id, started, now + remaining, true);
             }
         }
 
@@ -709,15 +704,15 @@ fn age_at_most(now: Instant, stated_age: Duration, delayed_since: Option<Instant
 
 /// Returns the time for which an event is sent, from its start on.
 pub(crate) fn lifetime(attributes: &RumorAttributes, config: &Config) -> Duration {
-    let own = attributes
+    let requested = attributes
         .lifetime_ms
         .map_or(Duration::MAX, |lifetime| Duration::from_millis(u64::from(lifetime)));
-    own.min(config.event_lifetime)
+    requested.min(config.event_lifetime)
 }
 
 /// Returns the time for which an identity is remembered after its receipt: one lifetime, until all copies have expired,
 /// and half a lifetime more for the delays that ages do not count.
-fn remembered(config: &Config) -> Duration {
+fn identity_lifetime(config: &Config) -> Duration {
     config.event_lifetime + config.event_lifetime / 2
 }
 

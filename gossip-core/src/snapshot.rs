@@ -236,7 +236,9 @@ impl<'a> List<'a> {
 /// Reads the header fields after the version: the cluster tag, the length and the checksum.
 fn read_header(reader: &mut Reader<'_>) -> Option<(ClusterTag, usize, u32)> {
     let tag = u16::from_be_bytes([reader.u8()?, reader.u8()?]);
-    Some((ClusterTag(tag), usize::try_from(reader.u32()?).ok()?, reader.u32()?))
+    let len = usize::try_from(reader.u32()?).ok()?;
+    let checksum = reader.u32()?;
+    Some((ClusterTag(tag), len, checksum))
 }
 
 /// Returns the CRC-32 of all bytes of a snapshot except its checksum field.
@@ -254,12 +256,9 @@ fn read_body<A: Address>(cluster: ClusterTag, mut reader: Reader<'_>) -> Option<
 
 /// Reads the address and the incarnation of the node.
 fn read_identity<A: Address>(reader: &mut Reader<'_>) -> Option<(A, u32)> {
-    Some((
-        reader.address()?,
-        reader
-            .varint32()
-            .filter(|&incarnation| incarnation <= INCARNATION_MAX)?,
-    ))
+    let address = reader.address()?;
+    let incarnation = reader.varint32()?;
+    (incarnation <= INCARNATION_MAX).then_some((address, incarnation))
 }
 
 /// Reads everything from the metadata to the end.
@@ -281,7 +280,6 @@ fn read_state<A: Address>(
         read_remembered::<A>(reader, previous, &mut last)
     })?;
 
-    let address = PhantomData;
     reader.rest().is_empty().then_some(Snapshot {
         cluster,
         local,
@@ -291,7 +289,7 @@ fn read_state<A: Address>(
         seeds,
         members,
         events,
-        address,
+        address: PhantomData,
     })
 }
 
@@ -408,7 +406,8 @@ impl<'v> Composer<'v> {
         let mut count = 0_u32;
         let mut previous = Previous::NONE;
         for entry in entries {
-            count += u32::from(self.append(address_max + ENTRY_MAX, |writer| write(writer, &mut previous, entry)));
+            let is_written = self.append(address_max + ENTRY_MAX, |writer| write(writer, &mut previous, entry));
+            count += u32::from(is_written);
         }
 
         self.out[count_at..count_at + 4].copy_from_slice(&count.to_be_bytes());

@@ -71,18 +71,13 @@ impl core::str::FromStr for Rate {
             .find(|(name, _)| is_named(name))
             .map(|(_, factor)| *factor as f64);
 
-        let Some(bits) = number
-            .trim()
-            .parse::<f64>()
-            .ok()
-            .zip(factor)
-            .map(|(number, factor)| number * factor)
-        else {
+        let (Ok(number), Some(factor)) = (number.trim().parse::<f64>(), factor) else {
             return Err(format!(
                 "{text:?} is not a rate such as \"500kbit/s\", \"10Mbit/s\" or \"125kB/s\""
             ));
         };
 
+        let bits = number * factor;
         if !(1e3..=1e12).contains(&bits) {
             return Err(format!("{text:?} is not between 1kbit/s and 1000Gbit/s"));
         }
@@ -161,8 +156,9 @@ impl Link {
         }
 
         let bits = (len as u64).saturating_add(HEADERS).saturating_mul(8);
-        let sending = Duration::from_nanos(bits.saturating_mul(1_000_000_000).div_ceil(self.bandwidth.rate.0));
-        let departure = self.departures.back().map_or(now, |last| *last) + sending;
+        let transmission_time =
+            Duration::from_nanos(bits.saturating_mul(1_000_000_000).div_ceil(self.bandwidth.rate.0));
+        let departure = self.departures.back().map_or(now, |last| *last) + transmission_time;
         self.departures.push_back(departure);
         Some(departure)
     }

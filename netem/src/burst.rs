@@ -10,7 +10,7 @@ use crate::spec::Probability;
 use crate::streams::unit;
 
 /// The largest allowed mean length of a burst, in datagrams.
-const LENGTH_MAX: f64 = 1e6;
+const BURST_LENGTH_MAX: f64 = 1e6;
 
 /// The mean length of a burst: the number of consecutive datagrams that are lost. It is at least 1.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -22,7 +22,7 @@ pub struct Burst(f64);
 #[non_exhaustive]
 pub enum BurstError {
     /// The value is out of range.
-    #[error("burst = {0} is not a mean number of datagrams (1 to {LENGTH_MAX})")]
+    #[error("burst = {0} is not a mean number of datagrams (1 to {BURST_LENGTH_MAX})")]
     Length(f64),
     /// The bursts are too short for the probability: even with only one delivered datagram between two bursts, too few
     /// datagrams would be lost.
@@ -46,7 +46,7 @@ impl Burst {
     /// # Errors
     /// [`BurstError::Length`] if the length is not between 1 and one million.
     pub fn new(length: f64) -> Result<Self, BurstError> {
-        if (1.0..=LENGTH_MAX).contains(&length) {
+        if (1.0..=BURST_LENGTH_MAX).contains(&length) {
             Ok(Self(length))
         } else {
             Err(BurstError::Length(length))
@@ -125,8 +125,10 @@ impl Chain {
     /// Advances the chain by one datagram, and returns true if that datagram is lost.
     pub(crate) fn step(&mut self) -> bool {
         let lost = self.losing;
-        let change = if lost { self.end } else { self.begin };
-        self.losing ^= unit(&mut self.rng) < change;
+        let flip_probability = if lost { self.end } else { self.begin };
+        if unit(&mut self.rng) < flip_probability {
+            self.losing = !lost;
+        }
         lost
     }
 }

@@ -161,12 +161,12 @@ impl Netem {
             return Fate::Drop(cause);
         }
 
-        let Some(queued) = self.queues(now, direction, peer, len) else {
+        let Some(queue_wait) = self.queues(now, direction, peer, len) else {
             self.counts.dropped_bytes += len as u64;
             return Fate::Drop(Cause::Loss);
         };
 
-        Fate::Deliver { delay: queued + self.delays(direction, peer) }
+        Fate::Deliver { delay: queue_wait + self.delays(direction, peer) }
     }
 
     /// Queues a datagram on its links of limited bandwidth, and returns the time until it has passed them. Returns
@@ -212,13 +212,13 @@ impl Netem {
 
         self.counts.on_loss_trial(probability);
         let in_burst = self.schedule.step_chains(direction, peer);
-        let independent = self
+        let independent_losses = self
             .schedule
             .losses(direction, peer)
             .filter(|(_, has_bursts)| !has_bursts);
-        let independent = loss::combined(independent.map(|(probability, _)| probability));
-        let struck = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
-        (in_burst || struck).then_some(Cause::Loss)
+        let independent = loss::combined(independent_losses.map(|(probability, _)| probability));
+        let is_lost = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
+        (in_burst || is_lost).then_some(Cause::Loss)
     }
 
     /// Draws a delay from each delay fault that applies to the datagram, and returns their sum.
@@ -229,8 +229,8 @@ impl Netem {
 
         // One value from the link's stream seeds all draws for this datagram. The number of draws therefore does not
         // affect the next datagram, and adding a second delay fault does not change the delays of the first.
-        let word = self.delay.of(peer, direction).next_u64();
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(word);
+        let datagram_seed = self.delay.of(peer, direction).next_u64();
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(datagram_seed);
         let sum = self
             .schedule
             .delays(direction, peer)

@@ -125,7 +125,7 @@ impl Schedule {
     /// Makes the fault `id` end at `end`, unless it ends earlier.
     pub(crate) fn end_at(&mut self, id: u32, end: Duration) {
         for active in self.active.iter_mut().filter(|active| active.id == id) {
-            active.end = Some(active.end.map_or(end, |own| own.min(end)));
+            active.end = Some(active.end.map_or(end, |current| current.min(end)));
         }
     }
 

@@ -64,13 +64,12 @@ impl<A: Address> Sealing<A> {
         }
 
         let state = self.state.get_or_insert_with(|| {
-            let windows = ReplayWindows::new(session);
             Box::new(State {
                 keyring: None,
                 own: None,
                 session,
                 next_counter: 0,
-                windows,
+                windows: ReplayWindows::new(session),
                 opened: Vec::new(),
             })
         });
@@ -120,12 +119,12 @@ impl<A: Address> Node<A> {
         to: A,
         content: Content<A>,
     ) -> Option<usize> {
-        let end = buffer.len().checked_sub(TAG_LEN)?;
-        let body = self.encode(now, buffer.get_mut(SEALED_HEADER_LEN..end)?, to, content)?;
+        let tag_start = buffer.len().checked_sub(TAG_LEN)?;
+        let body_len = self.encode(now, buffer.get_mut(SEALED_HEADER_LEN..tag_start)?, to, content)?;
 
         let State {
             keyring: Some(keyring),
-            own: Some(own),
+            own: Some(sender_key),
             session,
             next_counter,
             ..
@@ -139,7 +138,7 @@ impl<A: Address> Node<A> {
             ..Seal::new(keyring.sealing().id(), *session, *next_counter)
         };
         *next_counter += 1;
-        own.seal(buffer, body, &seal, self.config.cluster, &to)
+        sender_key.seal(buffer, body_len, &seal, self.config.cluster, &to)
     }
 
     /// Receives a datagram at a node with a keyring.
@@ -160,18 +159,21 @@ impl<A: Address> Node<A> {
             .as_mut()
             .map(|state| core::mem::take(&mut state.opened))
             .unwrap_or_default();
-        let datagram = self.open(from, bytes, &mut opened);
-        let decoded = datagram.and_then(|(seal, len, other_life)| {
-            wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, other_life.then_some(seal)))
+        let decrypted = self.open(from, bytes, &mut opened);
+        let decoded = decrypted.and_then(|(seal, len, is_other_life)| {
+            wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, seal, is_other_life))
         });
 
         let outcome = match decoded {
-            Ok((mut datagram, other_life)) => {
-                let is_expected = self.note_restart(&from, datagram.sender.incarnation, other_life.is_some());
-                let proves =
-                    self.on_decoded(now, from, &mut datagram, other_life.is_some() && !is_expected) || is_expected;
+            Ok((mut datagram, seal, is_other_life)) => {
+                let is_expected = self.note_restart(&from, datagram.sender.incarnation, is_other_life);
+                let is_proven = self.on_decoded(now, from, &mut datagram, is_other_life && !is_expected);
+
                 // A new session counts only after an expected restart, or once the sender has validated its address.
-                if let (true, Some(seal), Some(state)) = (proves, other_life, &mut self.sealing.state) {
+                if is_other_life
+                    && (is_expected || is_proven)
+                    && let Some(state) = &mut self.sealing.state
+                {
                     state.windows.begin_life(&from, seal.session, seal.counter);
                 }
                 Ok(())
@@ -189,13 +191,13 @@ impl<A: Address> Node<A> {
     /// after a restart that this node already knows of. The new session then needs no handshake, which would lose that
     /// datagram.
     fn note_restart(&mut self, from: &A, incarnation: u32, is_other_life: bool) -> bool {
-        let known = self
+        let known_restarts = self
             .members
             .find(from)
             .map_or(0, |slot| life_of(self.members.row(slot).incarnation));
-        let restarts = known.max(life_of(incarnation));
+        let restarts = known_restarts.max(life_of(incarnation));
         restarts > 0
-            && (!is_other_life || life_of(incarnation) == known)
+            && (!is_other_life || life_of(incarnation) == known_restarts)
             && self
                 .sealing
                 .state
@@ -225,10 +227,10 @@ impl<A: Address> Node<A> {
         if opened.len() < bytes.len() {
             opened.resize(bytes.len(), 0);
         }
-        let mut open = |key| SenderKey::new(key, &from, seal.session).open(bytes, &seal, &local, opened);
+        let mut open_with = |key| SenderKey::new(key, &from, seal.session).open(bytes, &seal, &local, opened);
         // Several keys can have the same id.
-        let mut others = keyring.keys().iter().filter(|key| key.id() == seal.key_id).skip(1);
-        let len = open(key).or_else(|error| others.find_map(|key| open(key).ok()).ok_or(error))?;
+        let mut other_keys = keyring.keys().iter().filter(|key| key.id() == seal.key_id).skip(1);
+        let len = open_with(key).or_else(|error| other_keys.find_map(|key| open_with(key).ok()).ok_or(error))?;
 
         if check == Check::OtherLife {
             return Ok((seal, len, true));

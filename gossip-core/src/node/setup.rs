@@ -212,7 +212,9 @@ impl<A: Address> Node<A> {
             (Timer::Gossip, self.config.gossip_interval),
             (Timer::Probe, self.config.probe_interval),
         ] {
-            let phase = u64::from(self.rng.below(1 << 16)) * (interval.as_nanos() as u64 >> 16);
+            // The phase is a random number of steps, each 1/65,536 of the interval.
+            let step_nanos = interval.as_nanos() as u64 >> 16;
+            let phase = u64::from(self.rng.below(1 << 16)) * step_nanos;
             self.timers.set(timer, now + Duration::from_nanos(phase));
         }
 

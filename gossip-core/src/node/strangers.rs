@@ -86,7 +86,7 @@ impl<A: Address> Node<A> {
         let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else {
             return None;
         };
-        Some(number).filter(|&number| self.proofs.is_valid(now, from, number))
+        self.proofs.is_valid(now, from, number).then_some(number)
     }
 
     /// Returns true if a message responds to one that this node recently sent to `from`, so that it would make `from` a
@@ -161,15 +161,15 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Handles the case that the first member this node meets already knows it, in the incarnation `former`. Unless
+    /// Handles the case that the first member this node meets already knows it, in `known_incarnation`. Unless
     /// that knowledge can stem from the present life (this run of the node), it is about a former life, and the node
     /// raises its incarnation to the start of the next life.
-    pub(super) fn begin_life(&mut self, former: u32) {
+    pub(super) fn begin_life(&mut self, known_incarnation: u32) {
         let me = self.members.me();
-        let own = self.members.row(me).incarnation;
-        let is_this_life = self.has_greeted && former <= own;
-        if !is_this_life && life_of(former) >= life_of(own) {
-            self.raise_incarnation(next_life(former));
+        let own_incarnation = self.members.row(me).incarnation;
+        let is_this_life = self.has_greeted && known_incarnation <= own_incarnation;
+        if !is_this_life && life_of(known_incarnation) >= life_of(own_incarnation) {
+            self.raise_incarnation(next_life(known_incarnation));
         }
     }
 
@@ -182,11 +182,9 @@ impl<A: Address> Node<A> {
             self.former.inherits_until = now + PERIOD;
         }
 
-        if let Some(probe) = self
-            .detector
-            .probe
-            .as_mut()
-            .filter(|probe| probe.addr == from && !probe.acked)
+        if let Some(probe) = &mut self.detector.probe
+            && probe.addr == from
+            && !probe.acked
         {
             probe.acked = true;
             self.detector.awareness.on_probe_success();

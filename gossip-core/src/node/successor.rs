@@ -70,44 +70,45 @@ impl<A: Address> Node<A> {
 
     /// Sends the next repetition, or ends the series if this node cannot or need not send another.
     pub(super) fn on_successor_timeout(&mut self, now: Instant) {
-        let is_able = self.phase == Phase::Member && !self.is_rate_limited();
-        let successor = self.members.successor().filter(|_| is_able);
-        let count = Some(self.unconfirmed.pings.len()).filter(|&count| count < PINGS_MAX);
-        let (Some(successor), Some(count), Some(since)) = (successor, count, self.unconfirmed.since) else {
+        let can_send = self.phase == Phase::Member && !self.is_rate_limited();
+        let successor = self.members.successor().filter(|_| can_send);
+        let (Some(successor), Some(since)) = (successor, self.unconfirmed.since) else {
             return self.end_repetitions(now);
         };
+        let repetitions = self.unconfirmed.pings.len();
+        if repetitions >= PINGS_MAX {
+            return self.end_repetitions(now);
+        }
 
         let to = self.members.row(successor).addr;
-        let least = self.config.retransmission_min();
+        let timeout_min = self.config.retransmission_min();
         let pause = self
             .detector
             .round_trips
-            .retransmission_timeout(successor, least)
-            .unwrap_or(least);
-        self.timers.set(
-            Timer::Successor,
-            now + pause * (1 << (count + 1).saturating_sub(STEADY_PINGS)),
-        );
+            .retransmission_timeout(successor, timeout_min)
+            .unwrap_or(timeout_min);
+        let doublings = (repetitions + 1).saturating_sub(STEADY_PINGS);
+        self.timers.set(Timer::Successor, now + pause * (1 << doublings));
 
         self.unconfirmed.pings.push((to, now));
         self.counters.events_repeated += 1;
         self.enqueue(
             to,
-            Content::Repetition { seq: self.unconfirmed.first + count as u32, since },
+            Content::Repetition {
+                seq: self.unconfirmed.first + repetitions as u32,
+                since,
+            },
         );
     }
 
     /// Ends the current series if the `Ack` answers one of its pings.
     pub(super) fn on_successor_ack(&mut self, now: Instant, from: A, seq: u32) {
-        let ping = self
-            .unconfirmed
-            .pings
-            .get(seq.wrapping_sub(self.unconfirmed.first) as usize)
-            .copied();
-        if let Some((_, sent)) = ping.filter(|&(to, _)| to == from) {
+        let index = seq.wrapping_sub(self.unconfirmed.first) as usize;
+        let ping = self.unconfirmed.pings.get(index).copied();
+        if let Some((_, sent_at)) = ping.filter(|&(to, _)| to == from) {
             // The `Ack` serves as a round-trip sample, because probes rarely measure the successor in a large cluster.
             if let Some(slot) = self.members.find(&from) {
-                self.detector.sample(slot, now.since(sent), &self.config);
+                self.detector.sample(slot, now.since(sent_at), &self.config);
             }
             self.end_repetitions(now);
         }
@@ -115,14 +116,16 @@ impl<A: Address> Node<A> {
 
     /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
-        let Unconfirmed { later, first, .. } = self.unconfirmed;
-        let first = Some(first + PINGS_MAX as u32)
-            .filter(|first| NUMBERS.contains(first))
-            .unwrap_or(NUMBERS.start);
-        (self.unconfirmed.since, self.unconfirmed.later, self.unconfirmed.first) = (later, None, first);
+        let next_seq = self.unconfirmed.first + PINGS_MAX as u32;
+        self.unconfirmed.first = if NUMBERS.contains(&next_seq) {
+            next_seq
+        } else {
+            NUMBERS.start
+        };
+        self.unconfirmed.since = self.unconfirmed.later.take();
         self.unconfirmed.pings.clear();
 
-        match later {
+        match self.unconfirmed.since {
             Some(_) => self
                 .timers
                 .set(Timer::Successor, now + self.config.retransmission_min()),

@@ -282,7 +282,7 @@ fn a_reader_of_the_changes_knows_all_members() {
     let mut rng = Rng::new(5);
     let mut now = NOW;
     // Counts how often the changes were no longer available, so that the reader had to copy all members.
-    let mut read_all = 0;
+    let mut full_copies = 0;
 
     for turn in 0..300 {
         for _ in 0..rng.below(20) {
@@ -320,7 +320,7 @@ fn a_reader_of_the_changes_knows_all_members() {
                 }
             }
             None => {
-                read_all += 1;
+                full_copies += 1;
                 copy = node.members().map(|member| (member.addr, view(member))).collect();
             }
         }
@@ -333,7 +333,7 @@ fn a_reader_of_the_changes_knows_all_members() {
         );
     }
 
-    assert_eq!(read_all, 3);
+    assert_eq!(full_copies, 3);
 }
 
 #[test]

@@ -139,9 +139,9 @@ impl Timers {
     /// Scales the remaining time of a running timer by `new / old`, after its interval has changed from `old` to `new`.
     pub(crate) fn stretch(&mut self, timer: Timer, now: Instant, [old, new]: [Duration; 2]) {
         if let Some(deadline) = self.get(timer) {
-            let rest = deadline.since(now).as_nanos() * new.as_nanos() / old.as_nanos().max(1);
-            let rest = Duration::from_nanos(u64::try_from(rest).unwrap_or(u64::MAX));
-            self.set(timer, now.min(deadline) + rest);
+            let remaining = deadline.since(now).as_nanos() * new.as_nanos() / old.as_nanos().max(1);
+            let remaining = Duration::from_nanos(u64::try_from(remaining).unwrap_or(u64::MAX));
+            self.set(timer, now.min(deadline) + remaining);
         }
     }
 }

@@ -155,7 +155,8 @@ impl<A: Address> Node<A> {
         while let Some(outgoing) = self.outbox.pop(now, rate) {
             let Outgoing { mut to, mut content, is_short } = outgoing;
             self.is_short = is_short;
-            let buffer = &mut buffer[..if is_short { len.min(SHORT_LEN) } else { len }];
+            let len_max = if is_short { len.min(SHORT_LEN) } else { len };
+            let buffer = &mut buffer[..len_max];
 
             #[cfg(feature = "keyring")]
             if self.sealing.is_used_up() {
@@ -295,12 +296,8 @@ impl<A: Address> Node<A> {
 
         if !(self.updates.is_settled() && self.rumors.is_settled()) {
             let is_call = matches!(message, Message::Gossip { .. });
-            self.push_news(
-                now,
-                &mut encoder,
-                to,
-                !is_call || self.config.strategy.rules().calls_carry_events,
-            );
+            let with_events = !is_call || self.config.strategy.rules().calls_carry_events;
+            self.push_news(now, &mut encoder, to, with_events);
         }
         if matches!(message, Message::Answer) {
             // The node that asked for this answer lacks something, probably one of the newest events. Anti-entropy
@@ -317,7 +314,9 @@ impl<A: Address> Node<A> {
             if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
                 break;
             }
-            skips += usize::from(!encoder.push_rumor(rumor));
+            if !encoder.push_rumor(rumor) {
+                skips += 1;
+            }
         }
     }
 
@@ -345,11 +344,11 @@ impl<A: Address> Node<A> {
     #[inline(never)]
     pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
-        let crowded = self.overflows_datagram();
+        let is_crowded = self.overflows_datagram();
         let has_extensions = self.has_extensions();
         // A restarted node sends updates about itself more often, because a member that learns of the restart from a
         // header alone lacks the node's metadata.
-        let restarted =
+        let restarted_slot =
             Some(self.members.me()).filter(|&me| self.is_current && life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
 
@@ -393,15 +392,15 @@ impl<A: Address> Node<A> {
                 suspicion.on_sent();
             }
 
-            let unchanged = Claim { incarnation: 0, state: MemberState::Alive };
-            let is_new = members.row(slot).claim() == unchanged && members.metadata(slot).version <= 1;
-            let limit = if crowded && is_new {
+            let initial_claim = Claim { incarnation: 0, state: MemberState::Alive };
+            let is_new = members.row(slot).claim() == initial_claim && members.metadata(slot).version <= 1;
+            let limit = if is_crowded && is_new {
                 limit.min(config.retransmit_multiplier)
             } else {
                 limit
             };
-            let has_more = restarted == Some(slot) && members.metadata(slot).version > 0;
-            let limit = if has_more {
+            let is_own_restart = restarted_slot == Some(slot) && members.metadata(slot).version > 0;
+            let limit = if is_own_restart {
                 limit.saturating_mul(4).min(TRANSMISSIONS_MAX)
             } else {
                 limit
@@ -425,13 +424,13 @@ impl<A: Address> Node<A> {
 
         let mut encoder = self.encoder(buffer, &message)?;
         self.push_about_receiver(&mut encoder, to);
-        let before = encoder.room();
-        let more = self.push_list(now, &mut encoder, list, &mut cursor);
+        let room_before = encoder.room();
+        let has_more = self.push_list(now, &mut encoder, list, &mut cursor);
         cursor.event_datagrams += usize::from(cursor.event > 0);
 
         // The list continues only if this datagram took an item, or a buffer too short for any item would be retried
         // forever.
-        if more && encoder.room() < before && !self.has_synced_enough(now, cursor.event_datagrams) {
+        if has_more && encoder.room() < room_before && !self.has_synced_enough(now, cursor.event_datagrams) {
             self.outbox.push_front(Outgoing {
                 to,
                 content: Content::List { list: rest, cursor },
@@ -443,7 +442,7 @@ impl<A: Address> Node<A> {
 
     /// Adds the items of a list from the cursor on. Returns true if some did not fit.
     fn push_list(&self, now: Instant, encoder: &mut Encoder<'_>, list: List, cursor: &mut Cursor) -> bool {
-        let (bits, members, events) = match list {
+        let (bits, member_buckets, event_buckets) = match list {
             List::Members => (0, u64::MAX, 0),
             List::Buckets { bits, buckets, .. } => (bits, buckets, buckets),
         };
@@ -452,7 +451,7 @@ impl<A: Address> Node<A> {
             let mut update = update_about(&self.members, &self.detector, slot);
             // A newcomer would record a removed member as dead, and would try to contact it forever.
             let is_withheld = matches!(list, List::Members) && self.has_extensions() && self.members.is_removed(slot);
-            if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, members) {
+            if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, member_buckets) {
                 continue;
             }
 
@@ -476,8 +475,10 @@ impl<A: Address> Node<A> {
         }
 
         for (slot, item) in self.rumors.items_from(cursor.event) {
-            let fits = |rumor| encoder.push_rumor(rumor);
-            if is_in(identity(item), bits, events) && !self.rumors.get(now, slot).is_none_or(fits) {
+            if is_in(identity(item), bits, event_buckets)
+                && let Some(rumor) = self.rumors.get(now, slot)
+                && !encoder.push_rumor(rumor)
+            {
                 cursor.event = slot;
                 return true;
             }
@@ -494,18 +495,14 @@ impl<A: Address> Node<A> {
         if batch.computed.is_empty() {
             // All symbols are computed at once, because that takes a pass over all known items. If the items change
             // before the last datagram, the digest in its header shows that.
-            batch.computed = self.symbols(
-                bits,
-                buckets,
-                first,
-                batch.symbols.saturating_mul(batch.datagrams.into()),
-            );
+            let count = batch.symbols.saturating_mul(batch.datagrams.into());
+            batch.computed = self.symbols(bits, buckets, first, count);
         }
 
-        let later = batch
-            .computed
-            .split_off(batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN));
-        let symbols = core::mem::replace(&mut batch.computed, later);
+        let symbols_len = batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN);
+        let remainder = batch.computed.split_off(symbols_len);
+        let symbols = core::mem::replace(&mut batch.computed, remainder);
+
         batch.datagrams -= 1;
         batch.first += (symbols.len() / SYMBOL_LEN) as u32;
         if batch.datagrams > 0 && !symbols.is_empty() {
@@ -532,19 +529,23 @@ impl<A: Address> Node<A> {
         to: A,
         mut missing: Box<MissingItems>,
     ) -> Option<usize> {
-        let count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_MAX);
-        let identities: Vec<u8> = missing.wanted.drain(..count).flat_map(u32::to_be_bytes).collect();
+        let wanted_count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_MAX);
+        let identities: Vec<u8> = missing
+            .wanted
+            .drain(..wanted_count)
+            .flat_map(u32::to_be_bytes)
+            .collect();
 
         let message: Message<'_, A> = Message::SyncWant { identities: &identities };
         let mut encoder = self.encoder(buffer, &message)?;
         self.push_about_receiver(&mut encoder, to);
-        let before = encoder.room();
+        let room_before = encoder.room();
 
         // An item is skipped if it does not even fit into an otherwise empty datagram, or if it has been forgotten
         // meanwhile.
-        let empty = if count == 0 { before } else { usize::MAX };
+        let empty_room = if wanted_count == 0 { room_before } else { usize::MAX };
         let mut push =
-            |item: Option<Item<'_, A>>| item.is_none_or(|item| encoder.push(&item) || encoder.room() >= empty);
+            |item: Option<Item<'_, A>>| item.is_none_or(|item| encoder.push(&item) || encoder.room() >= empty_room);
 
         let update = |slot| {
             self.members
@@ -555,7 +556,7 @@ impl<A: Address> Node<A> {
         missing.members.drain(..sent);
 
         if missing.members.is_empty() {
-            let mut push = |rumor| encoder.push_rumor(rumor) || encoder.room() >= empty;
+            let mut push = |rumor| encoder.push_rumor(rumor) || encoder.room() >= empty_room;
             let sent = missing
                 .events
                 .iter()
@@ -568,9 +569,9 @@ impl<A: Address> Node<A> {
             }
         }
 
-        let rest = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
+        let has_more = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
         // The rest is queued only after progress, or a buffer too short for any item would be retried forever.
-        if rest && (encoder.room() < before || count > 0) {
+        if has_more && (encoder.room() < room_before || wanted_count > 0) {
             self.outbox.push_front(Outgoing {
                 to,
                 content: Content::Missing(missing),

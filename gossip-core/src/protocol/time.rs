@@ -16,9 +16,9 @@ pub(super) fn serialize<S: Serializer>(time: &Option<Duration>, serializer: S) -
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    let wrong = |error| {
+    let invalid_time = |error| {
         let message = alloc::format!("{text:?} is not a time such as \"200ms\", \"1.5s\" or \"2m\": {error}");
         serde::de::Error::custom(message)
     };
-    humantime::parse_duration(&text).map(Some).map_err(wrong)
+    humantime::parse_duration(&text).map(Some).map_err(invalid_time)
 }

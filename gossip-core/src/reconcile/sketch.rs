@@ -89,50 +89,53 @@ pub(crate) fn take(symbols: &mut [Symbol], first: u32, item: Item) {
 
 fn toggle(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
     let end = u64::from(first) + symbols.len() as u64;
-    let mut places = Places::new(item);
-    while places.at < end {
-        if let Some(symbol) = places
+    let mut indices = Places::new(item);
+    while indices.at < end {
+        if let Some(symbol) = indices
             .at
             .checked_sub(first.into())
-            .and_then(|at| symbols.get_mut(at as usize))
+            .and_then(|offset| symbols.get_mut(offset as usize))
         {
             symbol.add(item, count);
         }
-        places.advance();
+        indices.advance();
     }
 }
 
 /// Decodes the difference from the first symbols of its row. Returns `None` if the symbols are too few or forged.
-pub(crate) fn peel(mut rest: Vec<Symbol>) -> Option<Difference> {
+pub(crate) fn peel(mut symbols: Vec<Symbol>) -> Option<Difference> {
     let mut difference = Difference::default();
-    let mut ready: Vec<usize> = (0..rest.len()).filter(|&at| rest[at].single().is_some()).collect();
+    let mut ready: Vec<usize> = (0..symbols.len())
+        .filter(|&index| symbols[index].single().is_some())
+        .collect();
 
-    while let Some(at) = ready.pop() {
-        let Some((item, count)) = rest[at].single() else {
+    while let Some(index) = ready.pop() {
+        let Some((item, count)) = symbols[index].single() else {
             continue;
         };
         // Forged symbols could reveal items forever. Honest symbols reveal at most one item each.
-        if difference.added.len() + difference.taken.len() == rest.len() {
+        if difference.added.len() + difference.taken.len() == symbols.len() {
             return None;
         }
 
         if count == ADDED {
-            &mut difference.added
+            difference.added.push(item);
         } else {
-            &mut difference.taken
+            difference.taken.push(item);
         }
-        .push(item);
-        let mut places = Places::new(item);
-        while let Some(symbol) = rest.get_mut(places.at as usize) {
+
+        let mut indices = Places::new(item);
+        while let Some(symbol) = symbols.get_mut(indices.at as usize) {
             symbol.add(item, count.wrapping_neg());
             if symbol.single().is_some() {
-                ready.push(places.at as usize);
+                ready.push(indices.at as usize);
             }
-            places.advance();
+            indices.advance();
         }
     }
 
-    rest.iter()
+    symbols
+        .iter()
         .all(|symbol| *symbol == Symbol::default())
         .then_some(difference)
 }

@@ -29,16 +29,16 @@ fn recorded(max: u64) -> Vec<u8> {
     let mut node = Node::new(MS(1), Config::lan(), &setup).unwrap();
     let mut recording = Recording::new(max, &birth).unwrap();
 
-    let mut live = |now, input: Input<'_, u16>| {
+    let mut record = |now, input: Input<'_, u16>| {
         recording.input(now, &input).unwrap();
         give(&mut node, now, input, recording.outputs());
         recording.pulled(now).unwrap();
     };
 
-    live(MS(2), Input::Command(Command::Join { seeds: alloc::vec![2, 3] }));
-    live(MS(3), Input::Command(Command::event(b"for the record")));
-    live(MS(4), Input::Datagram { from: 2, bytes: b"no datagram" });
-    (10..10_000).step_by(10).for_each(|now| live(MS(now), Input::Timeout));
+    record(MS(2), Input::Command(Command::Join { seeds: alloc::vec![2, 3] }));
+    record(MS(3), Input::Command(Command::event(b"for the record")));
+    record(MS(4), Input::Datagram { from: 2, bytes: b"no datagram" });
+    (10..10_000).step_by(10).for_each(|now| record(MS(now), Input::Timeout));
 
     recording.end();
     assert!(recording.is_ended());
@@ -51,15 +51,15 @@ fn replay(bytes: &[u8]) -> Result<(u32, Option<bool>), ReplayError> {
     let (birth, mut reader) = Reader::new::<u16>(bytes)?;
     let mut node = birth.node()?;
     let mut outputs = Outputs::default();
-    let mut equal = 0;
+    let mut matching = 0;
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {
             Entry::Input(now, input) => give(&mut node, now, input, &mut outputs),
-            Entry::Output(_, checksum) => equal += u32::from(outputs.take() == checksum),
-            Entry::End { is_full } => return Ok((equal, Some(is_full))),
+            Entry::Output(_, checksum) => matching += u32::from(outputs.take() == checksum),
+            Entry::End { is_full } => return Ok((matching, Some(is_full))),
         }
     }
-    Ok((equal, None))
+    Ok((matching, None))
 }
 
 #[test]

@@ -79,7 +79,7 @@ impl Coordinate {
         writer.varint(zigzag(round(self.adjustment)))?;
         self.position
             .iter()
-            .try_for_each(|&place| writer.varint(zigzag(round(place))))
+            .try_for_each(|&component| writer.varint(zigzag(round(component))))
     }
 
     /// Reads a coordinate. Returns `None` if it is truncated or a value is out of range.
@@ -87,11 +87,11 @@ impl Coordinate {
         let error = i64::from(reader.u8()?) << ERROR_SHIFT;
         let height = (reader.varint().filter(|&units| units <= FAR_UNITS)? as i64) << SHIFT;
 
-        let mut signed = || Some(unzigzag(reader.varint().filter(|&units| units <= 2 * FAR_UNITS)?) << SHIFT);
-        let adjustment = signed()?;
+        let mut read_signed = || Some(unzigzag(reader.varint().filter(|&units| units <= 2 * FAR_UNITS)?) << SHIFT);
+        let adjustment = read_signed()?;
         let mut position = [0; DIMENSIONS];
-        for place in &mut position {
-            *place = signed()?;
+        for component in &mut position {
+            *component = read_signed()?;
         }
 
         (1..=ERROR_MAX)

@@ -51,10 +51,10 @@ impl Previous {
             return Some(Coded { next, shared: None });
         }
 
-        let common =
+        let common_len =
             |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE);
-        let front = common(&mut old.iter().zip(new));
-        let back = common(&mut old.iter().rev().zip(new.iter().rev())).min(new.len() - front);
+        let front = common_len(&mut old.iter().zip(new));
+        let back = common_len(&mut old.iter().rev().zip(new.iter().rev())).min(new.len() - front);
         Some(Coded {
             next,
             shared: (front + back >= 2).then_some((front, back)),
@@ -101,14 +101,14 @@ impl Previous {
         let old = self.bytes.get_mut(front..end)?;
 
         // The shared front and back must be as long as possible, so the bytes between them must differ at both ends.
-        let longest = CHECKED
+        let is_shortest_form = CHECKED
             || match (new.first(), new.last()) {
                 (Some(first), Some(last)) => {
                     (front == NIBBLE || old.first() != Some(first)) && (back == NIBBLE || old.last() != Some(last))
                 }
                 _ => front == self.len.min(NIBBLE),
             };
-        if !longest {
+        if !is_shortest_form {
             return None;
         }
 

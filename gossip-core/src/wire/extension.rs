@@ -140,10 +140,10 @@ impl Receipt {
         let flags = u64::from(self.wants_owed) | u64::from(self.wants_polls) << 1;
         let mut values = alloc::vec![self.token.into(), self.uptime_ms, flags];
 
-        let mut previous = 0;
+        let mut previous_end = 0;
         for hole in &self.holes {
-            values.extend([hole.start - previous, hole.end - hole.start]);
-            previous = hole.end;
+            values.extend([hole.start - previous_end, hole.end - hole.start]);
+            previous_end = hole.end;
         }
 
         varints(&values)

@@ -305,7 +305,9 @@ pub fn decode_body<A: Address>(version: u8, body: &[u8]) -> Result<Datagram<'_, 
 #[inline(always)]
 fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram<'_, A>> {
     let extensible = version >= extension::VERSION_MIN;
-    let (kind, wants_short) = reader.u8().map(|kind| (kind & !WANTS_SHORT, kind & WANTS_SHORT != 0))?;
+    let first_byte = reader.u8()?;
+    let kind = first_byte & !WANTS_SHORT;
+    let wants_short = first_byte & WANTS_SHORT != 0;
     let sender = Sender {
         incarnation: read_incarnation(&mut reader)?,
         digest: reader.u32()?,
@@ -466,8 +468,8 @@ impl<'b> Encoder<'b> {
 
     /// Asks the receiver for short answers.
     pub fn want_short(&mut self) {
-        let kind = if self.header.is_some() { HEADER_LEN } else { 0 };
-        self.writer.written()[kind] |= WANTS_SHORT;
+        let kind_offset = if self.header.is_some() { HEADER_LEN } else { 0 };
+        self.writer.written()[kind_offset] |= WANTS_SHORT;
     }
 
     /// Returns the number of bytes that still fit.
@@ -532,8 +534,8 @@ impl<'b> Encoder<'b> {
     #[inline(always)]
     pub fn finish(mut self) -> usize {
         let datagram = self.writer.written();
-        if let (Some(header), Some((place, body))) = (self.header, datagram.split_first_chunk_mut()) {
-            *place = header.before(body);
+        if let (Some(header), Some((header_bytes, body))) = (self.header, datagram.split_first_chunk_mut()) {
+            *header_bytes = header.before(body);
         }
         datagram.len()
     }

@@ -176,7 +176,7 @@ impl SenderKey {
     ) -> Option<usize> {
         let (header, rest) = buffer.split_first_chunk_mut::<SEALED_HEADER_LEN>()?;
         let (body, rest) = rest.split_at_mut_checked(body)?;
-        let tag_place = rest.first_chunk_mut::<TAG_LEN>()?;
+        let tag_bytes = rest.first_chunk_mut::<TAG_LEN>()?;
 
         *header = seal.header(cluster);
         let mut associated = [0; SEALED_HEADER_LEN + ADDRESS_MAX];
@@ -187,7 +187,7 @@ impl SenderKey {
             .0
             .encrypt_inout_detached(&nonce(seal.counter), associated, body.into())
             .ok()?;
-        *tag_place = tag.0;
+        *tag_bytes = tag.0;
         Some(SEALED_HEADER_LEN + len + TAG_LEN)
     }
 

@@ -25,9 +25,9 @@ fn an_event_does_not_start_with_a_number_that_was_received() {
     let len = encoder.finish();
     receive(&mut node, NOW, 2, &buffer[..len]).unwrap();
 
-    let mut started = || node.handle(NOW, Input::Command(Command::event(b"new"))).unwrap();
+    let mut start_event = || node.handle(NOW, Input::Command(Command::event(b"new"))).unwrap();
     assert_eq!(
-        [started(), started()],
+        [start_event(), start_event()],
         [4, 5].map(|sequence| Outcome::Started(crate::EventId { origin: 1, sequence }))
     );
     node.check_invariants();

@@ -13,25 +13,25 @@ fn claims_and_metadata_have_separate_precedence() {
         MemberState::Left,
     ];
     let pairs = || states.into_iter().flat_map(|one| states.map(|other| (one, other)));
-    for (held, said) in pairs() {
+    for (held, claimed_state) in pairs() {
         for (incarnation, version) in [4, 5, 6]
             .into_iter()
             .flat_map(|incarnation| [0, 1, 2, 3].map(|v| (incarnation, v)))
         {
             let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
-            let born = Update {
+            let first_update = Update {
                 addr: 5,
                 claim: Claim { incarnation: 5, state: MemberState::Alive },
                 accuser: None,
                 metadata: Some(Metadata { version: 2, bytes: b"two" }),
             };
             let held = Claim { incarnation: 5, state: held };
-            let claim = Claim { incarnation, state: said };
-            receive(&mut node, NOW, 7, &updates([born].into_iter())).unwrap();
+            let claim = Claim { incarnation, state: claimed_state };
+            receive(&mut node, NOW, 7, &updates([first_update].into_iter())).unwrap();
             find(&mut node, 5, held);
 
-            let metadata = (version > 0 && said.is_live()).then_some(Metadata { version, bytes: b"told" });
-            let accuser = (said == MemberState::Suspect).then_some(8);
+            let metadata = (version > 0 && claimed_state.is_live()).then_some(Metadata { version, bytes: b"told" });
+            let accuser = (claimed_state == MemberState::Suspect).then_some(8);
             receive(
                 &mut node,
                 NOW,
@@ -43,7 +43,7 @@ fn claims_and_metadata_have_separate_precedence() {
             let member = node.member(&5).unwrap();
             // A report that a live member is dead counts only as a suspicion.
             let accused = Claim { state: MemberState::Suspect, ..claim };
-            let claim = if said == MemberState::Dead && held.state.is_live() {
+            let claim = if claimed_state == MemberState::Dead && held.state.is_live() {
                 accused
             } else {
                 claim

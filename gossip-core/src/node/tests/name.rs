@@ -33,37 +33,43 @@ fn who(node: &Node<u16>, name: &str) -> Vec<u16> {
 #[test]
 fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
     let config = Config { name_index: true, ..Config::lan() };
-    let own = with_name("one", b"").unwrap();
-    let mut node = Node::new(NOW, config, &Setup { metadata: &own, ..Setup::new(1_u16) }).unwrap();
-    let hear = |node: &mut Node<u16>, now, bytes: &[u8]| {
+    let own_metadata = with_name("one", b"").unwrap();
+    let mut node = Node::new(NOW, config, &Setup { metadata: &own_metadata, ..Setup::new(1_u16) }).unwrap();
+    let conflicts_after = |node: &mut Node<u16>, now, bytes: &[u8]| {
         receive(node, now, 2, bytes).unwrap();
         conflicts(node)
     };
 
     assert_eq!(who(&node, "one"), [1]);
     for (addr, name) in [(2, "two"), (3, "three"), (4, "four")] {
-        assert_eq!(hear(&mut node, NOW, &named(addr, name, 1, MemberState::Alive)), []);
+        assert_eq!(
+            conflicts_after(&mut node, NOW, &named(addr, name, 1, MemberState::Alive)),
+            []
+        );
     }
     assert_eq!((who(&node, "three"), who(&node, "thre")), (vec![3], vec![]));
 
     assert_eq!(
-        hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
+        conflicts_after(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
         [(4, 3)]
     );
     assert_eq!((who(&node, "three"), who(&node, "four")), (vec![3, 4], vec![]));
     assert_eq!(
-        hear(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
+        conflicts_after(&mut node, NOW, &named(4, "three", 2, MemberState::Alive)),
         [],
         "told once"
     );
     assert_eq!(
-        hear(&mut node, NOW, &named(5, "one", 1, MemberState::Alive)),
+        conflicts_after(&mut node, NOW, &named(5, "one", 1, MemberState::Alive)),
         [(5, 1)],
         "this node's own"
     );
 
     // Former members keep their name while they are remembered, but cause no conflict.
-    assert_eq!(hear(&mut node, NOW, &named(3, "three", 2, MemberState::Left)), []);
+    assert_eq!(
+        conflicts_after(&mut node, NOW, &named(3, "three", 2, MemberState::Left)),
+        []
+    );
     assert_eq!(who(&node, "three"), [3, 4]);
 
     node.handle(
@@ -77,18 +83,21 @@ fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
     );
 
     assert_eq!(
-        hear(&mut node, NOW, &named(3, "three", 3, MemberState::Alive)),
+        conflicts_after(&mut node, NOW, &named(3, "three", 3, MemberState::Alive)),
         [(3, 4)],
         "back to life"
     );
-    assert_eq!(hear(&mut node, NOW, &named(3, "three", 3, MemberState::Left)), []);
+    assert_eq!(
+        conflicts_after(&mut node, NOW, &named(3, "three", 3, MemberState::Left)),
+        []
+    );
     let later = NOW + node.config().tombstone_lifetime;
     node.handle(later, Input::Timeout).unwrap();
     assert_eq!(who(&node, "three"), [4]);
 
     // The next new member reuses the forgotten member's row in the table, but must not inherit its name.
     let claim = Claim { incarnation: 0, state: MemberState::Alive };
-    hear(&mut node, later, &claims(9, [claim].into_iter()));
+    conflicts_after(&mut node, later, &claims(9, [claim].into_iter()));
     assert_eq!((node.member(&9).unwrap().name(), who(&node, "three")), (None, vec![4]));
 }
 

@@ -107,19 +107,20 @@ fn the_rest_of_an_interval_changes_in_proportion() {
     let mut now = NOW;
     for (gossip, probe) in [(MS(50), S(4)), (S(30), MS(600)), (MS(200), S(1))] {
         let [old_gossip, old_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
-        let was_gossip = node.config().gossip_interval;
-        let was_probe = node.config().probe_interval;
+        let old_gossip_interval = node.config().gossip_interval;
+        let old_probe_interval = node.config().probe_interval;
 
         now += MS(7);
         reconfigure(&mut node, now, |config| {
-            (config.gossip_interval, config.probe_interval) = (gossip, probe)
+            config.gossip_interval = gossip;
+            config.probe_interval = probe;
         })
         .unwrap();
 
         let [new_gossip, new_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
         let share = |deadline: Instant, interval: Duration| deadline.since(now).as_secs_f64() / interval.as_secs_f64();
-        assert!((share(old_gossip, was_gossip) - share(new_gossip, gossip)).abs() < 1e-6);
-        assert!((share(old_probe, was_probe) - share(new_probe, probe)).abs() < 1e-6);
+        assert!((share(old_gossip, old_gossip_interval) - share(new_gossip, gossip)).abs() < 1e-6);
+        assert!((share(old_probe, old_probe_interval) - share(new_probe, probe)).abs() < 1e-6);
     }
 }
 
@@ -132,7 +133,9 @@ fn a_running_probe_still_asks_helpers_before_its_period_ends() {
 
     let now = due + MS(300);
     reconfigure(&mut node, now, |config| {
-        (config.probe_interval, config.probe_timeout, config.probe_timeout_min) = (MS(100), MS(40), MS(20));
+        config.probe_interval = MS(100);
+        config.probe_timeout = MS(40);
+        config.probe_timeout_min = MS(20);
     })
     .unwrap();
 
@@ -162,7 +165,8 @@ fn lower_limits_drop_the_oldest_and_count_them() {
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (6, 4));
 
     reconfigure(&mut node, NOW, |config| {
-        (config.events_max, config.event_ids_max) = (3, 5)
+        config.events_max = 3;
+        config.event_ids_max = 5;
     })
     .unwrap();
     assert_eq!((node.rumors.len(), node.counters().event_ids_evicted), (3, 5));

@@ -48,22 +48,22 @@ fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() 
     assert_eq!(start_event(&mut node, NOW), 0);
     let bytes = taken(&node);
 
-    let again = restore(&bytes, &Setup::new(1));
-    assert_eq!(again.member(&1).unwrap().incarnation, 512, "another life");
+    let restored = restore(&bytes, &Setup::new(1));
+    assert_eq!(restored.member(&1).unwrap().incarnation, 512, "another life");
 
     let setup = Setup { incarnation: 900, life: 7, ..Setup::new(1) };
-    let mut again = restore(&bytes, &setup);
-    assert_eq!(again.member(&1).unwrap().incarnation, 900, "the caller knows better");
-    assert_eq!(start_event(&mut again, LATER), 7 << 32);
+    let mut restored = restore(&bytes, &setup);
+    assert_eq!(restored.member(&1).unwrap().incarnation, 900, "the caller knows better");
+    assert_eq!(start_event(&mut restored, LATER), 7 << 32);
 
     let setup = Setup {
         incarnation: INCARNATION_MAX,
         life: u64::MAX,
         ..Setup::new(1)
     };
-    let end = taken(&Node::new(NOW, Config::lan(), &setup).unwrap());
-    let again = restore(&end, &Setup::new(1));
-    assert_eq!(again.member(&1).unwrap().incarnation, INCARNATION_MAX, "no overflow");
+    let bytes_at_limit = taken(&Node::new(NOW, Config::lan(), &setup).unwrap());
+    let restored = restore(&bytes_at_limit, &Setup::new(1));
+    assert_eq!(restored.member(&1).unwrap().incarnation, INCARNATION_MAX, "no overflow");
 }
 
 fn dead(incarnation: u32) -> Claim {
@@ -205,18 +205,18 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     assert!(hear(&mut node, NOW, 1, 0));
     let bytes = taken(&node);
 
-    let mut again = restore(&bytes, &Setup::new(1));
-    assert_eq!(again.rumors.len(), 0);
-    assert!(!hear(&mut again, LATER, 1, 1_000));
+    let mut restored = restore(&bytes, &Setup::new(1));
+    assert_eq!(restored.rumors.len(), 0);
+    assert!(!hear(&mut restored, LATER, 1, 1_000));
     assert_eq!(
-        again.rumors.digests(),
+        restored.rumors.digests(),
         node.rumors.digests(),
         "they know the same events"
     );
-    assert!(!again.rumors.has_news(), "others tell it on");
+    assert!(!restored.rumors.has_news(), "others tell it on");
 
-    assert!(!hear(&mut again, LATER, 1, 1_000));
-    assert_eq!(again.rumors.len(), 1);
+    assert!(!hear(&mut restored, LATER, 1, 1_000));
+    assert_eq!(restored.rumors.len(), 1);
 
     let unheard = restore(&bytes, &Setup::new(1));
     assert_eq!(
@@ -234,9 +234,9 @@ fn a_wrong_age_of_the_snapshot_neither_repeats_nor_loses_an_event() {
     let snapshot = Snapshot::parse(&bytes).unwrap();
 
     for taken_ago in [Duration::ZERO, Duration::from_secs(3_600), Duration::MAX] {
-        let mut again = Node::restore(LATER, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
+        let mut restored = Node::restore(LATER, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
         assert_eq!(
-            [1, 2, 3].map(|number| hear(&mut again, LATER, number, 1_000)),
+            [1, 2, 3].map(|number| hear(&mut restored, LATER, number, 1_000)),
             [true, false, true]
         );
     }
@@ -248,8 +248,8 @@ fn events_that_the_application_did_not_receive_are_delivered_after_a_restart() {
     while node.poll_event().is_some() {}
     receive(&mut node, NOW, 7, &rumor(1, 0)).unwrap();
 
-    let mut again = restore(&taken(&node), &Setup::new(1));
-    assert!(hear(&mut again, LATER, 1, 1_000));
+    let mut restored = restore(&taken(&node), &Setup::new(1));
+    assert!(hear(&mut restored, LATER, 1, 1_000));
 }
 
 #[test]
@@ -267,14 +267,14 @@ fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     let bytes = taken(&node);
     let snapshot = Snapshot::parse(&bytes).unwrap();
     // The new clock shows only half a second, so all these events started before its zero.
-    let mut again = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
+    let mut restored = Node::restore(LATER, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
 
     assert!(
-        !hear(&mut again, LATER, 3, 10_000),
+        !hear(&mut restored, LATER, 3, 10_000),
         "delivered and forgotten in the former life"
     );
-    assert!(!hear(&mut again, LATER, 20, 10_001), "it may have been");
-    assert!(hear(&mut again, LATER, 21, 9_000), "it was not");
+    assert!(!hear(&mut restored, LATER, 20, 10_001), "it may have been");
+    assert!(hear(&mut restored, LATER, 21, 9_000), "it was not");
 }
 
 #[test]

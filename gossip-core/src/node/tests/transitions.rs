@@ -81,7 +81,7 @@ fn events(node: &mut Node<u16>) -> Vec<Event<u16>> {
 
 #[test]
 fn every_claim_about_another_member_in_every_known_state() {
-    for (before, told, after) in cases(&OF_ANOTHER) {
+    for (before, claimed, after) in cases(&OF_ANOTHER) {
         let mut node = node_with(2);
         if before != "-" {
             tell(&mut node, 5, "A5");
@@ -93,17 +93,17 @@ fn every_claim_about_another_member_in_every_known_state() {
 
         let applied = node.counters().updates_applied;
         let stale = node.counters().updates_stale;
-        tell(&mut node, 5, told);
-        assert_eq!(known(&node, 5), after, "{told} told of {before}");
+        tell(&mut node, 5, claimed);
+        assert_eq!(known(&node, 5), after, "{claimed} told of {before}");
 
         let changes = events(&mut node);
         let expected = if after[..1] == before[..1] { 0 } else { 1 };
-        assert_eq!(changes.len(), expected, "{told} told of {before}: {changes:?}");
+        assert_eq!(changes.len(), expected, "{claimed} told of {before}: {changes:?}");
         if let Some(change) = changes.first() {
-            let Claim { state: now, incarnation: of } = claim(after);
-            let told = matches!(change, Event::MemberChanged { addr: 5, state, incarnation, reported_by: Some(7), .. }
-                if (*state, *incarnation) == (now, of));
-            assert!(told, "{change:?}");
+            let new_claim = claim(after);
+            let is_ok = matches!(change, Event::MemberChanged { addr: 5, state, incarnation, reported_by: Some(7), .. }
+                if (*state, *incarnation) == (new_claim.state, new_claim.incarnation));
+            assert!(is_ok, "{change:?}");
         }
 
         let counted = (
@@ -111,7 +111,7 @@ fn every_claim_about_another_member_in_every_known_state() {
             node.counters().updates_stale - stale,
         );
         let new = u64::from(before != after);
-        assert_eq!(counted, (new, 1 - new), "{told} told of {before}");
+        assert_eq!(counted, (new, 1 - new), "{claimed} told of {before}");
     }
 }
 
@@ -119,9 +119,9 @@ fn every_claim_about_another_member_in_every_known_state() {
 /// validate its address first, so its datagram changes nothing.
 #[test]
 fn every_datagram_claims_that_its_sender_is_alive() {
-    for (before, told, after) in cases(&OF_ANOTHER)
+    for (before, claimed, after) in cases(&OF_ANOTHER)
         .into_iter()
-        .filter(|(_, told, _)| told.starts_with('A'))
+        .filter(|(_, claimed, _)| claimed.starts_with('A'))
     {
         let mut node = node_with(2);
         if before != "-" {
@@ -130,21 +130,21 @@ fn every_datagram_claims_that_its_sender_is_alive() {
         }
 
         let mut buffer = [0; 64];
-        let sender = Sender { incarnation: claim(told).incarnation, digest: 0 };
+        let sender = Sender { incarnation: claim(claimed).incarnation, digest: 0 };
         let message: Message<'_, u16> = Message::Nack { seq: 0 };
         let encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap();
         let len = encoder.finish();
         receive(&mut node, NOW, 5, &buffer[..len]).unwrap();
 
         let after = if before.starts_with(['D', 'L']) { before } else { after };
-        assert_eq!(known(&node, 5), after, "{told} said by {before}");
+        assert_eq!(known(&node, 5), after, "{claimed} said by {before}");
         node.check_invariants();
     }
 }
 
 #[test]
 fn every_claim_about_the_node_itself_in_every_state() {
-    for (before, told, after) in cases(&OF_ITSELF) {
+    for (before, claimed, after) in cases(&OF_ITSELF) {
         let setup = Setup { incarnation: 5, ..Setup::new(1_u16) };
         let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
         tell(&mut node, 2, "A0");
@@ -154,21 +154,21 @@ fn every_claim_about_the_node_itself_in_every_state() {
         assert_eq!(known(&node, 1), before);
         events(&mut node);
 
-        tell(&mut node, 1, told);
-        assert_eq!(known(&node, 1), after, "{told} told of {before}");
+        tell(&mut node, 1, claimed);
+        assert_eq!(known(&node, 1), after, "{claimed} told of {before}");
 
         let refuted = events(&mut node);
         // A claim that the node is alive needs no refutation.
-        let expected: &[_] = if before == after || told == after {
+        let expected: &[_] = if before == after || claimed == after {
             &[]
         } else {
             &[Event::Refuted {
-                claim: claim(told),
+                claim: claim(claimed),
                 reported_by: 7,
                 incarnation: claim(after).incarnation,
             }]
         };
-        assert_eq!(refuted, expected, "{told} told of {before}");
+        assert_eq!(refuted, expected, "{claimed} told of {before}");
         assert_eq!(node.counters().refutations, expected.len() as u64);
     }
 }

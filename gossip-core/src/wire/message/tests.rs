@@ -291,21 +291,14 @@ impl OwnedItem {
                 metadata: (claim.state.is_live() && *version > 0).then_some(Metadata { version: *version, bytes }),
             }),
             Self::Removal(addr, incarnation) => Item::Removal { addr: *addr, incarnation: *incarnation },
-            Self::Rumor(origin, sequence, age_ms, hops, attributes, payload) => {
-                let origin = *origin;
-                let sequence = *sequence;
-                let age_ms = *age_ms;
-                let hops = *hops;
-                let attributes = *attributes;
-                Item::Rumor(Rumor {
-                    origin,
-                    sequence,
-                    age_ms,
-                    hops,
-                    attributes,
-                    payload,
-                })
-            }
+            Self::Rumor(origin, sequence, age_ms, hops, attributes, payload) => Item::Rumor(Rumor {
+                origin: *origin,
+                sequence: *sequence,
+                age_ms: *age_ms,
+                hops: *hops,
+                attributes: *attributes,
+                payload,
+            }),
         }
     }
 }

@@ -66,7 +66,7 @@ fn hex(bytes: &[u8]) -> alloc::string::String {
 fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
     let session = 0x0102_0304_0506_0708_u64;
     // Decrypts a datagram with the cipher alone. `front` is the first 8 bytes of the nonce.
-    let by_hand = |key: [u8; 32], front: [u8; 8], to: SocketAddr, sealed: &[u8]| {
+    let open_by_hand = |key: [u8; 32], front: [u8; 8], to: SocketAddr, sealed: &[u8]| {
         let mut nonce = [0; 24];
         nonce[..8].copy_from_slice(&front);
         nonce[8..16].copy_from_slice(&session.to_be_bytes());
@@ -92,15 +92,18 @@ fn a_short_address_stands_in_the_nonce_and_a_long_one_turns_the_key() {
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v4, &v6);
     // The nonce begins with the length of the encoded IPv4 address, then its family, address and port.
     assert_eq!(
-        by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed),
+        open_by_hand(*KEY.secret(), [7, 4, 10, 0, 0, 7, 0x1c, 0xe8], v6, &sealed),
         b"body"
     );
 
     let sealed = seal(b"body", &Seal::new(9, session, 77), &v6, &v4);
     // For IPv6, the first 16 bytes of the length and the address change the key, and the rest goes into the nonce.
     let front = [19, 6, 0x20, 1, 0x0d, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    let turned = hchacha::<chacha20::R20>(&Array(*KEY.secret()), &Array(front));
-    assert_eq!(by_hand(turned.0, [0, 7, 0x1c, 0xe8, 0, 0, 0, 0], v4, &sealed), b"body");
+    let derived_key = hchacha::<chacha20::R20>(&Array(*KEY.secret()), &Array(front));
+    assert_eq!(
+        open_by_hand(derived_key.0, [0, 7, 0x1c, 0xe8, 0, 0, 0, 0], v4, &sealed),
+        b"body"
+    );
 }
 
 #[test]
