@@ -222,8 +222,9 @@ impl NewBatch {
             (Some(count), None, None) => check_count("`count`", count as usize)?,
             (None, Some(items), None) => {
                 check_count("`items`", items.len())?;
-                let check = |(i, item): (usize, &String)| check_item(item).map_err(|it| format!("`items[{i}]`: {it}"));
-                items.iter().enumerate().try_for_each(check)?;
+                for (i, item) in items.iter().enumerate() {
+                    check_item(item).map_err(|error| format!("`items[{i}]`: {error}"))?;
+                }
             }
             (None, None, Some(_)) => {}
             _ => return Err("a batch needs exactly one of `count`, `items` and `artifact`".to_owned()),
@@ -276,7 +277,8 @@ impl NewBatch {
 
         let program = &self.command[0];
         let in_program = template.fields(program).next().map(|(text, _)| text);
-        if in_program.is_some() || program.contains('=') && self.options.script.is_none() {
+        let is_assignment = program.contains('=') && self.options.script.is_none();
+        if in_program.is_some() || is_assignment {
             return Err(format!(
                 "`command` must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
                  env NAME=VALUE",
@@ -372,11 +374,11 @@ fn shell_code(command: &[String]) -> impl Iterator<Item = &String> {
         *word == "--command"
             || word
                 .strip_prefix('-')
-                .is_some_and(|it| !it.starts_with('-') && it.contains('c'))
+                .is_some_and(|flags| !flags.starts_with('-') && flags.contains('c'))
     };
 
-    let starts = (0..command.len()).filter(move |&i| is_shell(&command[i]));
-    starts.filter_map(move |i| {
+    let shell_positions = (0..command.len()).filter(move |&i| is_shell(&command[i]));
+    shell_positions.filter_map(move |i| {
         command[i..]
             .iter()
             .skip_while(|word| !is_flag_c(word))

@@ -23,13 +23,12 @@ const DIGITS_MAX: usize = 11;
 /// The text is not a duration, is not a whole number of seconds, or means more than a year.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let unsigned = text.strip_prefix('+').unwrap_or(text);
-    if unsigned
+    let digit_count = unsigned
         .trim_start_matches('0')
         .bytes()
         .filter(u8::is_ascii_digit)
-        .count()
-        > DIGITS_MAX
-    {
+        .count();
+    if digit_count > DIGITS_MAX {
         return Err(format!("`{text}` is longer than a year, or has too many digits"));
     }
 

@@ -130,9 +130,9 @@ impl JobOptions {
 
 impl StageOptions {
     pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
-        self.name
-            .iter()
-            .try_for_each(|name| text::check("`name`", name, NAME_MAX))?;
+        if let Some(name) = &self.name {
+            text::check("`name`", name, NAME_MAX)?;
+        }
         if let Some(percent) = self.parallel_percent.filter(|percent| !(1..=100).contains(percent)) {
             return Err(format!("`parallel` is {percent}%: use 1% to 100%"));
         }
@@ -196,15 +196,15 @@ impl HostOptions {
     }
 
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
-        let belongs = |name: &&str| {
-            action.name()
-                == if ["owner", "parents"].contains(name) {
-                    "file"
-                } else {
-                    "exec"
-                }
+        let applies = |name: &&str| {
+            let option_action = if ["owner", "parents"].contains(name) {
+                "file"
+            } else {
+                "exec"
+            };
+            action.name() == option_action
         };
-        if let Some(name) = self.names().into_iter().find(|name| !belongs(name)) {
+        if let Some(name) = self.names().into_iter().find(|name| !applies(name)) {
             return Err(format!("`{}` has no option `{name}`: remove it", action.name()));
         }
 
@@ -236,15 +236,12 @@ impl HostOptions {
             }
         }
 
-        self.script
-            .iter()
-            .try_for_each(|script| text::check("`script`", script, Action::BYTES_MAX))?;
-        if let Some(length) = self
-            .stdin
-            .as_ref()
-            .map(Vec::len)
-            .filter(|&length| length > Action::BYTES_MAX)
-        {
+        if let Some(script) = &self.script {
+            text::check("`script`", script, Action::BYTES_MAX)?;
+        }
+
+        let length = self.stdin.as_ref().map_or(0, Vec::len);
+        if length > Action::BYTES_MAX {
             return Err(format!(
                 "`stdin` has {length} bytes, and may have {}",
                 Action::BYTES_MAX
@@ -276,12 +273,8 @@ impl HostOptions {
         }
 
         // Linux limits each `NAME=value` to 128 KiB, with its terminator.
-        if self
-            .variables()
-            .map(|(name, value)| name.len() + value.len() + 2)
-            .sum::<usize>()
-            > Action::BYTES_MAX
-        {
+        let total_bytes: usize = self.variables().map(|(name, value)| name.len() + value.len() + 2).sum();
+        if total_bytes > Action::BYTES_MAX {
             return Err(format!(
                 "`env` is longer than {} bytes: use `env_file`",
                 Action::BYTES_MAX

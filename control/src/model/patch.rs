@@ -66,7 +66,7 @@ pub enum Manager {
 
 impl Choice {
     pub(super) fn check(&self) -> Result<(), String> {
-        for (field, list, others) in [
+        for (field, list, punctuation) in [
             ("packages", &self.packages, "._+-~:^="),
             ("exclude", &self.exclude, "._+-"),
         ] {
@@ -80,10 +80,10 @@ impl Choice {
             for pattern in list {
                 let (name, version) = pattern.split_once('=').unwrap_or((pattern, "0"));
                 // A name without a version may contain `*`, even at its start.
-                let is_plain =
-                    !pattern.contains('=') && check_word(field, &name.replace('*', "x"), others, PATTERN_MAX).is_ok();
+                let is_plain = !pattern.contains('=')
+                    && check_word(field, &name.replace('*', "x"), punctuation, PATTERN_MAX).is_ok();
                 if !is_plain {
-                    check_word(field, pattern, others, PATTERN_MAX)?;
+                    check_word(field, pattern, punctuation, PATTERN_MAX)?;
                 }
 
                 if name.contains(':') || version.is_empty() || version.contains('=') {
@@ -267,7 +267,7 @@ impl From<NewPatch> for NewUpdate {
             manager,
             ..
         } = patch;
-        let usual = Release::of_patch(Choice {
+        let defaults = Release::of_patch(Choice {
             packages,
             security,
             exclude,
@@ -278,22 +278,21 @@ impl From<NewPatch> for NewUpdate {
         });
         let mut release = Release {
             check: patch.check,
-            ready: patch.ready.unwrap_or(usual.ready),
-            soak: patch.soak.unwrap_or(usual.soak),
-            timeout: patch.timeout.unwrap_or(usual.timeout),
+            ready: patch.ready.unwrap_or(defaults.ready),
+            soak: patch.soak.unwrap_or(defaults.soak),
+            timeout: patch.timeout.unwrap_or(defaults.timeout),
             no_rollback: patch.no_rollback,
             force: patch.force,
-            ..usual
+            ..defaults
         };
         release.set_previous_files(patch.previous);
 
-        let usual = Self::new(release, patch.on);
-        let canary = patch.canary.unwrap_or(usual.canary);
+        let defaults = Self::new(release, patch.on);
         Self {
-            canary,
+            canary: patch.canary.unwrap_or(defaults.canary),
             parallel: patch.parallel,
             skip_absent: patch.skip_absent,
-            ..usual
+            ..defaults
         }
     }
 }

@@ -68,7 +68,7 @@ fn values_of(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
         && first <= last
         && [u8::is_ascii_lowercase, u8::is_ascii_uppercase]
             .iter()
-            .any(|is| is(&first) && is(&last))
+            .any(|has_case| has_case(&first) && has_case(&last))
     {
         return Some(Box::new((first..=last).map(|letter| char::from(letter).to_string())));
     }

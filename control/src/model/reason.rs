@@ -35,8 +35,8 @@ impl Task {
     #[doc(hidden)]
     #[must_use]
     pub fn is_skipped(&self) -> bool {
-        let says_so = self.reason.as_ref().is_some_and(|reason| reason.starts_with(SKIPPED));
-        self.state == State::Canceled && self.start_by.is_none() && says_so
+        let has_prefix = self.reason.as_ref().is_some_and(|reason| reason.starts_with(SKIPPED));
+        self.state == State::Canceled && self.start_by.is_none() && has_prefix
     }
 
     /// Returns the task's reason with `the host` in place of the host's name, so that hosts with the same outcome have

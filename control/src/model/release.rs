@@ -186,7 +186,8 @@ impl Release {
     /// Sets `previous` and `more_previous`.
     pub fn set_previous_files(&mut self, files: Vec<Digest>) {
         let mut files = files.into_iter();
-        (self.previous, self.more_previous) = (files.next(), files.collect());
+        self.previous = files.next();
+        self.more_previous = files.collect();
     }
 
     /// Adds the services of an earlier release to this one. Also takes over the earlier health check, unless this
@@ -195,7 +196,7 @@ impl Release {
         let services: Vec<String> = earlier
             .services
             .iter()
-            .filter(|it| !self.has_service(it))
+            .filter(|unit| !self.has_service(unit))
             .cloned()
             .collect();
         self.services.extend(services);
@@ -206,7 +207,7 @@ impl Release {
     pub(crate) fn has_service(&self, unit: &str) -> bool {
         self.services
             .iter()
-            .any(|own| own.trim_end_matches(".service") == unit.trim_end_matches(".service"))
+            .any(|listed| listed.trim_end_matches(".service") == unit.trim_end_matches(".service"))
     }
 
     /// Returns the names of the fields in use that need an agent of [`LEVEL`] 2. An older agent would ignore them.
@@ -271,12 +272,12 @@ impl Release {
             return Err("`kind` is patch, which is no component: use `hearsay patch apply`".to_owned());
         }
         check_word("version", &self.version, "._+-~:^", VERSION_MAX)?;
-        self.image
-            .iter()
-            .try_for_each(|image| check_word("image", image, "._-/:@", UNIT_MAX))?;
-        self.module
-            .iter()
-            .try_for_each(|module| check_word("module", module, "_-", text::NAME_MAX))?;
+        if let Some(image) = &self.image {
+            check_word("image", image, "._-/:@", UNIT_MAX)?;
+        }
+        if let Some(module) = &self.module {
+            check_word("module", module, "_-", text::NAME_MAX)?;
+        }
         check_units("services", &self.services)?;
 
         if self.previous_files().count() > PREVIOUS_MAX {
@@ -285,7 +286,9 @@ impl Release {
                 self.previous_files().count()
             ));
         }
-        self.patch.iter().try_for_each(Choice::check)?;
+        if let Some(choice) = &self.patch {
+            choice.check()?;
+        }
         self.check_folder()?;
 
         if let Some(check) = &self.check {
@@ -414,19 +417,19 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
 }
 
 /// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the
-/// characters in `others`.
-pub(super) fn check_word(field: &str, word: &str, others: &str, max: usize) -> Result<(), String> {
+/// characters in `punctuation`.
+pub(super) fn check_word(field: &str, word: &str, punctuation: &str, max: usize) -> Result<(), String> {
     let is_word = word.len() <= max
         && word.starts_with(|first: char| first.is_ascii_alphanumeric())
         && word
             .chars()
-            .all(|character| character.is_ascii_alphanumeric() || others.contains(character));
+            .all(|character| character.is_ascii_alphanumeric() || punctuation.contains(character));
     if is_word {
         return Ok(());
     }
 
     let shown = text::clean(word, max);
     Err(format!(
-        "`{field}` is {shown:?}: use up to {max} letters, digits and `{others}`, with a letter or digit first"
+        "`{field}` is {shown:?}: use up to {max} letters, digits and `{punctuation}`, with a letter or digit first"
     ))
 }

@@ -66,29 +66,29 @@ impl Select {
     /// No host is left, or a term matches no host. That applies to exclusions too, because a mistyped exclusion would
     /// widen the choice.
     pub fn choose<'a>(&self, hosts: impl Iterator<Item = &'a Host> + Clone) -> Result<Vec<String>, String> {
-        let is_near = |host: &&Host| {
+        let is_in_scope = |host: &&Host| {
             self.clusters
                 .as_ref()
                 .is_none_or(|clusters| clusters.contains(&host.cluster))
         };
-        let hosts: Vec<&Host> = hosts.filter(is_near).collect();
-        let all: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+        let hosts: Vec<&Host> = hosts.filter(is_in_scope).collect();
+        let all_names: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
 
-        let with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
+        let terms_with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
         // A choice that only restricts or excludes starts from all hosts.
-        let mut chosen = if with(Operator::Union).next().is_none() {
-            all.clone()
+        let mut chosen = if terms_with(Operator::Union).next().is_none() {
+            all_names.clone()
         } else {
             BTreeSet::new()
         };
-        for term in with(Operator::Union) {
-            chosen.extend(term.find(&hosts, &all)?);
+        for term in terms_with(Operator::Union) {
+            chosen.extend(term.find(&hosts, &all_names)?);
         }
-        for term in with(Operator::Restrict) {
-            chosen = &chosen & &term.find(&hosts, &all)?;
+        for term in terms_with(Operator::Restrict) {
+            chosen = &chosen & &term.find(&hosts, &all_names)?;
         }
-        for term in with(Operator::Exclude) {
-            for name in term.find(&hosts, &all)? {
+        for term in terms_with(Operator::Exclude) {
+            for name in term.find(&hosts, &all_names)? {
                 chosen.remove(name);
             }
         }
@@ -121,23 +121,23 @@ impl Part {
         }
     }
 
-    /// Returns the names of the matching hosts, and fails if there are none. `all` holds the names of all `hosts`.
-    fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
-        let none_fits = |what: &dyn fmt::Display| {
+    /// Returns the names of the matching hosts, and fails if there are none. `all_names` are the names of `hosts`.
+    fn find<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+        let no_match_error = |what: &dyn fmt::Display| {
             format!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
         };
 
         let mut found = BTreeSet::new();
         match self {
-            Self::All if all.is_empty() => {
+            Self::All if all_names.is_empty() => {
                 return Err("there is no host yet: `hearsay host add` tells how to add one".to_owned());
             }
-            Self::All => found.clone_from(all),
+            Self::All => found.clone_from(all_names),
 
             Self::Label(name, value) => {
                 // `cluster=NAME` selects by cluster, unless some host has a real label of that name.
                 let is_cluster = name == "cluster" && hosts.iter().all(|host| !host.labels.contains_key(name));
-                let own = |host: &'a Host| {
+                let label_value = |host: &'a Host| {
                     if is_cluster {
                         Some(&host.cluster)
                     } else {
@@ -147,7 +147,7 @@ impl Part {
                 found.extend(
                     hosts
                         .iter()
-                        .filter(|host| own(host) == Some(value))
+                        .filter(|host| label_value(host) == Some(value))
                         .map(|host| host.name.as_str()),
                 );
             }
@@ -155,18 +155,20 @@ impl Part {
             Self::Name(pattern) => {
                 for name in ranges::expand(pattern)? {
                     if name.contains('*') {
-                        let mut fitting = all.iter().copied().filter(|host| fits(&name, host)).peekable();
-                        fitting.peek().ok_or_else(|| none_fits(&name))?;
+                        let mut fitting = all_names.iter().copied().filter(|host| fits(&name, host)).peekable();
+                        if fitting.peek().is_none() {
+                            return Err(no_match_error(&name));
+                        }
                         found.extend(fitting);
                     } else {
-                        found.insert(all.get(name.as_str()).ok_or_else(|| no_host(&name))?);
+                        found.insert(all_names.get(name.as_str()).ok_or_else(|| no_host(&name))?);
                     }
                 }
             }
         }
 
         if found.is_empty() {
-            Err(none_fits(self))
+            Err(no_match_error(self))
         } else {
             Ok(found)
         }
@@ -216,13 +218,13 @@ impl TryFrom<String> for Select {
         };
 
         let mut terms = Vec::new();
-        let mut names = 0;
+        let mut name_count = 0;
         for term in text.split(is_separator) {
             let term = Term::parse(term)?;
             for part in &term.parts {
                 let Part::Name(pattern) = part else { continue };
-                names += ranges::expand(pattern)?.len();
-                if names > ranges::NAMES_MAX {
+                name_count += ranges::expand(pattern)?.len();
+                if name_count > ranges::NAMES_MAX {
                     return Err(format!(
                         "`on` has more than {} names: use `*` or labels",
                         ranges::NAMES_MAX
@@ -249,10 +251,10 @@ impl Term {
         Ok(Self { operator, parts: parts.collect::<Result<_, _>>()? })
     }
 
-    fn find<'a>(&self, hosts: &[&'a Host], all: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+    fn find<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
         let mut found = BTreeSet::new();
         for part in &self.parts {
-            found.extend(part.find(hosts, all)?);
+            found.extend(part.find(hosts, all_names)?);
         }
         Ok(found)
     }

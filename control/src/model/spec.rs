@@ -193,10 +193,10 @@ impl TryFrom<StageFields> for StageSpec {
             (Some(exec), None, None, None) => exec.split()?,
             (None, Some(file), None, None) => file.split()?,
             (None, None, Some(reboot), None) => (Action::Reboot(reboot), HostOptions::default()),
-            (None, None, None, Some(get)) => (
-                get.check().map(|()| Step::Get(get).to_action())?,
-                HostOptions::default(),
-            ),
+            (None, None, None, Some(get)) => {
+                get.check()?;
+                (Step::Get(get).to_action(), HostOptions::default())
+            }
             (None, None, None, None) => {
                 return Err("a stage needs an action, such as exec = { command = [\"uname\", \"-r\"] }".to_owned());
             }
@@ -204,13 +204,13 @@ impl TryFrom<StageFields> for StageSpec {
         };
 
         let (parallel, parallel_percent) = parallel.split();
-        let usual = NewStage::new(on, action);
+        let defaults = NewStage::new(on, action);
         let stage = NewStage {
             parallel,
             tolerate,
             wait,
-            timeout: timeout.unwrap_or(usual.timeout),
-            ..usual
+            timeout: timeout.unwrap_or(defaults.timeout),
+            ..defaults
         };
         Ok(Self(stage, StageOptions { name, parallel_percent, host }))
     }
@@ -251,19 +251,16 @@ impl ExecFields {
             _ => return Err("`exec` needs exactly one of `command`, `shell` and `script`"),
         };
 
-        let stdin = stdin.map(String::into_bytes).or(stdin_base64);
-        Ok((
-            Action::Exec(Exec { command, env_file }),
-            HostOptions {
-                user,
-                cwd,
-                env,
-                secret_env,
-                stdin,
-                script,
-                ..HostOptions::default()
-            },
-        ))
+        let options = HostOptions {
+            user,
+            cwd,
+            env,
+            secret_env,
+            stdin: stdin.map(String::into_bytes).or(stdin_base64),
+            script,
+            ..HostOptions::default()
+        };
+        Ok((Action::Exec(Exec { command, env_file }), options))
     }
 }
 
@@ -406,7 +403,7 @@ impl std::str::FromStr for Parallel {
                 .trim()
                 .parse()
                 .ok()
-                .filter(|it| (1..=100).contains(it))
+                .filter(|percent| (1..=100).contains(percent))
                 .map(Self::Percent),
             None => text.parse().ok().map(Self::Hosts),
         };

@@ -101,9 +101,11 @@ impl Step {
         let [program, subcommand, verb, body] = exec.command.as_slice() else {
             return None;
         };
-        ([program, subcommand] == PREFIX)
-            .then(|| Self::parse(verb, body).ok())
-            .flatten()
+        if [program, subcommand] == PREFIX {
+            Self::parse(verb, body).ok()
+        } else {
+            None
+        }
     }
 
     /// Reads the two arguments of `hearsay step`.

@@ -32,25 +32,25 @@ impl fmt::Display for Time {
     /// Writes the time in the form `2026-12-18 10:42:07 UTC`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let days = self.0 / 86_400_000;
-        let second = self.0 / 1000 % 86_400;
+        let second_of_day = self.0 / 1000 % 86_400;
 
         // The date is computed from the days since 1 March of the year 0, so that a leap day is the last day of its
         // year. The calendar repeats every 400 years (146,097 days).
         let days = days + 719_468;
         let cycle = days / 146_097;
-        let day = days % 146_097;
-        let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-        let day = day - (365 * year + year / 4 - year / 100);
+        let day_of_cycle = days % 146_097;
+        let year_of_cycle = (day_of_cycle - day_of_cycle / 1460 + day_of_cycle / 36_524 - day_of_cycle / 146_096) / 365;
+        let day_of_year = day_of_cycle - (365 * year_of_cycle + year_of_cycle / 4 - year_of_cycle / 100);
 
         // Months count from March, and every five of them have 153 days.
-        let month = (5 * day + 2) / 153;
-        let day = day - (153 * month + 2) / 5 + 1;
-        let (month, is_next_year) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-        let year = cycle * 400 + year + is_next_year;
+        let month = (5 * day_of_year + 2) / 153;
+        let day = day_of_year - (153 * month + 2) / 5 + 1;
+        let (month, year_carry) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
+        let year = cycle * 400 + year_of_cycle + year_carry;
 
-        let hour = second / 3600;
-        let minute = second / 60 % 60;
-        let second = second % 60;
+        let hour = second_of_day / 3600;
+        let minute = second_of_day / 60 % 60;
+        let second = second_of_day % 60;
         write!(f, "{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
     }
 }

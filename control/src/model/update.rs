@@ -101,22 +101,10 @@ impl NewUpdate {
 
 impl From<Fields> for NewUpdate {
     fn from(fields: Fields) -> Self {
-        let Fields {
-            artifact,
-            previous,
-            image,
-            arguments,
-            module,
-            services,
-            check,
-            no_rollback,
-            force,
-            ..
-        } = fields;
-        let usual = Release::new(&fields.name, &fields.version, fields.kind);
+        let defaults = Release::new(&fields.name, &fields.version, fields.kind);
         let release = Release {
-            artifact,
-            previous,
+            artifact: fields.artifact,
+            previous: fields.previous,
             more_previous: fields.more_previous,
             into: fields.into,
             keep_top: fields.keep_top,
@@ -124,27 +112,26 @@ impl From<Fields> for NewUpdate {
             prune: fields.prune,
             inherit: fields.inherit,
             no_downgrade: fields.no_downgrade,
-            image,
-            arguments,
-            module,
-            services,
-            check,
-            ready: fields.ready.unwrap_or(usual.ready),
-            soak: fields.soak.unwrap_or(usual.soak),
-            every: fields.every.unwrap_or(usual.every),
-            timeout: fields.timeout.unwrap_or(usual.timeout),
-            no_rollback,
-            force,
-            ..usual
+            image: fields.image,
+            arguments: fields.arguments,
+            module: fields.module,
+            services: fields.services,
+            check: fields.check,
+            ready: fields.ready.unwrap_or(defaults.ready),
+            soak: fields.soak.unwrap_or(defaults.soak),
+            every: fields.every.unwrap_or(defaults.every),
+            timeout: fields.timeout.unwrap_or(defaults.timeout),
+            no_rollback: fields.no_rollback,
+            force: fields.force,
+            ..defaults
         };
 
-        let usual = Self::new(release, fields.on);
-        let canary = fields.canary.unwrap_or(usual.canary);
+        let defaults = Self::new(release, fields.on);
         Self {
-            canary,
+            canary: fields.canary.unwrap_or(defaults.canary),
             parallel: fields.parallel,
             skip_absent: fields.skip_absent,
-            ..usual
+            ..defaults
         }
     }
 }

@@ -32,17 +32,16 @@ fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
         && version.bytes().any(|byte| byte.is_ascii_alphabetic());
 
     // A tilde before each pre-release word makes the version sort before the final release.
-    let ordered =
-        ["alpha", "beta", "dev", "pre", "rc", "snapshot"]
-            .into_iter()
-            .fold(version.to_lowercase(), |it, word| {
-                it.replace(&format!("-{word}"), word)
-                    .replace(&format!(".{word}"), word)
-                    .replace(word, &format!("~{word}"))
-            });
+    let mut upstream = version.to_lowercase();
+    for word in ["alpha", "beta", "dev", "pre", "rc", "snapshot"] {
+        upstream = upstream
+            .replace(&format!("-{word}"), word)
+            .replace(&format!(".{word}"), word)
+            .replace(word, &format!("~{word}"));
+    }
 
-    (version.starts_with(|first: char| first.is_ascii_digit()) && !is_hash)
-        .then(|| [String::new(), ordered, String::new()])
+    let has_order = version.starts_with(|first: char| first.is_ascii_digit()) && !is_hash;
+    has_order.then(|| [String::new(), upstream, String::new()])
 }
 
 /// Compares two parts of versions as Debian does: it alternates between runs of non-digits and runs of digits.
@@ -68,9 +67,10 @@ fn compare(a: &str, b: &str) -> Ordering {
 
 /// Removes and returns the leading bytes of `rest` for which `belongs` returns true.
 fn take<'a>(rest: &mut &'a [u8], belongs: impl Fn(u8) -> bool) -> &'a [u8] {
-    let run;
-    (run, *rest) = rest.split_at(rest.iter().take_while(|&&byte| belongs(byte)).count());
-    run
+    let length = rest.iter().take_while(|&&byte| belongs(byte)).count();
+    let (prefix, remainder) = rest.split_at(length);
+    *rest = remainder;
+    prefix
 }
 
 /// Returns the sort keys of a run of non-digits. A tilde sorts before the end of the run, and letters sort before other

@@ -134,17 +134,18 @@ impl Progress {
             match cause {
                 Some(cause) => skips.push(Skip { at: now.wall, due, cause }),
                 None => {
-                    let key = format!("schedule-{}-{}", situation.id, due.0 / 1000);
                     self.claim = Some(Claim {
                         due: Some(due),
                         author: situation.owner.to_owned(),
-                        key,
+                        key: format!("schedule-{}-{}", situation.id, due.0 / 1000),
                     });
                 }
             }
         }
 
-        self.last_skip = skips.last().cloned().or(self.last_skip.take());
+        if let Some(skip) = skips.last() {
+            self.last_skip = Some(skip.clone());
+        }
         skips
     }
 
@@ -154,7 +155,9 @@ impl Progress {
     /// # Errors
     /// The job of the last run has not ended. The error is the number of that job.
     pub fn request(&mut self, situation: Situation<'_>, key: String) -> Result<(), JobId> {
-        situation.open.map_or(Ok(()), Err)?;
+        if let Some(job) = situation.open {
+            return Err(job);
+        }
         self.claim = Some(Claim { due: None, author: situation.owner.to_owned(), key });
         Ok(())
     }
@@ -172,7 +175,9 @@ impl Progress {
             Outcome::Lost => Cause::Interrupted,
         };
 
-        Some(self.last_skip.insert(Skip { at, due: due?, cause }).clone())
+        let skip = Skip { at, due: due?, cause };
+        self.last_skip = Some(skip.clone());
+        Some(skip)
     }
 
     /// Returns whether a poll would change anything.

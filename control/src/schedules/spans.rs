@@ -38,7 +38,8 @@ impl Spans {
         }
 
         if self.0.len() > SPANS_MAX {
-            self.0[0].1 = self.0.remove(1).1;
+            let (_, second_end) = self.0.remove(1);
+            self.0[0].1 = second_end;
         }
         true
     }

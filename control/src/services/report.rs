@@ -86,14 +86,11 @@ impl Report {
     /// Returns a report that has no settings version and no fingerprint.
     #[must_use]
     pub fn new(service: &str, role: &str, state: State, detail: &str) -> Self {
-        let service = service.to_owned();
-        let role = role.to_owned();
-        let detail = text::clean(detail, DETAIL_MAX);
         Self {
-            service,
-            role,
+            service: service.to_owned(),
+            role: role.to_owned(),
             state,
-            detail,
+            detail: text::clean(detail, DETAIL_MAX),
             settings_version: None,
             fingerprint: String::new(),
         }
@@ -133,10 +130,9 @@ impl Facts {
     pub fn of(host: &Host) -> Self {
         let mut facts: Self = serde_json::from_str(&host.facts).unwrap_or_default();
         facts.services.truncate(MEMBERS_PER_HOST_MAX);
-        facts
-            .services
-            .iter_mut()
-            .for_each(|report| report.detail = text::clean(&report.detail, DETAIL_MAX));
+        for report in &mut facts.services {
+            report.detail = text::clean(&report.detail, DETAIL_MAX);
+        }
         facts
     }
 }

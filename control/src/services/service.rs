@@ -195,14 +195,19 @@ impl Recipe {
     pub fn changes(&self, later: &Self) -> Changes {
         let [old, new] = [self, later].map(|recipe| {
             let Self { stack, package, env_file, .. } = recipe;
-            let more = [("version", json!(stack.manifest.version)), ("package", json!(package))];
-            let more = more.into_iter().chain([("env_file", json!(env_file))]);
-            more.map(|(name, value)| (format!("stack.{name}"), value))
+            let stack_keys = [
+                ("version", json!(stack.manifest.version)),
+                ("package", json!(package)),
+                ("env_file", json!(env_file)),
+            ];
+            stack_keys
+                .into_iter()
+                .map(|(name, value)| (format!("stack.{name}"), value))
                 .chain(recipe.settings())
                 .collect::<Settings>()
         });
 
-        let values = |name: &String| [&old, &new].map(|all| all.get(name).cloned().unwrap_or_default());
+        let values = |name: &String| [&old, &new].map(|settings| settings.get(name).cloned().unwrap_or_default());
         old.keys()
             .chain(new.keys())
             .map(|name| (name.clone(), values(name)))
@@ -247,6 +252,6 @@ impl Service {
                 .deployment
                 .revisions
                 .get(&used.name)
-                .is_some_and(|&it| it != used.revision)
+                .is_some_and(|&revision| revision != used.revision)
     }
 }

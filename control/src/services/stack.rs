@@ -161,9 +161,9 @@ impl Manifest {
         check_identifier("`name`", &self.name)?;
         text::check_name("`version`", &self.version)?;
         check_line("`description`", &self.description)?;
-        self.needs
-            .iter()
-            .try_for_each(|name| check_identifier("an element of `needs`", name))?;
+        for name in &self.needs {
+            check_identifier("an element of `needs`", name)?;
+        }
         if self.needs.contains(&self.name) {
             return Err("`needs` names the stack itself: remove it".to_owned());
         }
@@ -184,7 +184,9 @@ impl Manifest {
             check_role(name)?;
             self.check_options(role)
                 .map_err(|detail| format!("role {name}: {detail}"))?;
-            user.iter().try_for_each(|user| text::check_name("`user`", user))?;
+            if let Some(user) = user {
+                text::check_name("`user`", user)?;
+            }
             if !names.insert(name) {
                 return Err(format!("there are two roles {name}: rename one"));
             }
@@ -271,13 +273,13 @@ impl Manifest {
             let stack = &self.name;
             let version = &self.version;
             let name = text::clean(name, text::NAME_MAX);
-            let other = match &self.conf {
+            let hint = match &self.conf {
                 Some(_) => format!(". To pass it to the software as it is, write {CONF}{name}"),
                 None if name.starts_with(CONF) => ". A later version may pass others on: see --stack".to_owned(),
                 None => String::new(),
             };
             return Err(format!(
-                "{stack} {version} has no setting {name:?}. Its settings: {known}{other}"
+                "{stack} {version} has no setting {name:?}. Its settings: {known}{hint}"
             ));
         };
 
@@ -297,11 +299,12 @@ impl Conf {
                 "{name:?} is no name of a setting: use letters, digits, `-`, `.` and `_`"
             ));
         }
-        if self
+        let lowercase_key = key.to_ascii_lowercase();
+        let is_reserved = self
             .reserved
             .iter()
-            .any(|it| select::fits(&it.to_ascii_lowercase(), &key.to_ascii_lowercase()))
-        {
+            .any(|pattern| select::fits(&pattern.to_ascii_lowercase(), &lowercase_key));
+        if is_reserved {
             return Err(format!(
                 "{name} is managed by the stack: `hearsay stack show` lists the settings for it"
             ));
@@ -318,36 +321,36 @@ impl Conf {
 
 /// Converts `value` to the type of `default`, parsing a string if necessary. `name` names the setting in errors.
 fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
-    let spelled = value.as_str().map(str::trim);
-    let (converted, kind) = match default {
+    let trimmed = value.as_str().map(str::trim);
+    let (converted, expected_type) = match default {
         Value::String(_) => (value.is_string().then(|| value.clone()), "a string"),
         Value::Bool(_) => {
-            let parsed = spelled.and_then(|text| text.to_ascii_lowercase().parse().ok());
+            let parsed = trimmed.and_then(|text| text.to_ascii_lowercase().parse().ok());
             (value.as_bool().or(parsed).map(Value::from), "true or false")
         }
         Value::Number(number) if number.is_f64() => {
-            let parsed = value.as_f64().or_else(|| spelled?.parse().ok());
+            let parsed = value.as_f64().or_else(|| trimmed?.parse().ok());
             (parsed.filter(|number| number.is_finite()).map(Value::from), "a number")
         }
         Value::Number(_) => (
-            value.as_i64().or_else(|| spelled?.parse().ok()).map(Value::from),
+            value.as_i64().or_else(|| trimmed?.parse().ok()).map(Value::from),
             "an integer",
         ),
         _ => (None, "a string, a number or a boolean"),
     };
 
-    let wrong = || {
+    let type_error = || {
         format!(
-            "the setting {name} must be {kind}, not {}",
+            "the setting {name} must be {expected_type}, not {}",
             text::clean(&value.to_string(), 80)
         )
     };
-    let converted = converted.ok_or_else(wrong)?;
+    let converted = converted.ok_or_else(type_error)?;
 
     // A line break is refused, because it would begin another key in a configuration file.
-    converted
-        .as_str()
-        .map_or(Ok(()), |line| check_line(&format!("the setting {name}"), line))?;
+    if let Some(line) = converted.as_str() {
+        check_line(&format!("the setting {name}"), line)?;
+    }
     Ok(converted)
 }
 

@@ -60,8 +60,8 @@ impl JoinToken {
     #[must_use]
     pub fn succeeding(&self, enrolled: &Self) -> Option<Self> {
         let had_one_port = enrolled.gossip_port.is_some() && enrolled.gossip_port == enrolled.port();
-        let follows = had_one_port && self.gossip_port == enrolled.gossip_port;
-        let gossip_port = if follows { self.port() } else { self.gossip_port };
+        let keeps_one_port = had_one_port && self.gossip_port == enrolled.gossip_port;
+        let gossip_port = if keeps_one_port { self.port() } else { self.gossip_port };
 
         (self.secret == enrolled.secret && self.certificate == enrolled.certificate)
             .then(|| Self { gossip_port, ..self.clone() })

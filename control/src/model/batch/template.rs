@@ -108,13 +108,13 @@ impl<'a> Template<'a> {
     /// Splits a word into pieces. A piece that is replaced comes with its meaning, and plain text with `None`.
     fn pieces(self, word: &'a str) -> Vec<(&'a str, Option<Field>)> {
         let mut pieces = Vec::new();
-        let mut done = 0;
+        let mut consumed = 0;
         let code_end = word.rfind("=}");
 
         for (at, _) in word.char_indices() {
             let rest = &word[at..];
             let found = match rest {
-                _ if at < done => None,
+                _ if at < consumed => None,
                 _ if rest.starts_with(self.placeholder) => Some((self.placeholder.len(), Field::Item)),
                 // With a custom placeholder, `{}` and `{1}` stay plain text.
                 _ if self.expand => replacement(rest, code_end > Some(at))
@@ -122,12 +122,12 @@ impl<'a> Template<'a> {
                 _ => None,
             };
             if let Some((length, field)) = found {
-                pieces.extend([(&word[done..at], None), (&rest[..length], Some(field))]);
-                done = at + length;
+                pieces.extend([(&word[consumed..at], None), (&rest[..length], Some(field))]);
+                consumed = at + length;
             }
         }
 
-        pieces.push((&word[done..], None));
+        pieces.push((&word[consumed..], None));
         pieces
     }
 }
@@ -144,10 +144,10 @@ impl Field {
 fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     let inside = text.strip_prefix('{')?;
     let digits = inside.strip_prefix('-').unwrap_or(inside);
-    let after = digits.trim_start_matches(|character: char| character.is_ascii_digit());
-    let column = Some(&digits[..digits.len() - after.len()]).filter(|column| !column.is_empty());
+    let after_column = digits.trim_start_matches(|character: char| character.is_ascii_digit());
+    let column = Some(&digits[..digits.len() - after_column.len()]).filter(|column| !column.is_empty());
     let rest = if column.is_some() {
-        after.trim_start_matches([' ', '\t'])
+        after_column.trim_start_matches([' ', '\t'])
     } else {
         inside
     };
@@ -162,14 +162,12 @@ fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     let (end, field) = ENDS.into_iter().find(|(end, _)| rest.starts_with(end))?;
     // An item has only one column, to which the numbers 0, 1 and -1 all refer.
     let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.is_of_item();
-    Some((
-        start + end.len(),
-        if column.is_none_or(is_item) {
-            field
-        } else {
-            Field::Unsupported
-        },
-    ))
+    let meaning = if column.is_none_or(is_item) {
+        field
+    } else {
+        Field::Unsupported
+    };
+    Some((start + end.len(), meaning))
 }
 
 fn without_extension(path: &str) -> &str {
@@ -180,11 +178,11 @@ fn without_extension(path: &str) -> &str {
 
 /// Returns the folder part of a path, as `dirname` does.
 fn folder(path: &str) -> &str {
-    match path
+    let parent = path
         .trim_end_matches('/')
         .rsplit_once('/')
-        .map(|(folder, _)| folder.trim_end_matches('/'))
-    {
+        .map(|(folder, _)| folder.trim_end_matches('/'));
+    match parent {
         Some(folder) if !folder.is_empty() => folder,
         _ if path.starts_with('/') => "/",
         _ => ".",

@@ -69,8 +69,8 @@ pub fn has_wildcard(text: &str) -> bool {
 #[must_use]
 pub fn is_link_inside(target: &Path, depth: usize) -> bool {
     let parts = || target.components().filter(|&part| part != Component::CurDir);
-    let up = parts().take_while(|&part| part == Component::ParentDir).count();
-    up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_)))
+    let levels_up = parts().take_while(|&part| part == Component::ParentDir).count();
+    levels_up <= depth && parts().skip(levels_up).all(|part| matches!(part, Component::Normal(_)))
 }
 
 impl Exclusions {
@@ -87,7 +87,7 @@ impl Exclusions {
             ));
         }
 
-        let read = |text: &String| {
+        let parse_exclusion = |text: &String| {
             text::check("a pattern of `exclude`", text, EXCLUSION_BYTES_MAX)?;
             let what = format!("`exclude` {text:?}");
             let path = text.trim_matches('/');
@@ -98,14 +98,14 @@ impl Exclusions {
                 ));
             }
 
-            let anywhere = if text.starts_with('/') { "" } else { "**/" };
+            let depth_prefix = if text.starts_with('/') { "" } else { "**/" };
             Ok(Exclusion {
-                pattern: pattern(&what, &format!("{anywhere}{path}"))?,
+                pattern: pattern(&what, &format!("{depth_prefix}{path}"))?,
                 is_for_folders: text.ends_with('/'),
             })
         };
 
-        texts.iter().map(read).collect::<Result<_, _>>().map(Self)
+        texts.iter().map(parse_exclusion).collect::<Result<_, _>>().map(Self)
     }
 
     /// Returns whether an entry is excluded. `path` is relative to the top folder. The caller must skip the contents of
@@ -119,7 +119,7 @@ impl Exclusions {
         let path = path.to_string_lossy();
         self.0
             .iter()
-            .any(|it| (is_folder || !it.is_for_folders) && it.pattern.matches_with(&path, options))
+            .any(|exclusion| (is_folder || !exclusion.is_for_folders) && exclusion.pattern.matches_with(&path, options))
     }
 }
 
@@ -130,7 +130,7 @@ impl<'a> Selection<'a> {
         let end = path.find(['*', '?', '[']).filter(|_| is_pattern).unwrap_or(path.len());
         let (base, rest) = path.split_at(path[..end].rfind('/').map_or(0, |slash| slash + 1));
 
-        let level = |name: &str| match name {
+        let parse_level = |name: &str| match name {
             "." | ".." => Err(format!(
                 "`path` has `{name}` at its end or after a wildcard: write the folder's name"
             )),
@@ -143,7 +143,7 @@ impl<'a> Selection<'a> {
         let levels = rest
             .split('/')
             .filter(|name| !name.is_empty())
-            .map(level)
+            .map(parse_level)
             .collect::<Result<_, _>>()?;
         Ok(Self { base: Path::new(base), levels })
     }

@@ -127,11 +127,10 @@ pub struct Manner {
 
 impl Default for Manner {
     fn default() -> Self {
-        let [ready, soak, timeout] = [60, 10, 600].map(Duration::from_secs);
         Self {
-            ready,
-            soak,
-            timeout,
+            ready: Duration::from_secs(60),
+            soak: Duration::from_secs(10),
+            timeout: Duration::from_secs(600),
             force: false,
             skip_absent: false,
         }
@@ -227,8 +226,10 @@ impl ServiceStep {
 
     /// Returns the artifacts that a host may download for this step. Only `Prepare` needs any.
     pub(crate) fn artifacts(&self) -> Vec<&Digest> {
-        let all = [&self.config, &self.stack].into_iter().chain(&self.package);
-        all.filter(|_| self.verb == Verb::Prepare).collect()
+        if self.verb != Verb::Prepare {
+            return Vec::new();
+        }
+        [&self.config, &self.stack].into_iter().chain(&self.package).collect()
     }
 }
 

@@ -124,9 +124,8 @@ impl Put {
             owner: self.owner.clone(),
             ..HostOptions::default()
         };
-        action
-            .check()
-            .and_then(|()| StageOptions { host, ..StageOptions::default() }.check(&action))
+        action.check()?;
+        StageOptions { host, ..StageOptions::default() }.check(&action)
     }
 }
 
@@ -202,14 +201,14 @@ fn describe(flags: &[(&str, bool)], exclude: &[String]) -> String {
         .iter()
         .filter(|(_, is_set)| *is_set)
         .map(|&(name, _)| name.to_owned());
-    let all: Vec<String> = exclude
+    let options: Vec<String> = exclude
         .iter()
         .map(|pattern| format!("exclude {pattern}"))
         .chain(flags)
         .collect();
-    if all.is_empty() {
+    if options.is_empty() {
         String::new()
     } else {
-        format!(" ({})", all.join(", "))
+        format!(" ({})", options.join(", "))
     }
 }

@@ -13,10 +13,12 @@ impl Draft {
     /// Returns the variables that are the same for all members: `service`, `settings`, `conf`, `roles` and `uses`.
     #[must_use]
     pub fn shared_variables(&self) -> Value {
-        let used = self
-            .uses
-            .iter()
-            .map(|(stack, it)| (stack, describe(&it.name, &it.version().recipe, &it.members)));
+        let used = self.uses.iter().map(|(stack, service)| {
+            (
+                stack,
+                describe(&service.name, &service.version().recipe, &service.members),
+            )
+        });
         let mut variables = describe(&self.name, &self.version.recipe, &self.members);
         variables["service"]["cluster"] = json!(self.cluster);
 
@@ -39,7 +41,9 @@ fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
         .iter()
         .map(|role| (role.name.as_str(), Vec::new()))
         .collect();
-    with_offsets(members).for_each(|(member, entry)| roles.entry(&member.role).or_default().push(entry));
+    for (member, entry) in with_offsets(members) {
+        roles.entry(&member.role).or_default().push(entry);
+    }
 
     let (conf, settings): (BTreeMap<_, _>, BTreeMap<_, _>) = recipe
         .settings()

@@ -31,8 +31,8 @@ impl Placement {
     pub(super) fn first(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>), String> {
         let mut chosen = self.by_role(manifest, hosts)?;
         if let Some(on) = &self.on {
-            let mut rest = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
-            let open: Vec<&Role> = manifest
+            let mut free_hosts = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
+            let unfilled_roles: Vec<&Role> = manifest
                 .roles
                 .iter()
                 .filter(|role| !chosen.contains_key(&role.name))
@@ -40,16 +40,29 @@ impl Placement {
 
             // If only one role is left to fill, it gets all hosts despite its `max`, so that no host is dropped
             // silently.
-            for role in open.iter().filter(|_| open.len() > 1) {
-                let taken = role.max.map(|max| rest.drain(..max.min(rest.len())).collect());
-                chosen.extend(taken.map(|taken| (role.name.clone(), taken)));
+            if unfilled_roles.len() > 1 {
+                for role in &unfilled_roles {
+                    let Some(max) = role.max else { continue };
+                    let taken: Vec<String> = free_hosts.drain(..max.min(free_hosts.len())).collect();
+                    chosen.insert(role.name.clone(), taken);
+                }
             }
 
-            let last: Vec<&&Role> = open.iter().filter(|role| !chosen.contains_key(&role.name)).collect();
-            if last.is_empty() && !rest.is_empty() {
-                return Err(format!("`on`: no role is left for {}: leave them out", rest.join(", ")));
+            let remaining_roles: Vec<&&Role> = unfilled_roles
+                .iter()
+                .filter(|role| !chosen.contains_key(&role.name))
+                .collect();
+            if remaining_roles.is_empty() && !free_hosts.is_empty() {
+                return Err(format!(
+                    "`on`: no role is left for {}: leave them out",
+                    free_hosts.join(", ")
+                ));
             }
-            chosen.extend(last.into_iter().map(|role| (role.name.clone(), rest.clone())));
+            chosen.extend(
+                remaining_roles
+                    .into_iter()
+                    .map(|role| (role.name.clone(), free_hosts.clone())),
+            );
         }
 
         let mut roster = Roster::default();
@@ -66,9 +79,9 @@ impl Placement {
         match Vec::from_iter(clusters).as_slice() {
             [cluster] => Ok(((*cluster).to_owned(), members)),
             [] => Err("`on` is missing: name the hosts with --on or --role".to_owned()),
-            all => Err(format!(
+            several => Err(format!(
                 "`cluster`: the hosts are in {}: choose one with --cluster",
-                all.join(" and ")
+                several.join(" and ")
             )),
         }
     }
@@ -78,11 +91,10 @@ impl Placement {
     pub(super) fn by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<Chosen, String> {
         let choose = |(role, on): (&String, &Select)| {
             manifest.role(role).map_err(|detail| format!("`roles`: {detail}"))?;
-            Ok((
-                role.clone(),
-                on.choose(hosts.iter())
-                    .map_err(|detail| format!("`roles`: {role}: {detail}"))?,
-            ))
+            let names = on
+                .choose(hosts.iter())
+                .map_err(|detail| format!("`roles`: {role}: {detail}"))?;
+            Ok((role.clone(), names))
         };
         self.roles.iter().map(choose).collect()
     }
@@ -105,11 +117,11 @@ impl Roster {
     /// Returns the roster of an existing service. It stores each member's present offset, so that the offset stays the
     /// same when other members come or go.
     pub(super) fn of(service: &Service) -> Self {
-        let pin = |member: &Member| Member {
+        let with_fixed_offset = |member: &Member| Member {
             offset: Some(service.offset(member)),
             ..member.clone()
         };
-        let members: Vec<Member> = service.members.iter().map(pin).collect();
+        let members: Vec<Member> = service.members.iter().map(with_fixed_offset).collect();
         let last_id = members.last().map(|last| last.id).max(service.last_member).unwrap_or(0);
         Self {
             members,
@@ -120,20 +132,22 @@ impl Roster {
 
     /// Adds each chosen member that does not exist yet. Returns the ids of all chosen members, both existing and new.
     pub(super) fn extend(&mut self, manifest: &Manifest, chosen: &Chosen, hosts: &[Host]) -> Result<Vec<u32>, String> {
-        let mut named = Vec::new();
+        let mut chosen_ids = Vec::new();
         for Role { name: role, .. } in &manifest.roles {
             let Some(names) = chosen.get(role) else { continue };
             for host in hosts.iter().filter(|host| names.contains(&host.name)) {
-                let own = || self.members.iter().filter(|member| member.host == host.name);
-                if let Some(member) = own().find(|member| member.role == *role) {
-                    named.push(member.id);
+                let members_on_host = || self.members.iter().filter(|member| member.host == host.name);
+                if let Some(member) = members_on_host().find(|member| member.role == *role) {
+                    chosen_ids.push(member.id);
                     continue;
                 }
 
                 // A promotion does not rename a member's folder, so the folder for this role may be in use.
-                if let Some(Member { host, role: now, .. }) = own().find(|member| member.folder() == role) {
+                if let Some(Member { host, role: present_role, .. }) =
+                    members_on_host().find(|member| member.folder() == role)
+                {
                     return Err(format!(
-                        "`roles`: the {now} on {host} began as {role} there: choose another host"
+                        "`roles`: the {present_role} on {host} began as {role} there: choose another host"
                     ));
                 }
                 if self.members.len() == MEMBERS_MAX {
@@ -142,7 +156,7 @@ impl Roster {
 
                 let address = address(host)?;
                 self.last_id += 1;
-                named.push(self.last_id);
+                chosen_ids.push(self.last_id);
                 self.members.push(Member {
                     host: host.name.clone(),
                     role: role.clone(),
@@ -158,25 +172,27 @@ impl Roster {
             }
         }
 
-        Ok(named)
+        Ok(chosen_ids)
     }
 
     /// Gives each member for which `may_move` is true the present address of its host, and returns whether any address
     /// has changed. A member whose host has no usable address keeps its old address.
     pub(super) fn refresh(&mut self, hosts: &[Host], may_move: impl Fn(&Member, &Host) -> bool) -> bool {
         let mut has_moved = false;
-        for at in 0..self.members.len() {
-            let member = &self.members[at];
+        for index in 0..self.members.len() {
+            let member = &self.members[index];
             let host = hosts
                 .iter()
                 .find(|host| host.name == member.host)
                 .filter(|host| may_move(member, host));
-            if let Some(new) = host
+            let new_address = host
                 .and_then(|host| address(host).ok())
-                .filter(|new| *new != member.address)
-            {
-                self.members[at].offset = Some(self.free_offset(&new));
-                (self.members[at].address, has_moved) = (new, true);
+                .filter(|new| *new != member.address);
+
+            if let Some(new_address) = new_address {
+                self.members[index].offset = Some(self.free_offset(&new_address));
+                self.members[index].address = new_address;
+                has_moved = true;
             }
         }
 
@@ -198,9 +214,11 @@ impl Roster {
 /// Checks that each member's role exists in the stack, and that each role's number of members is within its `min` and
 /// `max`.
 pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(), String> {
-    members
-        .iter()
-        .try_for_each(|it| manifest.role(&it.role).map(drop).map_err(|it| format!("`stack`: {it}")))?;
+    for member in members {
+        manifest
+            .role(&member.role)
+            .map_err(|detail| format!("`stack`: {detail}"))?;
+    }
 
     for Role { name, min, max, .. } in &manifest.roles {
         let count = members.iter().filter(|member| member.role == *name).count();

@@ -36,7 +36,10 @@ impl<'a> Edit<'a> {
             Kind::Shrink => self.shrink(&self.choose()?),
             Kind::Replace => self.replace(),
             Kind::Promote => self.promote(),
-            Kind::Restart if self.request.placement.on.is_some() => self.choose().map(|ids| self.named = ids),
+            Kind::Restart if self.request.placement.on.is_some() => {
+                self.named = self.choose()?;
+                Ok(())
+            }
             _ => Ok(()),
         }
     }
@@ -50,10 +53,11 @@ impl<'a> Edit<'a> {
     fn cannot(&self, field: &str, what: &str) -> String {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
-        let later = format!(". A later version may: see `hearsay service set {service} --stack {name} --dry-run`");
+        let upgrade_hint =
+            format!(". A later version may: see `hearsay service set {service} --stack {name} --dry-run`");
         format!(
             "`{field}`: in {name} {version}, {what}{}",
-            if *format < Some(2) { &later } else { "" }
+            if *format < Some(2) { &upgrade_hint } else { "" }
         )
     }
 
@@ -71,11 +75,11 @@ impl<'a> Edit<'a> {
             return Err(self.cannot("roles", &format!("the role {} cannot grow", role.name)));
         }
 
-        let known = self.roster.members.len();
+        let former_count = self.roster.members.len();
         self.named = self.roster.extend(manifest, chosen, self.hosts)?;
-        self.roster.members[known..]
-            .iter_mut()
-            .for_each(|member| member.joining = true);
+        for member in &mut self.roster.members[former_count..] {
+            member.joining = true;
+        }
         Ok(())
     }
 
@@ -88,19 +92,22 @@ impl<'a> Edit<'a> {
             return Err("`on` is missing: name the hosts with --on".to_owned());
         }
 
-        let on = placement.on.iter().map(|on| ("on", None, on));
+        let for_any_role = placement.on.iter().map(|on| ("on", None, on));
+        let for_one_role = placement.roles.iter().map(|(role, on)| ("roles", Some(role), on));
         let mut ids = BTreeSet::new();
-        for (field, role, on) in on.chain(placement.roles.iter().map(|(role, on)| ("roles", Some(role), on))) {
-            role.map(|role| self.manifest().role(role))
-                .transpose()
-                .map_err(|detail| format!("`roles`: {detail}"))?;
+        for (field, role, on) in for_any_role.chain(for_one_role) {
+            if let Some(role) = role {
+                self.manifest()
+                    .role(role)
+                    .map_err(|detail| format!("`roles`: {detail}"))?;
+            }
 
-            let own = || {
+            let candidates = || {
                 members
                     .iter()
                     .filter(|member| role.is_none_or(|role| member.role == *role))
             };
-            let names: BTreeSet<&str> = own().map(|member| member.host.as_str()).collect();
+            let names: BTreeSet<&str> = candidates().map(|member| member.host.as_str()).collect();
             let rows: Vec<Host> = names.iter().map(|name| self.host_or_stand_in(name)).collect();
             let hosts = on.choose(rows.iter()).map_err(|_| {
                 let on = text::clean(&on.to_string(), 200);
@@ -109,7 +116,7 @@ impl<'a> Edit<'a> {
             })?;
 
             ids.extend(
-                own()
+                candidates()
                     .filter(|member| hosts.contains(&member.host))
                     .map(|member| member.id),
             );
@@ -165,18 +172,10 @@ impl<'a> Edit<'a> {
                 return Err(self.cannot("on", &format!("the role {} cannot shrink safely", role.name)));
             }
 
-            let left = self
-                .roster
-                .members
-                .iter()
-                .filter(|it| it.role == role.name && !it.joining)
-                .count();
-            let coming = self
-                .roster
-                .members
-                .iter()
-                .filter(|it| it.role == role.name && self.named.contains(&it.id));
-            if left + coming.count() < role.min || self.roster.members.is_empty() {
+            let in_role = || self.roster.members.iter().filter(|other| other.role == role.name);
+            let staying = in_role().filter(|other| !other.joining).count();
+            let arriving = in_role().filter(|other| self.named.contains(&other.id)).count();
+            if staying + arriving < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
                 return Err(format!(
                     "`on`: the role {} needs at least {least}: grow it first, or use rm",
@@ -199,125 +198,128 @@ impl<'a> Edit<'a> {
     fn on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
         let host = host.ok_or_else(|| format!("`{field}` is missing"))?;
         let name = &self.service.name;
-        let own: Vec<Member> = self
+        let members: Vec<Member> = self
             .roster
             .members
             .iter()
             .filter(|member| member.host == *host)
             .cloned()
             .collect();
-        if own.is_empty() {
+        if members.is_empty() {
             let host = text::clean(host, text::NAME_MAX);
             return Err(format!(
                 "`{field}`: {name} has no member on {host}: see `hearsay service status {name}`"
             ));
         }
-        Ok(own)
+        Ok(members)
     }
 
     /// Adds members on the request's new host in the roles of its old host, and takes out the old host's members.
     fn replace(&mut self) -> Result<(), String> {
-        let old = self.on_host("old", self.request.old.as_ref())?;
+        let old_members = self.on_host("old", self.request.old.as_ref())?;
         let name = &self.service.name;
-        let new = self.request.host.as_ref().ok_or("`new` is missing")?;
-        if !self.hosts.iter().any(|host| host.name == *new) {
-            let new = text::clean(new, text::NAME_MAX);
+        let new_host = self.request.host.as_ref().ok_or("`new` is missing")?;
+        if !self.hosts.iter().any(|host| host.name == *new_host) {
+            let new_host = text::clean(new_host, text::NAME_MAX);
             let cluster = &self.service.cluster;
             return Err(format!(
-                "`new`: {cluster} has no host {new}: `hearsay host ls` lists the hosts"
+                "`new`: {cluster} has no host {new_host}: `hearsay host ls` lists the hosts"
             ));
         }
-        if old[0].host == *new {
+        if old_members[0].host == *new_host {
             let remedy = format!("for a new machine of the same name, run `hearsay service start {name} --force`");
-            return Err(format!("`new`: {new} cannot replace itself: {remedy}"));
+            return Err(format!("`new`: {new_host} cannot replace itself: {remedy}"));
         }
 
         // A primary is not added on the new host. `shrink` refuses it below, and tells the user to promote first.
         let is_primary = |member: &&Member| {
             self.manifest()
                 .role(&member.role)
-                .is_ok_and(|it| it.successor.is_some())
+                .is_ok_and(|role| role.successor.is_some())
         };
-        let growing: Chosen = old
+        let growing: Chosen = old_members
             .iter()
-            .filter(|it| !is_primary(it))
-            .map(|it| (it.role.clone(), vec![new.clone()]))
+            .filter(|member| !is_primary(member))
+            .map(|member| (member.role.clone(), vec![new_host.clone()]))
             .collect();
         // The errors of `grow` and `shrink` name fields that this request calls `new` and `old`.
-        let as_old = |detail: String| detail.replacen("`on`", "`old`", 1).replacen("`roles`", "`new`", 1);
+        let rename_fields = |detail: String| detail.replacen("`on`", "`old`", 1).replacen("`roles`", "`new`", 1);
         if !growing.is_empty() {
-            self.grow(&growing).map_err(as_old)?;
+            self.grow(&growing).map_err(rename_fields)?;
         }
 
         // The new host must not have the role already, because the service would then only shrink.
-        let is_known = |it: &&Member| self.named.contains(&it.id) && !it.joining && !it.replacing;
+        let is_known = |member: &&Member| self.named.contains(&member.id) && !member.joining && !member.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
             return Err(format!(
-                "`new`: {new} is a {role} of {name} already: choose another host, or use shrink"
+                "`new`: {new_host} is a {role} of {name} already: choose another host, or use shrink"
             ));
         }
 
-        self.roster
-            .members
-            .iter_mut()
-            .filter(|it| self.named.contains(&it.id))
-            .for_each(|it| it.replacing = true);
-        self.shrink(&old.iter().map(|member| member.id).collect::<Vec<_>>())
-            .map_err(as_old)
+        for member in &mut self.roster.members {
+            if self.named.contains(&member.id) {
+                member.replacing = true;
+            }
+        }
+
+        let old_ids: Vec<u32> = old_members.iter().map(|member| member.id).collect();
+        self.shrink(&old_ids).map_err(rename_fields)
     }
 
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
     /// `successor`.
     fn promote(&mut self) -> Result<(), String> {
-        let own = self.on_host("host", self.request.host.as_ref())?;
+        let host_members = self.on_host("host", self.request.host.as_ref())?;
         let name = &self.service.name;
 
-        // Each pair is the name of a primary's role (`first`) and the name of its successor role (`second`).
+        // Each pair is the name of a primary's role and the name of its successor role.
         let mut pairs = self
             .manifest()
             .roles
             .iter()
             .filter_map(|role| Some((&role.name, role.successor.as_ref()?)));
-        let found = pairs.find(|(first, second)| own.iter().any(|it| it.role == **first || it.role == **second));
-        let Some((first, second)) = found else {
-            return Err(self.cannot("host", &format!("a {} cannot be promoted", own[0].role)));
+        let found = pairs.find(|(primary, successor)| {
+            host_members
+                .iter()
+                .any(|member| member.role == **primary || member.role == **successor)
+        });
+        let Some((primary, successor)) = found else {
+            return Err(self.cannot("host", &format!("a {} cannot be promoted", host_members[0].role)));
         };
 
         // If the host is the primary already, the request repeats an earlier promotion, and only completes it.
-        if let Some(member) = own.iter().find(|member| member.role == *first) {
+        if let Some(member) = host_members.iter().find(|member| member.role == *primary) {
             self.named = vec![member.id];
             return Ok(());
         }
 
         let members = &mut self.roster.members;
-        let [old, new] = [
-            members.iter().position(|member| member.role == *first),
-            members
-                .iter()
-                .position(|member| member.role == *second && member.host == own[0].host),
-        ];
+        let old = members.iter().position(|member| member.role == *primary);
+        let new = members
+            .iter()
+            .position(|member| member.role == *successor && member.host == host_members[0].host);
         let Some((old, new)) = old.zip(new) else {
-            return Err(format!("{name} has no {first}"));
+            return Err(format!("{name} has no {primary}"));
         };
 
         let Member { host, joining, behind, id, .. } = members[new].clone();
         if joining || behind {
             return Err(format!(
-                "`host`: {host} has not caught up with {name}: choose another {second}"
+                "`host`: {host} has not caught up with {name}: choose another {successor}"
             ));
         }
         if members
             .iter()
-            .any(|member| member.role == *second && member.host == members[old].host)
+            .any(|member| member.role == *successor && member.host == members[old].host)
         {
             let host = &members[old].host;
             return Err(format!(
-                "`host`: {host} would have two of {second}: first shrink --role {second}={host}"
+                "`host`: {host} would have two of {successor}: first shrink --role {successor}={host}"
             ));
         }
 
-        members[old].set_role(second);
-        members[new].set_role(first);
+        members[old].set_role(successor);
+        members[new].set_role(primary);
         self.named = vec![id];
         Ok(())
     }

@@ -112,11 +112,16 @@ impl Draft {
             .iter()
             .find(|service| service.cluster == cluster && service.name == name);
         if let Some(former) = former {
-            let places = |members: &[Member]| members.iter().map(|it| (it.host.clone(), it.role.clone())).collect();
-            let old: Vec<_> = places(&former.members);
-            let new: Vec<_> = places(&members);
+            let hosts_and_roles = |members: &[Member]| {
+                members
+                    .iter()
+                    .map(|member| (member.host.clone(), member.role.clone()))
+                    .collect()
+            };
+            let old: Vec<_> = hosts_and_roles(&former.members);
+            let new: Vec<_> = hosts_and_roles(&members);
             if former.established || former.stack() != stack.manifest.name || old != new {
-                let how = if former.established {
+                let difference = if former.established {
                     ""
                 } else {
                     ", with another stack or other hosts"
@@ -124,26 +129,23 @@ impl Draft {
                 let remedy = "change it with `hearsay service set`, remove it, or choose another name";
                 return Err(refuse(
                     Problem::Conflict,
-                    format!("{cluster} has a service {name} already{how}: {remedy}"),
+                    format!("{cluster} has a service {name} already{difference}: {remedy}"),
                 ));
             }
 
-            members
-                .iter_mut()
-                .zip(&former.members)
-                .for_each(|(new, old)| new.initialised = old.initialised);
+            for (member, former_member) in members.iter_mut().zip(&former.members) {
+                member.initialised = former_member.initialised;
+            }
         }
 
         let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid)?;
-        let recipe = edit(
-            Recipe {
-                stack,
-                package: None,
-                env_file: None,
-                chosen: Settings::new(),
-            },
-            request,
-        )?;
+        let blank_recipe = Recipe {
+            stack,
+            package: None,
+            env_file: None,
+            chosen: Settings::new(),
+        };
+        let recipe = edit(blank_recipe, request)?;
 
         Ok(Self {
             kind: Kind::Add,
@@ -199,7 +201,7 @@ impl Draft {
         });
         // A `start` of a running service keeps the rendered files unless an address has changed, so that starting one
         // member again does not leave the running members with outdated files.
-        let is_kept = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
+        let keeps_deployment = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
 
         let mut change = Edit {
             service,
@@ -229,7 +231,7 @@ impl Draft {
             has_moved,
             uses,
             version: number(recipe, Some(service), request),
-            kept: is_kept.then(|| service.deployment.clone()),
+            kept: keeps_deployment.then(|| service.deployment.clone()),
         })
     }
 
@@ -243,9 +245,9 @@ impl Draft {
 
         let mut roles = BTreeMap::<&str, [Vec<&str>; 2]>::new();
         for (side, members) in [&old.members, &self.members].into_iter().enumerate() {
-            members
-                .iter()
-                .for_each(|member| roles.entry(&member.host).or_default()[side].push(&member.role));
+            for member in members {
+                roles.entry(&member.host).or_default()[side].push(&member.role);
+            }
         }
 
         let show = |roles: Vec<&str>| {
@@ -333,14 +335,13 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     }
 
     for (name, value) in &request.settings {
-        let at = |detail| invalid(format!("`settings`: {detail}"));
+        let settings_error = |detail| invalid(format!("`settings`: {detail}"));
         if !value.is_null() {
-            recipe
-                .chosen
-                .insert(name.clone(), manifest.setting(name, value).map_err(at)?);
+            let converted = manifest.setting(name, value).map_err(settings_error)?;
+            recipe.chosen.insert(name.clone(), converted);
         } else if recipe.chosen.remove(name).is_none() && !manifest.settings.contains_key(name) {
             // Unsetting a name that was never set changes nothing, but an unknown name is still reported.
-            manifest.setting(name, &"".into()).map_err(at)?;
+            manifest.setting(name, &"".into()).map_err(settings_error)?;
         }
     }
 
@@ -352,8 +353,8 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
 
     // Settings that were chosen earlier must also be valid for the stack's new version.
     for (name, value) in &mut recipe.chosen {
-        let unfit = |detail| invalid(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
-        *value = manifest.setting(name, value).map_err(unfit)?;
+        let old_value_error = |detail| invalid(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
+        *value = manifest.setting(name, value).map_err(old_value_error)?;
     }
 
     Ok(recipe)
@@ -364,15 +365,12 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
 fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Version {
     match service {
         Some(service) if service.version().recipe == recipe => service.version().clone(),
-        _ => {
-            let number = service.map_or(0, |service| service.last_version) + 1;
-            Version {
-                number,
-                recipe,
-                author: request.author.clone(),
-                created_at: request.at,
-            }
-        }
+        _ => Version {
+            number: service.map_or(0, |service| service.last_version) + 1,
+            recipe,
+            author: request.author.clone(),
+            created_at: request.at,
+        },
     }
 }
 
@@ -386,19 +384,19 @@ fn find_uses(
     cluster: &str,
     services: &[Service],
 ) -> Result<BTreeMap<String, Service>, String> {
-    let own = &stack.manifest.name;
+    let stack_name = &stack.manifest.name;
     let needs = &stack.manifest.needs;
     let mut uses = BTreeMap::new();
     for name in names {
         let found = services
             .iter()
-            .find(|it| it.cluster == cluster && it.name == *name && it.established);
+            .find(|service| service.cluster == cluster && service.name == *name && service.established);
         let shown = text::clean(name, text::NAME_MAX);
         let used = found.ok_or_else(|| format!("`uses`: {cluster} has no complete service {shown:?}: add it first"))?;
 
         if !needs.iter().any(|needed| needed == used.stack()) {
             return Err(format!(
-                "`uses`: {name} has the stack {}, which {own} does not need",
+                "`uses`: {name} has the stack {}, which {stack_name} does not need",
                 used.stack()
             ));
         }
@@ -412,7 +410,7 @@ fn find_uses(
 
     match needs.iter().find(|needed| !uses.contains_key(*needed)) {
         Some(needed) => Err(format!(
-            "`uses`: {own} needs a service of the stack {needed}: name it with --use"
+            "`uses`: {stack_name} needs a service of the stack {needed}: name it with --use"
         )),
         None => Ok(uses),
     }

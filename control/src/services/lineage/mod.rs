@@ -139,8 +139,8 @@ impl Note {
     /// Returns whether the note still describes the observed files. The log may have grown since the note was saved,
     /// unless the server has stayed stopped.
     fn is_about(&self, look: &Look) -> bool {
-        let is_still = self.since == Since::Stopped && !look.is_running;
-        if is_still {
+        let has_stayed_stopped = self.since == Since::Stopped && !look.is_running;
+        if has_stayed_stopped {
             look.files.log == self.log
         } else {
             look.files.log >= self.log
@@ -151,16 +151,14 @@ impl Note {
     #[must_use]
     pub fn has_foreign_snapshot(&self, look: &Look) -> bool {
         let is_ignored = look.is_primary && look.files.log.is_some() && self.is_about(look);
-        let Some(found) = look
-            .files
-            .snapshot
-            .filter(|found| is_ignored && Some(*found) != self.snapshot)
-        else {
+        let Some(found) = look.files.snapshot else { return false };
+        if !is_ignored || Some(found) == self.snapshot {
             return false;
-        };
-        self.snapshot.is_some_and(|known| found.made_at < known.made_at)
-            || !look.is_running
-                && (look.files.is_snapshot_late || matches!(self.since, Since::Stopped | Since::Unlogged))
+        }
+
+        let is_older = self.snapshot.is_some_and(|known| found.made_at < known.made_at);
+        let is_outside_log = look.files.is_snapshot_late || matches!(self.since, Since::Stopped | Since::Unlogged);
+        is_older || (!look.is_running && is_outside_log)
     }
 
     /// Returns the note, updated to describe the files as `look` found them.
@@ -171,7 +169,8 @@ impl Note {
 
         // The files have been replaced or restored, so the recorded history does not apply to them.
         if !self.is_about(look) {
-            (note.history, note.since) = (Vec::new(), Since::Unknown);
+            note.history = Vec::new();
+            note.since = Since::Unknown;
             note.snapshot = files.snapshot.filter(|_| files.log.is_some());
         }
 
@@ -198,16 +197,19 @@ impl Note {
             return note;
         }
 
-        let saved = files
+        let new_snapshot = files
             .snapshot
-            .filter(|it| Some(*it) != note.snapshot && !self.has_foreign_snapshot(look));
-        note.snapshot = saved.or(note.snapshot);
+            .filter(|snapshot| Some(*snapshot) != note.snapshot && !self.has_foreign_snapshot(look));
+        note.snapshot = new_snapshot.or(note.snapshot);
 
         // The offset of a replica with an unchanged log stays at its last write, because pings and published messages
         // advance the stream without changing the data.
         let is_idle = !is_primary && self.log == files.log;
         let live = live.as_ref().and_then(|live| live.position);
-        for (position, is_exact) in [(saved.and_then(|it| it.position), false), (live, true)] {
+        for (position, is_exact) in [
+            (new_snapshot.and_then(|snapshot| snapshot.position), false),
+            (live, true),
+        ] {
             match (position, note.history.last_mut()) {
                 (Some((id, _)), Some(last)) if last.0 == id && is_idle => {}
                 (Some((id, at)), Some(last)) if last.0 == id => last.1 = if is_exact { at } else { at.max(last.1) },
@@ -231,11 +233,12 @@ impl Note {
 
         // A running primary is the source of its stream, so no replica can be ahead of it in that stream.
         let is_source = look.is_primary && look.is_running && look.live.as_ref().is_none_or(|live| live.is_master);
-        if let Some(last) = history
-            .last_mut()
-            .filter(|_| is_source && since == Since::Streaming && !is_rewound)
+        if is_source
+            && since == Since::Streaming
+            && !is_rewound
+            && let Some((_, offset)) = history.last_mut()
         {
-            last.1 = u64::MAX;
+            *offset = u64::MAX;
         }
 
         // Equal last writes are weaker evidence than offsets, so they are reported only if the offsets may be inexact.
@@ -263,8 +266,9 @@ impl Extent {
         // After a crash an offset is only an estimate, so it is also enough that both logs end with the same commands.
         // The last command must differ from those before it, because a repeated command, such as the increment of a
         // counter, does not identify a place in the log.
-        let marks_end = |it: &Self| {
-            it.writes
+        let has_distinct_end = |extent: &Self| {
+            extent
+                .writes
                 .split_first()
                 .is_some_and(|(last, earlier)| !earlier.contains(last))
         };
@@ -272,7 +276,7 @@ impl Extent {
 
         !replica.has_data
             || replica.history.last().is_some_and(has_reached)
-            || ends_alike && marks_end(self) && marks_end(replica)
+            || ends_alike && has_distinct_end(self) && has_distinct_end(replica)
     }
 }
 

@@ -44,7 +44,8 @@ impl<S: Site> Member<'_, S> {
         self.site.adopt(&release)?;
         self.save(|record| {
             let former = record.current.replace(release);
-            (record.launched, record.hold) = (record.launched.take().or(former), None);
+            record.launched = record.launched.take().or(former);
+            record.hold = None;
         })
     }
 
@@ -52,15 +53,23 @@ impl<S: Site> Member<'_, S> {
     /// `init.sh`.
     fn renew(&mut self, release: &Release) -> Result<(), String> {
         self.site.stop()?;
-        self.save(|record| (record.is_started, record.has_data, record.is_initialised) = (false, false, false))?;
+        self.save(|record| {
+            record.is_started = false;
+            record.has_data = false;
+            record.is_initialised = false;
+        })?;
         self.site.set_aside()?;
 
         self.script(Script::Join, release)?;
-        if self.site.storage(release)?.0 {
+        let (has_init_script, _) = self.site.storage(release)?;
+        if has_init_script {
             self.site.init(release, self.step.manner.timeout)?;
         }
 
-        self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))
+        self.save(|record| {
+            record.is_initialising = false;
+            record.is_initialised = true;
+        })
     }
 
     /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
@@ -77,12 +86,12 @@ impl<S: Site> Member<'_, S> {
     /// Repeats `admit.sh` until it succeeds. Fails if the member exits, or if the operation's `ready` time runs out.
     pub(super) fn admit(&mut self) -> Result<(), String> {
         let release = self.prepared_in_place()?;
-        let end = self.site.now() + self.step.manner.ready;
+        let deadline = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.script(Script::Admit, &release) {
             self.site
                 .process()
                 .inspect_err(|reason| self.conclude(&Err(reason.clone())))?;
-            if self.site.now() >= end {
+            if self.site.now() >= deadline {
                 return Err(format!("not admitted: {reason}"));
             }
             self.pause(INTERVAL)?;
@@ -174,7 +183,11 @@ impl<S: Site> Member<'_, S> {
         }
 
         self.renew(&release)?;
-        self.save(|record| (record.current, record.launched, record.hold) = (Some(release), None, None))
+        self.save(|record| {
+            record.current = Some(release);
+            record.launched = None;
+            record.hold = None;
+        })
     }
 
     /// Undoes [`hold`](Self::hold) when a promotion is rolled back. Fails if the member's role seems to have changed

@@ -74,11 +74,14 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
         ));
     }
 
-    if record.has_data && site.storage(release)?.1 {
-        Err(lost(service))
-    } else {
-        site.guard(release)
+    if record.has_data {
+        let (_, is_empty) = site.storage(release)?;
+        if is_empty {
+            return Err(lost(service));
+        }
     }
+
+    site.guard(release)
 }
 
 /// Like [`guard`], but for a start by systemd. The stack's `guard.sh` may also refuse the start, unless `is_asked` says
@@ -150,7 +153,7 @@ impl<S: Site> Member<'_, S> {
                 .record
                 .current
                 .as_ref()
-                .is_some_and(|it| it.secrets == release.secrets)
+                .is_some_and(|current| current.secrets == release.secrets)
     }
 
     fn is_running(&mut self) -> bool {
@@ -176,21 +179,25 @@ impl<S: Site> Member<'_, S> {
             self.site.say("the storage has data, which stays");
         } else if has_script && !self.is_running() {
             self.save(|record| record.is_initialising = true)?;
-            let ended = self.site.init(&release, self.step.manner.timeout);
+            let result = self.site.init(&release, self.step.manner.timeout);
             // A script that failed before it wrote anything may simply run again.
-            if ended.is_err() && self.site.storage(&release)?.1 {
+            if result.is_err() && self.site.storage(&release)?.1 {
                 self.save(|record| record.is_initialising = false)?;
             }
-            ended?;
+            result?;
         }
 
-        self.save(|record| (record.is_initialising, record.is_initialised) = (false, true))?;
+        self.save(|record| {
+            record.is_initialising = false;
+            record.is_initialised = true;
+        })?;
         self.note_data(&release)
     }
 
     /// Records whether the storage has data, so that a later loss of the data is noticed.
     fn note_data(&mut self, release: &Release) -> Result<(), String> {
-        let has_data = !self.site.storage(release)?.1;
+        let (_, is_empty) = self.site.storage(release)?;
+        let has_data = !is_empty;
         if has_data == self.record.has_data {
             Ok(())
         } else {
@@ -249,8 +256,10 @@ impl<S: Site> Member<'_, S> {
         self.site.stop()?;
 
         self.save(|record| {
-            (record.current, record.is_started) = (Some(release.clone()), true);
-            (record.launched, record.hold) = (None, None);
+            record.current = Some(release.clone());
+            record.is_started = true;
+            record.launched = None;
+            record.hold = None;
             record.starts += 1;
         })?;
 
@@ -279,11 +288,11 @@ impl<S: Site> Member<'_, S> {
 
     /// Waits until a health check passes, for up to the operation's `ready` time. Fails at once if `run.sh` exits.
     fn await_health(&mut self) -> Result<(), String> {
-        let end = self.site.now() + self.step.manner.ready;
+        let deadline = self.site.now() + self.step.manner.ready;
         let mut interval = FIRST_INTERVAL;
         let health = loop {
             let health = self.check();
-            if health.is_ok() || self.site.now() >= end {
+            if health.is_ok() || self.site.now() >= deadline {
                 break health;
             }
             if !self.is_running() {

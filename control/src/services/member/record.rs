@@ -186,7 +186,7 @@ impl Rendered {
     ) -> Self {
         let recipe = &version.recipe;
         let manifest = &version.recipe.stack.manifest;
-        let own = manifest.role(role).ok();
+        let declared_role = manifest.role(role).ok();
 
         // The stack's version and the role's user need not be hashed, because the stack's artifact contains them.
         let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
@@ -197,10 +197,10 @@ impl Rendered {
             stack_version: manifest.version.clone(),
             package: recipe.package.clone(),
             env_file: recipe.env_file.clone(),
-            user: own.and_then(|role| role.user.clone()),
+            user: declared_role.and_then(|role| role.user.clone()),
             role: None,
-            scripts: own.map(|role| role.scripts.clone()).unwrap_or_default(),
-            check_timeout: own.and_then(|role| role.check_timeout),
+            scripts: declared_role.map(|role| role.scripts.clone()).unwrap_or_default(),
+            check_timeout: declared_role.and_then(|role| role.check_timeout),
             id: None,
             basis: None,
             secrets: None,
@@ -230,13 +230,15 @@ impl Rendered {
 
         if member.folder() != member.role {
             release.fingerprint = hash(format!("{} {}", release.fingerprint, member.role).as_bytes());
-            (release.role, rendered.role) = (Some(member.role.clone()), member.folder().to_owned());
+            release.role = Some(member.role.clone());
+            member.folder().clone_into(&mut rendered.role);
         }
 
         if recipe.stack.manifest.format >= Some(2) {
             let software = (&recipe.stack.artifact, &recipe.package, &recipe.env_file);
             let inputs = serde_json::json!([software, recipe.settings(), uses, member.address, member.offset]);
-            (release.id, release.basis) = (Some(member.id), Some(hash(inputs.to_string().as_bytes())));
+            release.id = Some(member.id);
+            release.basis = Some(hash(inputs.to_string().as_bytes()));
         }
 
         rendered
@@ -264,10 +266,8 @@ impl Record {
     /// Records that the files of `release` are stored on the host. `config` is the artifact that they came from.
     #[doc(hidden)]
     pub fn prepare(&mut self, config: &Digest, release: Release) {
-        if let Some(current) = self
-            .current
-            .as_mut()
-            .filter(|current| current.fingerprint == release.fingerprint)
+        if let Some(current) = &mut self.current
+            && current.fingerprint == release.fingerprint
         {
             current.basis.clone_from(&release.basis);
         }
@@ -303,11 +303,10 @@ impl Verdict {
     #[must_use]
     pub fn certain(record: &Record, health: &Result<String, String>) -> Self {
         let (Ok(detail) | Err(detail)) = health;
-        let failures = if health.is_ok() { 0 } else { FAILURES };
         Self {
             start: record.starts,
             is_starting: false,
-            failures,
+            failures: if health.is_ok() { 0 } else { FAILURES },
             detail: text::clean(detail, DETAIL_MAX),
         }
     }
@@ -327,22 +326,27 @@ impl Verdict {
     /// row, or `FAILURES_AT_START` while it is starting.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
-        let new = Self {
+        let just_started = Self {
             start: record.starts,
             is_starting: true,
             ..Self::default()
         };
-        let before = if self.start == record.starts { self } else { &new };
+        let previous = if self.start == record.starts {
+            self
+        } else {
+            &just_started
+        };
 
-        if health.is_err()
-            && before.failures + 1
-                < if before.is_starting {
-                    FAILURES_AT_START
-                } else {
-                    FAILURES
-                }
-        {
-            return Self { failures: before.failures + 1, ..before.clone() };
+        let threshold = if previous.is_starting {
+            FAILURES_AT_START
+        } else {
+            FAILURES
+        };
+        if health.is_err() && previous.failures + 1 < threshold {
+            return Self {
+                failures: previous.failures + 1,
+                ..previous.clone()
+            };
         }
 
         Self::certain(record, health)

@@ -35,8 +35,8 @@ impl<S: Site> Member<'_, S> {
     /// Judges the member's health with up to `DOUBTS` checks. One check that passes is enough to count as healthy.
     pub(super) fn health(&mut self) -> Health {
         let mut timeouts = 0;
-        for doubt in 0..DOUBTS {
-            if doubt > 0 {
+        for attempt in 0..DOUBTS {
+            if attempt > 0 {
                 self.site.sleep(INTERVAL);
             }
 
@@ -96,8 +96,8 @@ impl<S: Site> Member<'_, S> {
             return Ok(());
         };
         let from = self.own_change().and_then(|change| change.from);
-        let owes = self.is_undone() && from.is_some_and(|from| !self.has(&from));
-        if !self.record.is_rotating || owes || !new.has(Script::Rotate) {
+        let awaits_rollback = self.is_undone() && from.is_some_and(|from| !self.has(&from));
+        if !self.record.is_rotating || awaits_rollback || !new.has(Script::Rotate) {
             return Ok(());
         }
 
@@ -113,15 +113,16 @@ impl<S: Site> Member<'_, S> {
             return Ok(());
         };
 
-        let end = self.site.now() + self.step.manner.ready;
+        let deadline = self.site.now() + self.step.manner.ready;
         let mut is_first = true;
         while let Err(reason) = self.site.safe(&release, next.unwrap_or(&release)) {
-            if self.site.now() >= end {
+            if self.site.now() >= deadline {
                 return Err(format!(
                     "not safe to stop: {reason}. Repair the other members, or use --force"
                 ));
             }
-            if std::mem::take(&mut is_first) {
+            if is_first {
+                is_first = false;
                 self.site.say(&format!("waiting until it is safe to stop: {reason}"));
             }
             self.pause(INTERVAL)?;
@@ -175,7 +176,9 @@ impl<S: Site> Member<'_, S> {
             return Ok(());
         }
         if self.has(&release) && !self.step.restart {
-            (!is_repair && self.step.pass == Pass::All).then(|| self.site.say("unchanged"));
+            if !is_repair && self.step.pass == Pass::All {
+                self.site.say("unchanged");
+            }
             return Ok(());
         }
 
@@ -189,24 +192,22 @@ impl<S: Site> Member<'_, S> {
 
         // This is the last check for a cancellation before the member stops.
         self.pause(Duration::ZERO)?;
-        let ticket = self.step.ticket.clone();
-        let from = self.record.current.clone();
         let change = Change {
-            ticket,
-            from,
+            ticket: self.step.ticket.clone(),
+            from: self.record.current.clone(),
             was_healthy: health == Health::Healthy,
             has_passed: false,
         };
         self.save(|record| record.change = Some(change.clone()))?;
 
-        let changed = self
+        let result = self
             .switch(&release)
             .and_then(|()| self.await_health())
             .and_then(|()| self.soak());
         let passed = Some(Change { has_passed: true, ..change });
-        let changed = changed.and_then(|()| self.save(|record| record.change = passed));
+        let result = result.and_then(|()| self.save(|record| record.change = passed));
 
-        changed.inspect_err(|reason| {
+        result.inspect_err(|reason| {
             // Roll back at once. The server will order a rollback too, but it may be down.
             if !self.site.is_cancelled() {
                 self.site.say(reason);
@@ -243,16 +244,22 @@ impl<S: Site> Member<'_, S> {
 
         let is_last_pass = self.step.verb == Verb::Undo;
         if self.step.operation == Kind::Promote.name() {
-            return Ok(if is_last_pass { self.release_hold() } else { Ok(()) }?);
+            if is_last_pass {
+                self.release_hold()?;
+            }
+            return Ok(());
         }
 
         let Some(Change { from, was_healthy, has_passed, .. }) = self.own_change() else {
-            is_last_pass.then(|| self.site.say("this operation changed nothing here"));
+            if is_last_pass {
+                self.site.say("this operation changed nothing here");
+            }
             return Ok(());
         };
 
         // Nothing needs to restart if the member is already running its former release.
-        if !(from.as_ref().is_some_and(|from| self.has(from)) && self.is_running()) {
+        let is_restored = from.as_ref().is_some_and(|from| self.has(from)) && self.is_running();
+        if !is_restored {
             let health = self.health();
             if health == Health::Healthy || health == Health::Slow && has_passed {
                 if !is_last_pass {
@@ -264,8 +271,9 @@ impl<S: Site> Member<'_, S> {
                 }
             }
 
-            from.iter()
-                .try_for_each(|from| guard(self.site, &self.record, from, &self.step.service))?;
+            if let Some(from) = &from {
+                guard(self.site, &self.record, from, &self.step.service)?;
+            }
             self.site.say("rolling back");
             match &from {
                 Some(from) => self.switch(from)?,
@@ -273,10 +281,9 @@ impl<S: Site> Member<'_, S> {
             }
         }
 
-        Ok(if was_healthy && is_last_pass {
-            self.await_health()
-        } else {
-            Ok(())
-        }?)
+        if was_healthy && is_last_pass {
+            self.await_health()?;
+        }
+        Ok(())
     }
 }
