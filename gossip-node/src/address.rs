@@ -77,18 +77,18 @@ impl Agent {
         loop {
             sleep(RECHECK_INTERVAL).await;
 
-            let alone = |driver: &mut Driver| {
+            let addresses_if_alone = |driver: &mut Driver| {
                 (driver.node.live_members() < 2 && driver.network.socket.bound().is_some())
                     .then(|| driver.network.book.own())
             };
-            if let Some(own) = self.with(alone).await?
-                && (own.is_guess || own.source.is_some_and(|source| !is_local(source)))
-                && let Ok(Choice { here, .. }) = choose(&config).await
-                && Some(here) != own.source
-                && !here.is_loopback()
-                && is_local(here)
+            if let Some(current) = self.with(addresses_if_alone).await?
+                && (current.is_guess || current.source.is_some_and(|source| !is_local(source)))
+                && let Ok(Choice { here: local_ip, .. }) = choose(&config).await
+                && Some(local_ip) != current.source
+                && !local_ip.is_loopback()
+                && is_local(local_ip)
             {
-                return Ok(here);
+                return Ok(local_ip);
             }
         }
     }
@@ -96,10 +96,10 @@ impl Agent {
 
 /// Uses an application's transport in place of a socket. The agent gets the transport's address.
 pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(Socket, Own), Error> {
-    let set = [("bind", &config.bind), ("advertise", &config.advertise)]
+    let conflicting = [("bind", &config.bind), ("advertise", &config.advertise)]
         .into_iter()
         .find(|(_, text)| text.is_some());
-    if let Some((key, _)) = set {
+    if let Some((key, _)) = conflicting {
         return Err(Error::config(
             key,
             "an agent with a transport has the transport's address: omit this",
@@ -115,21 +115,26 @@ pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(S
     }
     check_families(address.ip(), address.ip(), &config.join)?;
 
-    let source = Some(address.ip());
-    let own = Own {
+    let addresses = Own {
         bound: address,
         advertised: address,
-        source,
+        source: Some(address.ip()),
         seed_port: address.port(),
         is_guess: false,
     };
-    Ok((Socket::custom(transport), own))
+    Ok((Socket::custom(transport), addresses))
 }
 
 /// Binds the socket that the settings describe, and returns it with the agent's addresses.
 pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
-    let Choice { address, here, public, public_port, is_guess } = choose(config).await?;
-    let source = Some(here).filter(|&here| here == address.ip() || is_local(here));
+    let Choice {
+        address,
+        here: local_ip,
+        public: advertised_ip,
+        public_port: advertised_port,
+        is_guess,
+    } = choose(config).await?;
+    let source = Some(local_ip).filter(|&local_ip| local_ip == address.ip() || is_local(local_ip));
 
     let open = || {
         let socket = Socket::bind(address, source).map_err(|source| Error::Bind { address, source })?;
@@ -138,26 +143,24 @@ pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
     let (mut bound, mut socket) = open()?;
 
     // Long messages need the TCP port of the same number, but the kernel chooses a UDP port without regard to TCP.
-    for _ in 0..if address.port() == 0 && config.long_messages {
-        PORT_ATTEMPTS
-    } else {
-        0
-    } {
-        if TcpListener::bind(bound).is_err() {
-            (bound, socket) = open()?;
+    if address.port() == 0 && config.long_messages {
+        for _ in 0..PORT_ATTEMPTS {
+            if TcpListener::bind(bound).is_err() {
+                (bound, socket) = open()?;
+            }
         }
     }
 
-    let advertised = SocketAddr::new(public, public_port.unwrap_or(bound.port()));
+    let advertised = SocketAddr::new(advertised_ip, advertised_port.unwrap_or(bound.port()));
     let seed_port = if address.port() == 0 { PORT } else { address.port() };
     Ok((socket, Own { bound, advertised, source, seed_port, is_guess }))
 }
 
 /// Resolves the settings `bind` and `advertise` to addresses, and derives any address that they leave open.
 async fn choose(config: &Config) -> Result<Choice, Error> {
-    let (listed, port) = read("bind", config.bind.as_deref(), &config.join).await?;
-    let (named, public_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
-    if named.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || public_port == Some(0) {
+    let (bind_setting, port) = read("bind", config.bind.as_deref(), &config.join).await?;
+    let (advertise_setting, advertised_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
+    if advertise_setting.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || advertised_port == Some(0) {
         let text = config.advertise.as_deref().unwrap_or_default();
         return Err(Error::config(
             "advertise",
@@ -166,30 +169,34 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
     }
 
     let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
-    let (here, is_guess) = match (listed, named) {
+    let (local_ip, is_guess) = match (bind_setting, advertise_setting) {
         (Some(ip), _) if !ip.is_unspecified() => (ip, false),
-        (_, Some(ip)) if listed.is_some() || is_port_only || is_local(ip) => (ip, false),
+        (_, Some(ip)) if bind_setting.is_some() || is_port_only || is_local(ip) => (ip, false),
         // A socket at `[::]` serves both families, so only an IPv4 bind address restricts the family.
-        _ => derive(&config.join, named.or(listed.filter(IpAddr::is_ipv4))).await,
+        _ => derive(&config.join, advertise_setting.or(bind_setting.filter(IpAddr::is_ipv4))).await,
     };
 
-    let ip = listed.unwrap_or(if is_port_only { unspecified(here) } else { here });
+    let ip = bind_setting.unwrap_or(if is_port_only { unspecified(local_ip) } else { local_ip });
     let address = SocketAddr::new(ip, port.unwrap_or(PORT));
-    let public = named.unwrap_or(here);
-    check_families(ip, public, &config.join)?;
-    Ok(Choice { address, here, public, public_port, is_guess })
+    let advertised_ip = advertise_setting.unwrap_or(local_ip);
+    check_families(ip, advertised_ip, &config.join)?;
+    Ok(Choice {
+        address,
+        here: local_ip,
+        public: advertised_ip,
+        public_port: advertised_port,
+        is_guess,
+    })
 }
 
 /// Checks that the address families match. Fails if the socket cannot serve the family of the advertised address, or if
 /// all seeds are IP addresses of the other family.
 fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result<(), Error> {
-    let mismatch = |key, ip: IpAddr, own: String| {
+    let mismatch = |key, ip: IpAddr, agent_side: String| {
+        let family = if ip.is_ipv4() { "IPv4" } else { "IPv6" };
         Err(Error::config(
             key,
-            format!(
-                "{ip} is {}, and this agent {own}",
-                if ip.is_ipv4() { "IPv4" } else { "IPv6" }
-            ),
+            format!("{ip} is {family}, and this agent {agent_side}"),
         ))
     };
 
@@ -197,12 +204,13 @@ fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result
         return mismatch("advertise", advertised, format!("is bound to {bound}"));
     }
 
-    let other = |seed: &String| {
+    let ip_of_other_family = |seed: &String| {
         literal(seed)
             .map(|found| found.ip)
             .filter(|ip| ip.is_ipv4() != advertised.is_ipv4())
     };
-    match seeds.iter().map(other).collect::<Option<Vec<_>>>().as_deref() {
+    let mismatched_seeds: Option<Vec<_>> = seeds.iter().map(ip_of_other_family).collect();
+    match mismatched_seeds.as_deref() {
         Some(&[seed, ..]) if bound == advertised => mismatch("join", seed, format!("is bound to {bound}")),
         Some(&[seed, ..]) => mismatch("join", seed, format!("advertises {advertised}")),
         _ => Ok(()),
@@ -225,9 +233,9 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
         ));
     }
 
-    let all = interfaces();
-    let wrong = |problem: String| {
-        let known: Vec<_> = all
+    let local_interfaces = interfaces();
+    let invalid = |problem: String| {
+        let known: Vec<_> = local_interfaces
             .iter()
             .map(|interface| format!("{} ({})", interface.ip(), interface.name))
             .collect();
@@ -235,13 +243,15 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
     };
 
     let matches = |interface: &&Interface| interface.name == host || is_in_subnet(interface.ip(), host) == Some(true);
-    let mut ips: Vec<IpAddr> = all.iter().filter(matches).map(Interface::ip).collect();
+    let mut ips: Vec<IpAddr> = local_interfaces.iter().filter(matches).map(Interface::ip).collect();
     if ips.is_empty() && host.contains('/') {
-        return Err(wrong(format!("{host:?} is no subnet with an address of this machine")));
+        return Err(invalid(format!(
+            "{host:?} is no subnet with an address of this machine"
+        )));
     }
     if ips.is_empty() {
         let unknown = |error| {
-            wrong(format!(
+            invalid(format!(
                 "{host:?} is no IP address, interface with an address or host ({error})"
             ))
         };
@@ -251,17 +261,16 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
 
     // Among several candidates, a local address is preferred, then the source address towards the seeds, and then an
     // address of the same family as that source (IPv4 if there is none).
-    let towards_seed = if ips.len() > 1 {
+    let seed_source = if ips.len() > 1 {
         towards_seeds(seeds, None).await
     } else {
         None
     };
-    let wants_ipv4 = towards_seed.is_none_or(|ip| ip.is_ipv4());
-    Ok((
-        ips.into_iter()
-            .min_by_key(|&ip| (!is_local(ip), Some(ip) != towards_seed, ip.is_ipv4() != wants_ipv4)),
-        port,
-    ))
+    let wants_ipv4 = seed_source.is_none_or(|ip| ip.is_ipv4());
+    let best = ips
+        .into_iter()
+        .min_by_key(|&ip| (!is_local(ip), Some(ip) != seed_source, ip.is_ipv4() != wants_ipv4));
+    Ok((best, port))
 }
 
 /// Returns whether `ip` is in `subnet`, or `None` if the text is not a subnet of the same address family.
@@ -281,28 +290,28 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
 ///
 /// The returned flag is true if the address is a guess, because no route supports it.
 async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
-    let routed = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
-    let any = || {
+    let from_default_route = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
+    let from_best_interface = || {
         let usable = interfaces()
             .into_iter()
             .filter(|interface| is_like(interface.ip(), like));
         let is_internal = |name: &str| INTERNAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
-        let rank = |it: &Interface| {
+        let rank = |candidate: &Interface| {
             (
-                it.is_loopback(),
-                !it.is_oper_up(),
-                is_internal(&it.name),
-                it.ip().is_ipv6(),
+                candidate.is_loopback(),
+                !candidate.is_oper_up(),
+                is_internal(&candidate.name),
+                candidate.ip().is_ipv6(),
             )
         };
-        usable.min_by_key(rank).map(|it| it.ip())
+        usable.min_by_key(rank).map(|candidate| candidate.ip())
     };
 
-    let supported = towards_seeds(seeds, like).await.or_else(routed);
-    (
-        supported.or_else(any).unwrap_or(Ipv4Addr::LOCALHOST.into()),
-        supported.is_none(),
-    )
+    let routed_ip = towards_seeds(seeds, like).await.or_else(from_default_route);
+    let ip = routed_ip
+        .or_else(from_best_interface)
+        .unwrap_or(Ipv4Addr::LOCALHOST.into());
+    (ip, routed_ip.is_none())
 }
 
 /// Returns the source address from which this machine reaches the first reachable seed. A loopback address counts only

@@ -94,12 +94,8 @@ impl Agent {
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
-        Ok(self
-            .members_with_generations()
-            .await?
-            .into_iter()
-            .map(|(member, _)| member)
-            .collect())
+        let members = self.members_with_generations().await?;
+        Ok(members.into_iter().map(|(member, _)| member).collect())
     }
 
     /// Returns the generation of a member, which is given by name or address. The generation rises with each restart
@@ -119,10 +115,8 @@ impl Agent {
         let deadline = Instant::now() + INTRODUCTION_MAX;
         loop {
             let is_due = Instant::now() >= deadline;
-            if let Some(rows) = self
-                .with(move |driver| (is_due || !driver.awaits_tags()).then(|| driver.rows()))
-                .await?
-            {
+            let rows_if_ready = move |driver: &mut Driver| (is_due || !driver.awaits_tags()).then(|| driver.rows());
+            if let Some(rows) = self.with(rows_if_ready).await? {
                 return Ok(members::list(rows));
             }
             sleep(INTRODUCTION_MAX / 50).await;

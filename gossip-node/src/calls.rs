@@ -133,20 +133,27 @@ impl Driver {
         event_payload_max::<SocketAddr>(self.node.config()) - HEAD_LEN
     }
 
-    /// Sends a request or a response. If `again` is true, the message is a repetition, and a copy also goes through a
-    /// third member. A message to this agent itself bypasses the network.
-    fn send_call(&mut self, to: SocketAddr, (kind, id): (u8, u64), payload: &[u8], again: bool) -> Result<(), Error> {
+    /// Sends a request or a response. For a repetition, a copy also goes through a third member. A message to this
+    /// agent itself bypasses the network.
+    fn send_call(
+        &mut self,
+        to: SocketAddr,
+        (kind, id): (u8, u64),
+        payload: &[u8],
+        is_repeat: bool,
+    ) -> Result<(), Error> {
         let payload = Bytes::from([&[kind], &id.to_be_bytes()[..], payload].concat());
         if to == self.node.local() {
             self.calls.receive(to, payload);
             return Ok(());
         }
 
-        Ok(self.request(if again {
+        let request = if is_repeat {
             Request::RepeatService { to, payload }
         } else {
             Request::SendService { to, payload }
-        })?)
+        };
+        Ok(self.request(request)?)
     }
 }
 
@@ -174,11 +181,11 @@ impl WeakHandle {
         let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.who(to));
         let ((id, mut response), name) = self.with(begin).await?;
 
-        for (attempt, pause) in PAUSES_MS.into_iter().enumerate() {
+        for (attempt, timeout_ms) in PAUSES_MS.into_iter().enumerate() {
             let payload = payload.clone();
             self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0))
                 .await??;
-            if let Ok(response) = timeout(Duration::from_millis(pause), &mut response).await {
+            if let Ok(response) = timeout(Duration::from_millis(timeout_ms), &mut response).await {
                 return response.map_err(|_| Error::Ended);
             }
 
@@ -210,15 +217,15 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     let (sender, mut requests) = mpsc::channel(REQUESTS_MAX);
     agent.with(|driver| driver.calls.requests = Some(sender)).await?;
 
-    let mut served: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
+    let mut response_cache: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
     while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
-        let known = served
+        let cached = response_cache
             .iter()
             .find(|(call, _)| *call == (from, id))
             .map(|(_, response)| response.clone());
-        let again = known.is_some();
+        let is_repeat = cached.is_some();
 
-        let response = match (known, service) {
+        let response = match (cached, service) {
             (Some(response), _) => response,
             (None, Service::Hello) => hello_response(),
             (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
@@ -231,13 +238,13 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
         // Responses about keys are not cached, because a cached secret could be sent again after encryption was turned
         // off. Key requests are idempotent, so serving them twice is safe.
         if service != Service::Keys {
-            served.truncate(REQUESTS_MAX - 1);
-            served.push_front(((from, id), response.clone()));
+            response_cache.truncate(REQUESTS_MAX - 1);
+            response_cache.push_front(((from, id), response.clone()));
         }
 
         // A failure to send is ignored, because the caller may no longer be a member.
         let _ = agent
-            .with(move |driver| driver.send_call(from, (RESPONSE, id), &response, again))
+            .with(move |driver| driver.send_call(from, (RESPONSE, id), &response, is_repeat))
             .await?;
     }
     Ok(())

@@ -123,19 +123,19 @@ impl Config {
     /// # Errors
     /// [`Error::Config`] if the key is unknown or the text cannot be parsed.
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
-        let wrong = |reason: String| Error::config(key, reason);
-        let bytes = || size::parse(text).map_err(wrong);
-        let switch = || {
+        let invalid = |reason: String| Error::config(key, reason);
+        let parse_size = || size::parse(text).map_err(invalid);
+        let parse_bool = || {
             text.parse()
-                .map_err(|_| wrong(format!("{text:?} is neither true nor false")))
+                .map_err(|_| invalid(format!("{text:?} is neither true nor false")))
         };
-        let pair = |part: &str| {
+        let parse_pair = |part: &str| {
             let (key, value) = part
                 .split_once('=')
-                .ok_or_else(|| wrong(format!("{part:?} is not KEY=VALUE")))?;
+                .ok_or_else(|| invalid(format!("{part:?} is not KEY=VALUE")))?;
             Ok((key.to_owned(), value.to_owned()))
         };
-        let pairs = || parts(text).map(pair).collect::<Result<_, Error>>();
+        let parse_pairs = || parts(text).map(parse_pair).collect::<Result<_, Error>>();
 
         match key {
             "name" => self.name = Some(text.to_owned()),
@@ -143,27 +143,25 @@ impl Config {
             "advertise" => self.advertise = Some(text.to_owned()),
             "join" => self.join = parts(text).map(str::to_owned).collect(),
             "first_member" => self.first_member = Some(text.to_owned()),
-            "tags" => self.tags = pairs()?,
+            "tags" => self.tags = parse_pairs()?,
             "keyring" => self.keyring = Some(text.into()),
             "network" => self.network = Some(text.to_owned()),
             "protocol" => {
                 let preset = Preset::deserialize(text.into_deserializer());
-                let preset = preset.map_err(|error: ValueError| wrong(error.to_string()))?;
+                let preset = preset.map_err(|error: ValueError| invalid(error.to_string()))?;
                 self.protocol = Protocol { preset, ..Protocol::default() };
             }
             "data" => self.data = Some(text.into()),
             "seed" => {
-                self.seed = Some(
-                    text.parse()
-                        .map_err(|_| wrong(format!("{text:?} is not a whole number")))?,
-                )
+                let not_a_number = |_| invalid(format!("{text:?} is not a whole number"));
+                self.seed = Some(text.parse::<u64>().map_err(not_a_number)?);
             }
-            "state_max" => self.state_max = Some(bytes()?),
-            "state_memory" => self.state_memory = Some(bytes()?),
-            "initial_state" => self.initial_state = pairs()?,
-            "keep_departed_state" => self.keep_departed_state = switch()?,
-            "long_messages" => self.long_messages = switch()?,
-            _ => return Err(wrong("there is no such key".to_owned())),
+            "state_max" => self.state_max = Some(parse_size()?),
+            "state_memory" => self.state_memory = Some(parse_size()?),
+            "initial_state" => self.initial_state = parse_pairs()?,
+            "keep_departed_state" => self.keep_departed_state = parse_bool()?,
+            "long_messages" => self.long_messages = parse_bool()?,
+            _ => return Err(invalid("there is no such key".to_owned())),
         }
 
         Ok(())

@@ -247,14 +247,14 @@ impl Driver {
         self.note_solitude(now);
 
         let state_due = self.serve_state(now);
-        let due = [
+        let deadlines = [
             state_due,
             self.node.poll_timeout(),
             self.hook.poll_timeout(),
             self.introduction_due(),
         ];
-        let due = due.into_iter().flatten().min();
-        due.map_or(SLEEP_MAX, |due| due.since(self.now()))
+        let earliest = deadlines.into_iter().flatten().min();
+        earliest.map_or(SLEEP_MAX, |due| due.since(self.now()))
     }
 
     /// Gives the node an input, shows it to the hook, and processes all resulting datagrams and events.
@@ -364,12 +364,9 @@ impl Drop for Driver {
         }
 
         let mut counters = self.counters();
-        counters.extend(
-            self.network
-                .socket
-                .bound()
-                .map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))),
-        );
+        if let Some(bound) = self.network.socket.bound() {
+            counters.insert("receive_buffer_overflows", receive_buffer_overflows(bound));
+        }
         let now = self.now();
         self.hook.observe(now, Step::End { counters: &counters });
     }

@@ -59,8 +59,9 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 /// Writes a temporary file with the owner and mode of `path`, and renames it to `path`.
 fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
     // The temporary name is random, because several agents may share the file.
-    let new = path.with_added_extension(format!("new-{:x}", SysRng.try_next_u64().map_err(io::Error::other)?));
-    let draft = Draft::named(new, path)?;
+    let suffix = SysRng.try_next_u64().map_err(io::Error::other)?;
+    let temporary = path.with_added_extension(format!("new-{suffix:x}"));
+    let draft = Draft::named(temporary, path)?;
 
     if let Ok(old) = path.metadata() {
         os::copy_owner(&old, draft.file())?;

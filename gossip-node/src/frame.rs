@@ -108,9 +108,9 @@ impl Metadata {
     }
 
     /// Adds the tags that the metadata left out. If both have a key, the value from the metadata wins.
-    pub(crate) fn with(mut self, mut further: Tags) -> Self {
-        further.append(&mut self.tags);
-        Self { tags: further, ..self }
+    pub(crate) fn with(mut self, mut long_tags: Tags) -> Self {
+        long_tags.append(&mut self.tags);
+        Self { tags: long_tags, ..self }
     }
 
     /// Decodes a name and tags. Malformed bytes yield no name and no tags.

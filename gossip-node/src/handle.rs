@@ -41,8 +41,8 @@ impl Handle {
         &self,
         function: impl FnOnce(&mut Driver) -> R + Send + 'static,
     ) -> Result<R, Error> {
-        let (result, receiver) = oneshot::channel();
-        let call: Call = Box::new(move |driver| drop(result.send(function(driver))));
+        let (sender, receiver) = oneshot::channel();
+        let call: Call = Box::new(move |driver| drop(sender.send(function(driver))));
         self.0.send(call).await.map_err(|_| Error::Ended)?;
         receiver.await.map_err(|_| Error::Ended)
     }

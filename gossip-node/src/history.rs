@@ -249,12 +249,8 @@ impl History {
         };
 
         let details = Details { origin: Some(origin), ..Details::default() };
-        self.append(
-            lines,
-            member.name,
-            EventKind::Member { change, address, tags: member.tags },
-            details,
-        );
+        let what = EventKind::Member { change, address, tags: member.tags };
+        self.append(lines, member.name, what, details);
     }
 
     /// Runs `function` on the members' records, without appending a line.
@@ -314,29 +310,30 @@ impl Reader {
         (lines.members.clone(), lines.next)
     }
 
-    /// Returns the line at the cursor `next`, or a gap if that line is not kept, and advances the cursor. Returns
-    /// `None` if the line has not been written yet.
-    fn read(&self, next: &mut u64) -> Option<(Event, Details)> {
+    /// Returns the line at `cursor`, or a gap if that line is not kept, and advances the cursor. Returns `None` if the
+    /// line has not been written yet.
+    fn read(&self, cursor: &mut u64) -> Option<(Event, Details)> {
         let lines = lock(&self.lines);
         let oldest = lines.oldest();
 
-        if (oldest..=lines.next).contains(next) {
-            let (event, details) = lines.kept.get(usize::try_from(*next - oldest).ok()?)?.clone();
+        if (oldest..=lines.next).contains(cursor) {
+            let (event, details) = lines.kept.get(usize::try_from(*cursor - oldest).ok()?)?.clone();
             drop(lines);
-            *next += 1;
+            *cursor += 1;
             return Some((Arc::unwrap_or_clone(event), details));
         }
 
         // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown. That
         // includes a cursor in the future, if the clock of the earlier run was ahead.
-        let missed = (lines.first..oldest).contains(next).then(|| oldest - *next);
-        *next = oldest;
-        let at = lines.wall.now_ms();
-        let what = EventKind::Gap { missed };
-        Some((
-            Event { id: oldest - 1, at, who: String::new(), what },
-            Details::default(),
-        ))
+        let missed = (lines.first..oldest).contains(cursor).then(|| oldest - *cursor);
+        *cursor = oldest;
+        let gap = Event {
+            id: oldest - 1,
+            at: lines.wall.now_ms(),
+            who: String::new(),
+            what: EventKind::Gap { missed },
+        };
+        Some((gap, Details::default()))
     }
 }
 
@@ -380,8 +377,8 @@ impl Events {
 
     /// Skips all lines so far, and returns the member list that results from them.
     pub(crate) fn skip_to_members(&mut self) -> BTreeMap<SocketAddr, Record> {
-        let members;
-        (members, self.next) = self.reader.members();
+        let (members, cursor) = self.reader.members();
+        self.next = cursor;
         members
     }
 
@@ -430,11 +427,11 @@ impl Stream for Events {
                 return Poll::Ready(Some(event));
             }
 
-            let start = || {
-                let mut news = this.reader.news.clone();
-                async move { news.changed().await.is_ok() }
+            let wait_for_line = || {
+                let mut appended = this.reader.news.clone();
+                async move { appended.changed().await.is_ok() }
             };
-            if !ready!(this.waiting.poll(context, start)) {
+            if !ready!(this.waiting.poll(context, wait_for_line)) {
                 return Poll::Ready(this.try_next());
             }
         }

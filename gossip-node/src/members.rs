@@ -93,12 +93,12 @@ impl Driver {
 
     /// Returns the address of the member with this name or address.
     ///
-    /// If several members have the name, `live` says whether to prefer the live ones or those that are dead or have
+    /// If several members have the name, `prefer_live` chooses between the live ones and those that are dead or have
     /// left. Fails if more than one candidate remains.
-    pub(crate) fn find(&self, member: &str, live: bool) -> Result<SocketAddr, Error> {
+    pub(crate) fn find(&self, member: &str, prefer_live: bool) -> Result<SocketAddr, Error> {
         let mut named: Vec<_> = self.node().members_named(member).collect();
-        if named.iter().any(|member| member.state.is_live() == live) {
-            named.retain(|member| member.state.is_live() == live);
+        if named.iter().any(|member| member.state.is_live() == prefer_live) {
+            named.retain(|member| member.state.is_live() == prefer_live);
         }
 
         match named[..] {
@@ -127,28 +127,19 @@ impl Driver {
 
 /// Decodes the rows into members, each with its generation. They are sorted by name, and then by address.
 pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
-    let read = |Row {
-                    address,
-                    state,
-                    generation,
-                    metadata,
-                    long_tags,
-                    rtt,
-                }: Row| {
-        let Metadata { name, tags } = Metadata::read(&metadata).with(long_tags);
-        (
-            Member {
-                name: name.unwrap_or_else(|| address.to_string()),
-                address,
-                state,
-                tags,
-                rtt,
-            },
-            generation,
-        )
+    let decode = |row: Row| {
+        let Metadata { name, tags } = Metadata::read(&row.metadata).with(row.long_tags);
+        let member = Member {
+            name: name.unwrap_or_else(|| row.address.to_string()),
+            address: row.address,
+            state: row.state,
+            tags,
+            rtt: row.rtt,
+        };
+        (member, row.generation)
     };
 
-    let mut members: Vec<_> = rows.into_iter().map(read).collect();
+    let mut members: Vec<_> = rows.into_iter().map(decode).collect();
     members.sort_by(|(a, _), (b, _)| (&a.name, a.address).cmp(&(&b.name, b.address)));
     members
 }

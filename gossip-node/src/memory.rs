@@ -117,20 +117,20 @@ impl MemoryNetwork {
     /// # Errors
     /// If the address is in use.
     pub fn bind(&self, address: SocketAddr) -> io::Result<MemoryTransport> {
-        let mut links = self.lock();
+        let mut state = self.lock();
         let ports = if address.port() == 0 {
             32_768..=u16::MAX
         } else {
             address.port()..=address.port()
         };
-        let is_free = |address: &SocketAddr| links.ports.get(address).is_none_or(mpsc::Sender::is_closed);
+        let is_free = |address: &SocketAddr| state.ports.get(address).is_none_or(mpsc::Sender::is_closed);
         let address = ports
             .map(|port| SocketAddr::new(address.ip(), port))
             .find(is_free)
             .ok_or(ErrorKind::AddrInUse)?;
 
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        links.ports.insert(address, sender);
+        state.ports.insert(address, sender);
         Ok(MemoryTransport { network: self.clone(), address, queue, next: None })
     }
 
@@ -164,9 +164,9 @@ impl MemoryNetwork {
 
     /// Ends all partitions and cuts.
     pub fn heal(&self) {
-        let mut links = self.lock();
-        links.partitions.clear();
-        links.cuts.clear();
+        let mut state = self.lock();
+        state.partitions.clear();
+        state.cuts.clear();
     }
 
     pub(crate) fn wall(&self) -> Wall {
@@ -176,9 +176,9 @@ impl MemoryNetwork {
     /// Returns a deterministic random generator for a starting agent, or `None` if neither the agent nor the network
     /// has a seed. Each call returns a different generator.
     pub(crate) fn random_numbers(&self, seed: Option<u64>) -> Option<Xoshiro256PlusPlus> {
-        let mut links = self.lock();
-        let seed = seed.or(matches!(links.wall, Wall::Virtual(_)).then_some(0))?;
-        Some(Xoshiro256PlusPlus::seed_from_u64(seed ^ links.rng.next_u64()))
+        let mut state = self.lock();
+        let seed = seed.or(matches!(state.wall, Wall::Virtual(_)).then_some(0))?;
+        Some(Xoshiro256PlusPlus::seed_from_u64(seed ^ state.rng.next_u64()))
     }
 
     fn lock(&self) -> MutexGuard<'_, Links> {
@@ -197,13 +197,13 @@ impl MemoryNetwork {
 
     /// Opens a connection for a long message, in place of a TCP connection.
     pub(crate) fn connect(&self, from: SocketAddr, to: SocketAddr) -> io::Result<tokio::io::DuplexStream> {
-        let links = self.lock();
-        if links.is_cut(from, to) {
+        let state = self.lock();
+        if state.is_cut(from, to) {
             return Err(ErrorKind::HostUnreachable.into());
         }
 
         let (ours, theirs) = tokio::io::duplex(1 << 17);
-        let accepted = links
+        let accepted = state
             .listeners
             .get(&to)
             .and_then(|listener| listener.try_send(theirs).ok());
@@ -235,14 +235,14 @@ impl Transport for MemoryTransport {
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        let links = &mut *self.network.lock();
-        if !links.is_cut(self.address, to)
-            && !links.rng.random_bool(links.loss)
-            && let Some(port) = links.ports.get(&to)
+        let state = &mut *self.network.lock();
+        if !state.is_cut(self.address, to)
+            && !state.rng.random_bool(state.loss)
+            && let Some(queue) = state.ports.get(&to)
         {
-            let due = Instant::now() + links.latency;
+            let due = Instant::now() + state.latency;
             // A full or closed queue loses the datagram, as UDP would.
-            let _ = port.try_send(Datagram { due, from: self.address, bytes: datagram.to_vec() });
+            let _ = queue.try_send(Datagram { due, from: self.address, bytes: datagram.to_vec() });
         }
         Ok(())
     }

@@ -57,14 +57,12 @@ impl Network {
 impl Driver {
     /// Borrows the network mutably, together with the read-only view of the agent that `Paths` needs.
     pub(crate) fn network_at(&mut self, now: Instant) -> (&mut Network, View<'_>) {
-        (
-            &mut self.network,
-            View {
-                now,
-                node: &self.node,
-                keyring: self.keyring.as_ref(),
-            },
-        )
+        let view = View {
+            now,
+            node: &self.node,
+            keyring: self.keyring.as_ref(),
+        };
+        (&mut self.network, view)
     }
 
     /// Processes a packet from the socket.
@@ -73,9 +71,10 @@ impl Driver {
         if let Some(Inbound { from, bytes, is_stale }) = network.paths.receive(view, source, bytes) {
             // If the core accepts the datagram, it is authentic. Only then are out-of-date tickets for the path
             // renewed.
-            let before = is_stale.then(|| self.node.counters().datagrams_accepted);
+            let accepted_before = is_stale.then(|| self.node.counters().datagrams_accepted);
             self.deliver(at, from, bytes);
-            if before.is_some_and(|before| self.node.counters().datagrams_accepted > before) {
+            if accepted_before.is_some_and(|accepted_before| self.node.counters().datagrams_accepted > accepted_before)
+            {
                 let (network, view) = self.network_at(at);
                 network.paths.renew(view, from);
             }

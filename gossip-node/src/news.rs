@@ -107,19 +107,14 @@ impl Driver {
     pub(crate) fn tell_stamped(&mut self, from: SocketAddr, what: EventKind, stamp: Stamp) -> u64 {
         self.introduce_sender(from);
         self.shown.lines_since_yield += 1;
-        self.history
-            .push(self.who(from), what, Details { stamp, origin: Some(self.origin(from)) })
+        let details = Details { stamp, origin: Some(self.origin(from)) };
+        self.history.push(self.who(from), what, details)
     }
 
     /// Returns the name of a member, or its address if it has no name.
     pub(crate) fn who(&self, address: SocketAddr) -> String {
-        label(
-            address,
-            self.node
-                .member(&address)
-                .map(|member| member.metadata)
-                .unwrap_or_default(),
-        )
+        let metadata = self.node.member(&address).map(|member| member.metadata);
+        label(address, metadata.unwrap_or_default())
     }
 
     /// Logs how many events were missed since the last warning, at most once per `WARNING_INTERVAL`.

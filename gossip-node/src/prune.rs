@@ -31,7 +31,8 @@ impl crate::Agent {
                 let request = request.clone();
                 calls.spawn(async move {
                     let response = agent.call(member.address, crate::calls::Service::Forget, request).await;
-                    (!response.is_ok_and(|response| response == FORGOTTEN)).then_some(member.name)
+                    let has_forgotten = response.is_ok_and(|response| response == FORGOTTEN);
+                    (!has_forgotten).then_some(member.name)
                 });
             }
 

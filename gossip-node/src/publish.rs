@@ -124,13 +124,9 @@ impl Agent {
         coalesce: bool,
     ) -> Result<u64, Error> {
         let deadline = tokio::time::Instant::now() + OFFER_TIMEOUT;
-        self.publish(
-            name,
-            Bytes::copy_from_slice(payload.as_ref()),
-            (EventOptions::default(), coalesce),
-            Some(deadline),
-        )
-        .await
+        let payload = Bytes::copy_from_slice(payload.as_ref());
+        self.publish(name, payload, (EventOptions::default(), coalesce), Some(deadline))
+            .await
     }
 
     /// Starts an event, and retries until there is room for it or the deadline has passed.
@@ -155,10 +151,8 @@ impl Agent {
         while deadline.is_none_or(|deadline| tokio::time::Instant::now() < deadline) {
             let name = name.to_owned();
             let payload = payload.clone();
-            match self
-                .with(move |driver| driver.start_event(name, payload, options, coalesce))
-                .await?
-            {
+            let start = move |driver: &mut Driver| driver.start_event(name, payload, options, coalesce);
+            match self.with(start).await? {
                 Err(Error::Refused(CommandError::NoRoom)) => sleep(RETRY_INTERVAL).await,
                 result => return result,
             }
@@ -189,8 +183,8 @@ impl Agent {
     /// # Errors
     /// The same as for [`leave`](Self::leave), except for those that the options allow.
     pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
-        let mut lost = self.with(Driver::begin_handover).await?;
-        let lost = *lost.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
+        let mut outcome = self.with(Driver::begin_handover).await?;
+        let lost = *outcome.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
         self.end().await;
 
         match lost.and_then(Lost::error) {
@@ -261,12 +255,12 @@ impl Driver {
             let _ = self.request(Request::Flush);
         }
 
-        let began = self.now();
-        self.begin_state_handover(began);
-        self.handover
-            .get_or_insert_with(|| Handover { began, lost: watch::Sender::new(None) })
-            .lost
-            .subscribe()
+        let now = self.now();
+        self.begin_state_handover(now);
+        let handover = self
+            .handover
+            .get_or_insert_with(|| Handover { began: now, lost: watch::Sender::new(None) });
+        handover.lost.subscribe()
     }
 
     /// Checks the handover, and announces the leave once everything is confirmed or the timeout has passed. The
@@ -280,12 +274,11 @@ impl Driver {
             return;
         };
 
-        let lost = Lost {
-            events: self.node.events_not_handed_over(),
-            state: self.is_state_at_risk(),
-        };
         let lost = if self.expects_members(now) {
-            lost
+            Lost {
+                events: self.node.events_not_handed_over(),
+                state: self.is_state_at_risk(),
+            }
         } else {
             Lost::default()
         };

@@ -185,11 +185,13 @@ impl Queries {
             return false;
         }
 
-        let first = self
+        let to_evict = self
             .asked
             .iter()
             .min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
-        let dropped = first.map(|(&line, _)| line).and_then(|line| self.asked.remove(&line));
+        let dropped = to_evict
+            .map(|(&line, _)| line)
+            .and_then(|line| self.asked.remove(&line));
         dropped.is_some_and(|query| !query.is_answered)
     }
 
@@ -266,16 +268,14 @@ impl Driver {
                 let ends_at = self.wall.now_ms() + respond_within.as_millis() as u64;
                 let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
 
-                if self.queries.asked(
-                    now,
-                    line,
-                    Asked {
-                        id,
-                        ends_at: now + respond_within,
-                        is_answered: false,
-                        is_request,
-                    },
-                ) {
+                let incoming = Asked {
+                    id,
+                    ends_at: now + respond_within,
+                    is_answered: false,
+                    is_request,
+                };
+                let has_dropped_unanswered = self.queries.asked(now, line, incoming);
+                if has_dropped_unanswered {
                     self.warnings.note(Trouble::QueriesDropped);
                 }
             }
@@ -311,8 +311,8 @@ impl Driver {
     fn answer(&mut self, line: u64, result: Outcome) -> Result<Option<EventId<SocketAddr>>, Error> {
         // This agent's answer to its own query is delivered locally.
         let me = self.node.local();
-        let own = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
-        if let Some((&sequence, open)) = own {
+        let own_query = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
+        if let Some((&sequence, open)) = own_query {
             if !open.expected.contains(&me) {
                 return Err(Error::Answered);
             }
@@ -329,12 +329,13 @@ impl Driver {
         }
         request::check(&result, is_request)?;
 
-        let is_sent = match result
-            .ok()
-            .map(|payload| self.command(Command::Respond { id, payload }))
-        {
-            Some(Err(CommandError::PayloadTooLong { .. })) if is_request => false,
-            sent => sent.transpose()?.is_some(),
+        let is_sent = match result {
+            Ok(payload) => match self.command(Command::Respond { id, payload }) {
+                Ok(_) => true,
+                Err(CommandError::PayloadTooLong { .. }) if is_request => false,
+                Err(error) => return Err(error.into()),
+            },
+            Err(_) => false,
         };
 
         if let Some(query) = self.queries.asked.get_mut(&line) {

@@ -195,25 +195,21 @@ pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Se
         EventKind::Gap { missed } => Contents::Gap { missed: *missed },
     };
 
-    let ltime = Some(stamp.time).filter(|&time| time > 0);
-    let coalesce = stamp.coalesce;
     let from = origin
         .filter(|_| !matches!(contents, Contents::Member { .. }))
         .map(|origin| origin.address);
     let Event { id, at, who, what } = event;
-    let generation = origin.map(|origin| origin.generation);
-
     Line {
         id: *id,
         at: *at,
         who,
         what: what.kind(),
         contents,
-        ltime,
-        coalesce,
+        ltime: Some(stamp.time).filter(|&time| time > 0),
+        coalesce: stamp.coalesce,
         request: stamp.request,
         from,
-        generation,
+        generation: origin.map(|origin| origin.generation),
     }
 }
 

@@ -40,12 +40,12 @@ impl<L: Listener> Listener for Bounded<L> {
     type Addr = L::Addr;
 
     async fn accept(&mut self) -> (Self::Io, Self::Addr) {
-        let room = Arc::clone(&self.room)
+        let permit = Arc::clone(&self.room)
             .acquire_owned()
             .await
             .expect("the semaphore is never closed");
         let (io, peer) = self.listener.accept().await;
-        (Connection { io, idle: Box::pin(sleep(IDLE_MAX)), _room: room }, peer)
+        (Connection { io, idle: Box::pin(sleep(IDLE_MAX)), _room: permit }, peer)
     }
 
     fn local_addr(&self) -> io::Result<Self::Addr> {
@@ -64,9 +64,9 @@ impl Connected<IncomingStream<'_, Bounded<TcpListener>>> for Peer {
     fn connect_info(stream: IncomingStream<'_, Bounded<TcpListener>>) -> Self {
         let peer = stream.remote_addr().ip();
         // A local client that connects to one of the machine's network addresses has that address as its source.
-        let is_own = stream.io().io.local_addr().is_ok_and(|local| local.ip() == peer);
+        let is_own_address = stream.io().io.local_addr().is_ok_and(|local| local.ip() == peer);
         Self {
-            is_here: is_own || peer.to_canonical().is_loopback(),
+            is_here: is_own_address || peer.to_canonical().is_loopback(),
         }
     }
 }

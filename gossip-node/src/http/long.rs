@@ -65,14 +65,11 @@ pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
         return Ok(StatusCode::NO_CONTENT.into_response());
     };
 
-    Ok((
-        [
-            ("hearsay-who", percent_encode(&who)),
-            ("hearsay-address", address.to_string()),
-        ],
-        payload,
-    )
-        .into_response())
+    let headers = [
+        ("hearsay-who", percent_encode(&who)),
+        ("hearsay-address", address.to_string()),
+    ];
+    Ok((headers, payload).into_response())
 }
 
 /// Percent-encodes a member's name, so that it is a valid header value.

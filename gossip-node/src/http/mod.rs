@@ -100,8 +100,8 @@ impl Server {
 
     /// Closes all streams, waits up to 2 s for the responses that are being written, and removes the socket file.
     pub async fn end(self) {
-        let Self { ending, mut servers, .. } = self;
-        drop(ending);
+        let Self { ending: shutdown, mut servers, .. } = self;
+        drop(shutdown);
         let _ = timeout(PATIENCE, async { while servers.join_next().await.is_some() {} }).await;
     }
 }
@@ -121,8 +121,8 @@ struct App {
 impl App {
     /// Waits until the server ends.
     fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut ending = self.ending.clone();
-        async move { while ending.changed().await.is_ok() {} }
+        let mut shutdown = self.ending.clone();
+        async move { while shutdown.changed().await.is_ok() {} }
     }
 }
 
@@ -145,32 +145,32 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
     };
 
     let token = Token::new(listen.token)?;
-    let page = tcp.as_ref().map(|(_, address)| token.page(*address));
+    let page_url = tcp.as_ref().map(|(_, address)| token.page(*address));
 
-    let (ending, ended) = watch::channel(());
+    let (shutdown_sender, shutdown_receiver) = watch::channel(());
     let app = App {
         agent: agent.clone(),
-        page: page.as_deref().map(Arc::from),
+        page: page_url.as_deref().map(Arc::from),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-        ending: ended,
+        ending: shutdown_receiver,
     };
     let router = routes::router(app.clone(), routes);
 
     let mut servers = JoinSet::new();
     #[cfg(unix)]
     {
-        let local = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(app.ended());
-        servers.spawn(async { drop(local.await) });
+        let unix_server = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(app.ended());
+        servers.spawn(async { drop(unix_server.await) });
     }
 
     if let Some((listener, _)) = tcp {
         let guarded = router.layer(middleware::from_fn_with_state(token, token::check));
         let service = guarded.into_make_service_with_connect_info::<Peer>();
-        let remote = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(app.ended());
-        servers.spawn(async { drop(remote.await) });
+        let tcp_server = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(app.ended());
+        servers.spawn(async { drop(tcp_server.await) });
     }
 
-    Ok(Server { page, ending, servers })
+    Ok(Server { page: page_url, ending: shutdown_sender, servers })
 }
 
 /// Binds a TCP listener, and returns it with its actual address.

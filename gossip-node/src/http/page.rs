@@ -35,7 +35,7 @@ pub fn page_routes<S: Clone + Send + Sync + 'static>(
         .iter()
         .copied()
         .chain(SHARED)
-        .map(|(path, kind, text)| (path, get(async move || file(kind, text))))
+        .map(|(path, media_type, text)| (path, get(async move || file(media_type, text))))
 }
 
 /// Returns the routes of the agent's own page.
@@ -48,14 +48,12 @@ pub(super) fn has(path: &str) -> bool {
     FILES.iter().chain(&SHARED).any(|&(file, ..)| file == path)
 }
 
-fn file(kind: &str, text: &'static str) -> impl IntoResponse + use<> {
-    (
-        [
-            (CONTENT_TYPE, format!("{kind}; charset=utf-8")),
-            (CONTENT_SECURITY_POLICY, POLICY.to_owned()),
-        ],
-        text,
-    )
+fn file(media_type: &str, text: &'static str) -> impl IntoResponse + use<> {
+    let headers = [
+        (CONTENT_TYPE, format!("{media_type}; charset=utf-8")),
+        (CONTENT_SECURITY_POLICY, POLICY.to_owned()),
+    ];
+    (headers, text)
 }
 
 #[cfg(test)]

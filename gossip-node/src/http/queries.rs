@@ -74,12 +74,12 @@ impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
 pub(super) async fn ask(
     State(app): State<App>,
     headers: HeaderMap,
-    Body(new): Body<NewQuery>,
+    Body(body): Body<NewQuery>,
 ) -> Result<Response, Problem> {
-    let mut query = Query::new(new.name);
-    query.payload = payload(new.payload, new.payload_base64)?;
-    query.to = new.to;
-    if let Some(text) = new.timeout {
+    let mut query = Query::new(body.name);
+    query.payload = payload(body.payload, body.payload_base64)?;
+    query.to = body.to;
+    if let Some(text) = body.timeout {
         query.timeout = timeout(&text)?;
     }
 
@@ -93,10 +93,10 @@ pub(super) async fn ask(
         return Err(Problem::wrong("timeout", detail));
     }
 
-    let answers = if new.tags.is_empty() {
+    let answers = if body.tags.is_empty() {
         app.agent.query(query).await
     } else {
-        let matches = move |member: &Member| new.tags.iter().all(|(key, value)| member.tags.get(key) == Some(value));
+        let matches = move |member: &Member| body.tags.iter().all(|(key, value)| member.tags.get(key) == Some(value));
         app.agent.query_matching(query, matches).await
     };
     let mut answers = answers.map_err(|error| Problem::from(error).at_member("to"))?;
@@ -115,11 +115,8 @@ pub(super) async fn ask(
     while let Some(answer) = answers.next().await {
         list.push((answer, answers.origin()));
     }
-    Ok(Json(Answered {
-        members,
-        answers: list.iter().map(Row::from).collect(),
-    })
-    .into_response())
+    let rows = list.iter().map(Row::from).collect();
+    Ok(Json(Answered { members, answers: rows }).into_response())
 }
 
 #[derive(Deserialize)]
@@ -133,17 +130,16 @@ pub(super) struct NewRequest {
 }
 
 /// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
-pub(super) async fn request(State(app): State<App>, Body(new): Body<NewRequest>) -> Result<Response, Problem> {
-    let payload = payload(new.payload, new.payload_base64)?;
-    let timeout = new.timeout.as_deref().unwrap_or("5s");
+pub(super) async fn request(State(app): State<App>, Body(body): Body<NewRequest>) -> Result<Response, Problem> {
+    let payload = payload(body.payload, body.payload_base64)?;
+    let timeout = short_timeout(body.timeout.as_deref().unwrap_or("5s"))?;
+
     let response = app
         .agent
-        .request(&new.to, &new.name, payload, short_timeout(timeout)?)
-        .await;
-    Ok(Json(Payload::new(
-        &response.map_err(|error| Problem::from(error).at_member("to"))?,
-    ))
-    .into_response())
+        .request(&body.to, &body.name, payload, timeout)
+        .await
+        .map_err(|error| Problem::from(error).at_member("to"))?;
+    Ok(Json(Payload::new(&response)).into_response())
 }
 
 /// The body of an answer: either a payload or, for a request, an error.

@@ -34,9 +34,11 @@ pub(super) struct Wait {
 }
 
 /// Handles `POST /api/sync`: waits until the agent is synced.
-pub(super) async fn sync(State(app): State<App>, Parameters(wait): Parameters<Wait>) -> Result<StatusCode, Problem> {
-    app.agent
-        .wait_until_synced(short_timeout(wait.timeout.as_deref().unwrap_or("30s"))?)
-        .await?;
+pub(super) async fn sync(
+    State(app): State<App>,
+    Parameters(parameters): Parameters<Wait>,
+) -> Result<StatusCode, Problem> {
+    let timeout = short_timeout(parameters.timeout.as_deref().unwrap_or("30s"))?;
+    app.agent.wait_until_synced(timeout).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -61,8 +61,8 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
     ]
 }
 
-/// Builds the router from the API's routes, the web page, and the routes `others` that the program adds.
-pub(super) fn router(app: App, others: Router) -> Router {
+/// Builds the router from the API's routes, the web page, and the routes `program_routes` that the program adds.
+pub(super) fn router(app: App, program_routes: Router) -> Router {
     let routes = table().into_iter().chain(page::routes());
     let router = routes.fold(Router::new(), |router, (path, methods)| router.route(path, methods));
 
@@ -70,7 +70,7 @@ pub(super) fn router(app: App, others: Router) -> Router {
     let no_method = async || Problem::new(405, "no such method", "the header Allow has those of this route");
     let router = router
         .with_state(app)
-        .merge(others)
+        .merge(program_routes)
         .fallback(no_route)
         .method_not_allowed_fallback(no_method);
     router.layer(DefaultBodyLimit::max(BODY_MAX))
@@ -94,11 +94,8 @@ struct Myself {
 async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     let read = |driver: &mut Driver| {
         let keys = driver.keyring.iter().flat_map(Keyring::ids).collect();
-        (
-            driver.node().health_score(),
-            driver.config.network.clone().unwrap_or_default(),
-            keys,
-        )
+        let network = driver.config.network.clone().unwrap_or_default();
+        (driver.node().health_score(), network, keys)
     };
     let (health_score, network, key_ids) = app.agent.with(read).await?;
 
@@ -111,18 +108,16 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
 
     let me = list.into_iter().find(|member| member.address == address);
     let (name, tags) = me.map_or_else(|| (address.to_string(), Tags::new()), |me| (me.name, me.tags));
-    let page = app.page.as_deref().map(str::to_owned);
-    let version = env!("CARGO_PKG_VERSION");
     Ok(Json(Myself {
         name,
         address,
-        version,
+        version: env!("CARGO_PKG_VERSION"),
         network,
         tags,
         members,
         health_score,
         key_ids,
-        page,
+        page: app.page.as_deref().map(str::to_owned),
     }))
 }
 
@@ -155,12 +150,15 @@ async fn members(
     State(app): State<App>,
     Parameters(Listed { state, versions: wants_versions }): Parameters<Listed>,
 ) -> Result<impl IntoResponse, Problem> {
-    let wanted: Vec<&str> = state
+    let wanted_states: Vec<&str> = state
         .iter()
         .flat_map(|state| state.split(','))
         .filter(|state| !state.is_empty())
         .collect();
-    if let Some(unknown) = wanted.iter().find(|state| !["alive", "dead", "left"].contains(state)) {
+    if let Some(unknown) = wanted_states
+        .iter()
+        .find(|state| !["alive", "dead", "left"].contains(state))
+    {
         return Err(Problem::wrong(
             "state",
             format!("{unknown:?} is none of alive, dead, left"),
@@ -168,9 +166,9 @@ async fn members(
     }
 
     // The id is read before the list, so that a stream which starts after this id misses no change.
-    let last = app.agent.last_event();
+    let last_event_id = app.agent.last_event();
     let mut members = app.agent.members_with_generations().await?;
-    members.retain(|(member, _)| wanted.is_empty() || wanted.contains(&word(member.state)));
+    members.retain(|(member, _)| wanted_states.is_empty() || wanted_states.contains(&word(member.state)));
 
     let mut known_versions = BTreeMap::new();
     if wants_versions {
@@ -183,7 +181,7 @@ async fn members(
         let version = known_versions.remove(&member.address);
         rows.push(MemberRow::from((member, generation)).with_version(version));
     }
-    Ok(([("last-event-id", last.to_string())], Json(rows)))
+    Ok(([("last-event-id", last_event_id.to_string())], Json(rows)))
 }
 
 #[derive(Deserialize)]
@@ -261,11 +259,12 @@ async fn join(
 
     // The option is a `Prefer` header (RFC 7240), because older agents ignore that, but would refuse an unknown field.
     let preferences = headers.get_all("prefer").into_iter().flat_map(HeaderValue::to_str);
-    if preferences
+    let wants_report = preferences
         .flat_map(|list| list.split(','))
-        .any(|preference| preference.trim() == "return=representation")
-    {
-        return Ok(Json(Joined { not_joined: app.agent.join_all(&seeds).await? }).into_response());
+        .any(|preference| preference.trim() == "return=representation");
+    if wants_report {
+        let not_joined = app.agent.join_all(&seeds).await?;
+        return Ok(Json(Joined { not_joined }).into_response());
     }
 
     app.agent.join_with_causes(&seeds).await?;

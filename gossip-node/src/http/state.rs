@@ -55,8 +55,8 @@ impl Value {
     fn into_bytes(self) -> Result<Vec<u8>, Problem> {
         match (self.value, self.value_base64) {
             (Some(text), None) => Ok(text.into()),
-            (None, Some(coded)) => BASE64_STANDARD
-                .decode(coded)
+            (None, Some(encoded)) => BASE64_STANDARD
+                .decode(encoded)
                 .map_err(|error| Problem::wrong("value_base64", error)),
             _ => Err(Problem::wrong("value", "send either value or value_base64")),
         }
@@ -121,7 +121,7 @@ pub(super) async fn get(
     Segment(key): Segment,
     Parameters(Owner { member }): Parameters<Owner>,
 ) -> Result<Response, Problem> {
-    let nobody = member
+    let not_found_prefix = member
         .as_ref()
         .map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
     let mut list = read(&app, member, &key).await?;
@@ -129,7 +129,7 @@ pub(super) async fn get(
 
     match (list.entries.is_empty(), list.missing.first()) {
         (true, Some(member)) => Err(Error::StateMissing(member.clone()).into()),
-        (true, None) => Err(Problem::new(404, "no such key", format!("{nobody} key {key:?}")).at("key")),
+        (true, None) => Err(Problem::new(404, "no such key", format!("{not_found_prefix} key {key:?}")).at("key")),
         (false, _) => Ok(respond(&list)),
     }
 }
@@ -174,12 +174,12 @@ fn respond(list: &StateList) -> Response {
         missing: &'a [String],
     }
 
-    let rows = list.entries.iter().map(|it| Row {
-        who: &it.who,
-        address: it.address,
-        key: &it.key,
-        value: Value::new(&it.value),
-        departed: it.departed,
+    let rows = list.entries.iter().map(|entry| Row {
+        who: &entry.who,
+        address: entry.address,
+        key: &entry.key,
+        value: Value::new(&entry.value),
+        departed: entry.departed,
     });
     Json(List { entries: rows.collect(), missing: &list.missing }).into_response()
 }

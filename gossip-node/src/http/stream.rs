@@ -57,10 +57,10 @@ pub(super) async fn events(
             ));
         }
 
-        let last = headers
+        let last_event_id = headers
             .get("last-event-id")
             .map(|id| number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
-        return follow(&app, last.transpose()?.or(after), filter);
+        return follow(&app, last_event_id.transpose()?.or(after), filter);
     }
 
     let limit = selection
@@ -86,13 +86,8 @@ pub(super) async fn events(
         lines.push_back((event, events.details()));
     }
 
-    Ok(Json(
-        lines
-            .iter()
-            .map(|(event, details)| line(event, *details))
-            .collect::<Vec<_>>(),
-    )
-    .into_response())
+    let rows: Vec<_> = lines.iter().map(|(event, details)| line(event, *details)).collect();
+    Ok(Json(rows).into_response())
 }
 
 /// Streams the lines that follow line `after`, or all future lines if it is `None`.
@@ -104,10 +99,8 @@ fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Pro
         loop {
             let event = events.next().await?;
             if filter.takes(&event) {
-                return Some((
-                    message(&line(&event, events.details())).id(event.id.to_string()),
-                    (events, filter),
-                ));
+                let item = message(&line(&event, events.details())).id(event.id.to_string());
+                return Some((item, (events, filter)));
             }
         }
     });
@@ -140,12 +133,9 @@ impl App {
             Ok::<_, Infallible>(message)
         });
 
+        let body = Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE));
         // nginx holds back a response until its buffer is full, unless this header is present.
-        (
-            [("x-accel-buffering", "no")],
-            Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE)),
-        )
-            .into_response()
+        ([("x-accel-buffering", "no")], body).into_response()
     }
 }
 
@@ -191,7 +181,7 @@ impl Filter {
             "gap",
         ];
 
-        let pattern = |part: &str| {
+        let parse_pattern = |part: &str| {
             let (kind, name) = part
                 .split_once(':')
                 .map_or((part, None), |(kind, name)| (kind, Some(name.to_owned())));
@@ -208,7 +198,7 @@ impl Filter {
         text.unwrap_or_default()
             .split(',')
             .filter(|part| !part.is_empty())
-            .map(pattern)
+            .map(parse_pattern)
             .collect::<Result<_, _>>()
             .map(Self)
     }

@@ -29,14 +29,14 @@ pub(super) struct Token(Arc<str>);
 impl Token {
     /// Validates the given token, or generates a random one.
     pub(super) fn new(given: Option<String>) -> Result<Self, Error> {
-        let drawn = || -> Result<String, Error> {
+        let generate = || -> Result<String, Error> {
             let mut bytes = [0; 16];
             SysRng
                 .try_fill_bytes(&mut bytes)
                 .map_err(|error| Error::config("token", error.to_string()))?;
             Ok(format!("{:032x}", u128::from_ne_bytes(bytes)))
         };
-        let token = given.map_or_else(drawn, Ok)?;
+        let token = given.map_or_else(generate, Ok)?;
 
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Error::config(
@@ -74,11 +74,11 @@ impl Token {
 /// The middleware that lets a request pass, or responds with 401 or 403.
 pub(super) async fn check(
     State(token): State<Token>,
-    ConnectInfo(Peer { is_here }): ConnectInfo<Peer>,
+    ConnectInfo(Peer { is_here: is_local }): ConnectInfo<Peer>,
     request: Request,
     next: Next,
 ) -> Response {
-    match token.refuse(is_here, request.uri().path(), request.headers()) {
+    match token.refuse(is_local, request.uri().path(), request.headers()) {
         Some(problem) if problem.status == 401 => ([(header::WWW_AUTHENTICATE, "Bearer")], problem).into_response(),
         Some(problem) => problem.into_response(),
         None => next.run(request).await,
@@ -86,14 +86,14 @@ pub(super) async fn check(
 }
 
 impl Token {
-    /// Returns the reason for refusing a request, or `None` if it may pass. `is_here` is true for a client on this
+    /// Returns the reason for refusing a request, or `None` if it may pass. `is_local` is true for a client on this
     /// machine.
-    fn refuse(&self, is_here: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
+    fn refuse(&self, is_local: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
         if ["/metrics", "/healthz", "/readyz"].contains(&path) {
             return None;
         }
 
-        if !is_here {
+        if !is_local {
             let detail = "other machines get /metrics, /healthz and /readyz only: ask on the agent's own machine";
             return Some(Problem::new(403, "another machine", detail));
         }
@@ -134,7 +134,7 @@ mod tests {
         let token = Token::new(Some("secret".to_owned())).unwrap();
         let here = true;
         let there = false;
-        for (is_here, host, authorization, path, status) in [
+        for (is_local, host, authorization, path, status) in [
             (here, "127.0.0.1:7402", "Bearer secret", "/api/self", None),
             (here, "localhost:7402", "Bearer secret", "/api/self", None),
             (here, "[::1]:7402", "Bearer secret", "/api/self", None),
@@ -161,8 +161,8 @@ mod tests {
             headers.insert(header::HOST, host.parse().unwrap());
             headers.insert(header::AUTHORIZATION, authorization.parse().unwrap());
 
-            let refused = token.refuse(is_here, path, &headers).map(|problem| problem.status);
-            assert_eq!(refused, status, "{is_here} {host} {authorization:?} {path}");
+            let refused = token.refuse(is_local, path, &headers).map(|problem| problem.status);
+            assert_eq!(refused, status, "{is_local} {host} {authorization:?} {path}");
         }
     }
 

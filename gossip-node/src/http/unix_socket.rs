@@ -25,23 +25,23 @@ pub(super) struct UnixSocket {
 impl UnixSocket {
     /// Binds the socket, replacing a stale socket file at which nobody listens any more.
     pub(super) async fn bind(path: PathBuf) -> Result<Self, Error> {
-        let wrong = |problem: String| Error::config("api", format!("{}: {problem}", path.display()));
+        let config_error = |problem: String| Error::config("api", format!("{}: {problem}", path.display()));
 
         if std::fs::symlink_metadata(&path).is_ok_and(|file| file.file_type().is_socket()) {
             match UnixStream::connect(&path).await {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    std::fs::remove_file(&path).map_err(|error| wrong(error.to_string()))?;
+                    std::fs::remove_file(&path).map_err(|error| config_error(error.to_string()))?;
                 }
                 // Other errors count as in use too, because a full accept queue also makes the connection fail.
                 _ => {
-                    return Err(wrong(
+                    return Err(config_error(
                         "another agent serves this socket: stop it, or name another one".to_owned(),
                     ));
                 }
             }
         }
 
-        let listener = listen(&path).map_err(|error| wrong(format!("cannot listen: {error}")))?;
+        let listener = listen(&path).map_err(|error| config_error(format!("cannot listen: {error}")))?;
         Ok(Self { inode: inode(&path), path, listener })
     }
 }

@@ -101,9 +101,9 @@ pub(crate) struct KeyFile {
 
 impl KeyFile {
     pub(crate) fn read(path: &Path, readers: Readers) -> Result<Self, KeyringFileError> {
-        let wrong = |line, problem| KeyringFileError { file: path.to_owned(), line, problem };
-        let (text, mode) = read_private(path, readers).map_err(|problem| wrong(None, problem))?;
-        let keyring = parse(&text).map_err(|(line, problem)| wrong(line, problem))?;
+        let file_error = |line, problem| KeyringFileError { file: path.to_owned(), line, problem };
+        let (text, mode) = read_private(path, readers).map_err(|problem| file_error(None, problem))?;
+        let keyring = parse(&text).map_err(|(line, problem)| file_error(line, problem))?;
         Ok(Self { keyring, is_exposed: mode & 0o004 != 0, text })
     }
 
@@ -128,7 +128,8 @@ impl KeyFile {
         };
 
         // Parsing the text again reveals anything that the format loses, such as an id.
-        (text.len() as u64 <= FILE_MAX && parse(&text).is_ok_and(|read| read == *keyring)).then_some(text)
+        let round_trips = text.len() as u64 <= FILE_MAX && parse(&text).is_ok_and(|read| read == *keyring);
+        round_trips.then_some(text)
     }
 }
 
@@ -139,16 +140,16 @@ fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
     let line_of = |key: &Key| {
         let old = lines
             .iter()
-            .find(|(_, held)| held.as_ref().is_some_and(|held| held.keys().contains(key)));
+            .find(|(_, parsed)| parsed.as_ref().is_some_and(|parsed| parsed.keys().contains(key)));
         let digits: String = key.secret().iter().map(|byte| format!("{byte:02x}")).collect();
         old.map_or_else(|| format!("{} {digits}\n", key.id()), |(line, _)| format!("{line}\n"))
     };
 
-    let others = lines
+    let keyless_lines = lines
         .iter()
-        .filter(|(_, held)| held.is_none())
+        .filter(|(_, parsed)| parsed.is_none())
         .map(|(line, _)| format!("{line}\n"));
-    others.chain(keyring.keys().iter().map(line_of)).collect()
+    keyless_lines.chain(keyring.keys().iter().map(line_of)).collect()
 }
 
 /// Returns the text and the mode of a file.
@@ -161,9 +162,8 @@ fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem>
     })?;
 
     let metadata = file.metadata()?;
-    if !may_own(metadata.uid(), user, || {
-        std::fs::read_to_string("/etc/passwd").unwrap_or_default()
-    }) {
+    let read_passwd = || std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    if !may_own(metadata.uid(), user, read_passwd) {
         return Err(Problem::Foreign(metadata.uid()));
     }
 
@@ -196,15 +196,15 @@ fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Reader
     }
 }
 
-/// Returns true if an agent that runs as `user` accepts a file that belongs to `owner`. `users` returns the contents of
-/// `/etc/passwd`.
+/// Returns true if an agent that runs as `user` accepts a file that belongs to `owner`. `read_passwd` returns the
+/// contents of `/etc/passwd`.
 #[cfg(unix)]
-fn may_own(owner: u32, user: u32, users: impl FnOnce() -> String) -> bool {
-    let is_ours = |line: &str| {
+fn may_own(owner: u32, user: u32, read_passwd: impl FnOnce() -> String) -> bool {
+    let is_service_user = |line: &str| {
         let mut fields = line.split(':');
         fields.next() == Some(USER) && fields.nth(1).and_then(|id| id.parse().ok()) == Some(owner)
     };
-    owner == 0 || owner == user || (user == 0 && users().lines().any(is_ours))
+    owner == 0 || owner == user || (user == 0 && read_passwd().lines().any(is_service_user))
 }
 
 fn is_json(text: &str) -> bool {

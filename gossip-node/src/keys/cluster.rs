@@ -67,7 +67,7 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
     let mut report = Report { members: members.len(), ..Report::default() };
     for (member, response) in call_all(agent, &members, &request).await {
         let keys: Vec<_> = match response {
-            Ok(Response::Inventory(inventory)) => inventory.keys.into_iter().map(|name| (name, None)).collect(),
+            Ok(Response::Inventory(inventory)) => inventory.keys.into_iter().map(|identity| (identity, None)).collect(),
             Ok(Response::Secrets(keys)) if with_secrets => keys
                 .into_iter()
                 .map(|key| ((key.id(), fingerprint(&key)), Some(key)))
@@ -78,8 +78,12 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
             }
         };
 
-        for (name, secret) in keys {
-            report.keys.entry(name).or_insert(Listed { holders: 0, secret }).holders += 1;
+        for (identity, secret) in keys {
+            report
+                .keys
+                .entry(identity)
+                .or_insert(Listed { holders: 0, secret })
+                .holders += 1;
         }
     }
 
@@ -99,7 +103,8 @@ pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<R
             .try_next_u64()
             .map_err(|error| Error::config("keyring", error.to_string()))?;
         let report = attempt(agent, ticket, action, key).await?;
-        if report.is_applied || attempts == ATTEMPTS || report.failures.iter().any(|(_, reason)| reason != BUSY) {
+        let has_lasting_failure = report.failures.iter().any(|(_, reason)| reason != BUSY);
+        if report.is_applied || attempts == ATTEMPTS || has_lasting_failure {
             return Ok(report);
         }
 
@@ -131,7 +136,7 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
         Err(objections) => {
             let named = objections
                 .into_iter()
-                .map(|(at, reason)| (reserved[at].name.clone(), reason.to_owned()));
+                .map(|(index, reason)| (reserved[index].name.clone(), reason.to_owned()));
             report.failures.extend(named);
         }
     }
@@ -190,12 +195,9 @@ async fn own_keys(agent: &Agent) -> Result<gossip_core::Keyring, Error> {
 }
 
 async fn live_members(agent: &Agent) -> Result<Vec<Member>, Error> {
-    Ok(agent
-        .members()
-        .await?
-        .into_iter()
-        .filter(|member| member.state == State::Alive)
-        .collect())
+    let mut members = agent.members().await?;
+    members.retain(|member| member.state == State::Alive);
+    Ok(members)
 }
 
 /// Sends a request to all `members` concurrently. Returns each member with its response, in the given order.
@@ -209,17 +211,17 @@ async fn call_all<'a>(
     let mut calls = JoinSet::new();
 
     loop {
-        for (at, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
+        for (index, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
             let agent = agent.clone();
             let to = member.address;
             let request = request.write();
-            calls.spawn(async move { (at, agent.call(to, Service::Keys, request).await) });
+            calls.spawn(async move { (index, agent.call(to, Service::Keys, request).await) });
         }
 
-        let Some(Ok((at, response))) = calls.join_next().await else {
+        let Some(Ok((index, response))) = calls.join_next().await else {
             return responses;
         };
         let unreadable = || Response::Refused("its response cannot be read".to_owned());
-        responses[at].1 = response.map(|bytes| Response::read(&bytes).unwrap_or_else(unreadable));
+        responses[index].1 = response.map(|bytes| Response::read(&bytes).unwrap_or_else(unreadable));
     }
 }

@@ -69,20 +69,20 @@ pub(super) struct Inventory {
 
 impl Request {
     pub(super) fn write(&self) -> Bytes {
-        let numbers = |kind: u8, numbers: &[u64]| -> Vec<u8> {
+        let encode = |kind: u8, values: &[u64]| -> Vec<u8> {
             std::iter::once(kind)
-                .chain(numbers.iter().flat_map(|number| number.to_be_bytes()))
+                .chain(values.iter().flat_map(|value| value.to_be_bytes()))
                 .collect()
         };
 
         Bytes::from(match *self {
             Self::List => vec![0],
             Self::ListSecrets => vec![1],
-            Self::Reserve(ticket) => numbers(2, &[ticket]),
-            Self::Release(ticket) => numbers(3, &[ticket]),
-            Self::Apply(ticket, Edit::Install(ref key)) => with_key(numbers(4, &[ticket]), key),
-            Self::Apply(ticket, Edit::Use(key)) => numbers(5, &[ticket, key]),
-            Self::Apply(ticket, Edit::Remove(key)) => numbers(6, &[ticket, key]),
+            Self::Reserve(ticket) => encode(2, &[ticket]),
+            Self::Release(ticket) => encode(3, &[ticket]),
+            Self::Apply(ticket, Edit::Install(ref key)) => with_key(encode(4, &[ticket]), key),
+            Self::Apply(ticket, Edit::Use(key)) => encode(5, &[ticket, key]),
+            Self::Apply(ticket, Edit::Remove(key)) => encode(6, &[ticket, key]),
         })
     }
 

@@ -44,7 +44,8 @@ impl Agent {
     /// If the agent has its keys from a file or a setting.
     pub async fn set_keys(&self, keys: Keyring) -> Result<(), Error> {
         let locks = self.with(|driver| Arc::clone(&driver.key_locks)).await?;
-        let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
+        let _coordinator_guard = locks.coordinator.lock().await;
+        let _member_guard = locks.member.lock().await;
 
         let set = |driver: &mut crate::Driver| {
             check_no_store(&driver.config)?;
@@ -58,15 +59,17 @@ impl Agent {
 
 /// Fails if the configuration names a key file or a key, which would conflict with keys from the program.
 fn check_no_store(config: &Config) -> Result<(), Error> {
-    let reason = "the agent has a key file, and the program gives it keys too: use only one of the two";
-    Store::of(config).map_or(Ok(()), |_| Err(Error::config("keyring", reason)))
+    if Store::of(config).is_some() {
+        let reason = "the agent has a key file, and the program gives it keys too: use only one of the two";
+        return Err(Error::config("keyring", reason));
+    }
+    Ok(())
 }
 
-/// Returns the keys with which an agent starts: `of_program` if the program supplies keys, and otherwise the configured
-/// ones.
-pub(crate) async fn first_keyring(config: &Config, of_program: Option<Keyring>) -> Result<Option<Keyring>, Error> {
-    if of_program.is_some() {
-        check_no_store(config).map(|()| of_program)
+/// Returns the keys with which an agent starts: those that the program supplies, or else the configured ones.
+pub(crate) async fn first_keyring(config: &Config, program_keys: Option<Keyring>) -> Result<Option<Keyring>, Error> {
+    if program_keys.is_some() {
+        check_no_store(config).map(|()| program_keys)
     } else {
         read_keyring(config).await
     }

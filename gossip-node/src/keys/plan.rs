@@ -28,7 +28,7 @@ pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<E
     let objections = members
         .iter()
         .enumerate()
-        .filter_map(|(at, member)| Some((at, objection(action, &key, member)?)));
+        .filter_map(|(index, member)| Some((index, objection(action, &key, member)?)));
     let objections: Vec<_> = objections.collect();
 
     match action {

@@ -33,8 +33,8 @@ impl Store {
             return Some(Self::Setting(key.clone(), saved));
         }
 
-        let of_serf = serf.keyring_file.clone().map(|path| Self::File(path, Readers::Anybody));
-        of_serf.or_else(|| config.keyring.clone().map(|path| Self::File(path, Readers::Trusted)))
+        let serf_file = serf.keyring_file.clone().map(|path| Self::File(path, Readers::Anybody));
+        serf_file.or_else(|| config.keyring.clone().map(|path| Self::File(path, Readers::Trusted)))
     }
 
     /// Reads the keys. Logs a warning if other users can read them, or if a saved file supersedes `encrypt_key`.

@@ -22,21 +22,21 @@ pub(super) struct Inbox {
 }
 
 impl Inbox {
-    /// Queues a message, and returns true if the application takes it within `limit`. Otherwise the message is
+    /// Queues a message, and returns true if the application takes it within `take_timeout`. Otherwise the message is
     /// withdrawn, and the application never sees it.
-    pub(super) async fn offer(&self, message: LongMessage, limit: Duration) -> bool {
-        let (taker, mut taken) = oneshot::channel();
-        self.lock().push_back((message, taker));
+    pub(super) async fn offer(&self, message: LongMessage, take_timeout: Duration) -> bool {
+        let (taken_sender, mut taken) = oneshot::channel();
+        self.lock().push_back((message, taken_sender));
         self.arrived.send_replace(());
 
-        if let Ok(result) = timeout(limit, &mut taken).await {
+        if let Ok(result) = timeout(take_timeout, &mut taken).await {
             return result.is_ok();
         }
 
         // The application may take the message just as the time runs out. Closing the channel before the last check
         // settles that race.
         taken.close();
-        self.lock().retain(|(_, taker)| !taker.is_closed());
+        self.lock().retain(|(_, taken_sender)| !taken_sender.is_closed());
         taken.try_recv().is_ok()
     }
 
@@ -46,8 +46,8 @@ impl Inbox {
         loop {
             let first = self.lock().pop_front();
             match first {
-                Some((message, taker)) => {
-                    if taker.send(()).is_ok() {
+                Some((message, taken_sender)) => {
+                    if taken_sender.send(()).is_ok() {
                         return message;
                     }
                 }

@@ -109,9 +109,9 @@ impl Agent {
             let to = driver.find_live(&to)?;
             Ok::<_, Error>((to, driver.who(to), driver.identity(), driver.long.memory.clone()))
         };
-        let (to, member, own, memory) = self.with(prepare).await??;
+        let (to, member, identity, memory) = self.with(prepare).await??;
 
-        let (mut link, sending) = match transmit(&own, memory, to, payload).await {
+        let (mut link, sending) = match transmit(&identity, memory, to, payload).await {
             Ok(sent) => sent,
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
@@ -152,22 +152,22 @@ impl Agent {
 /// Connects, does the handshake and writes the whole message. Returns the connection and the state that are needed to
 /// read the receipt. After an error, the receiver cannot have the whole message.
 async fn transmit(
-    own: &Identity,
+    identity: &Identity,
     memory: Option<MemoryNetwork>,
     to: SocketAddr,
     payload: Bytes,
 ) -> Result<(Link, Sending), String> {
-    let broken = |error| explain(&error, to);
-    let refused = |refusal: Refusal| refusal.reason().to_owned();
-    let mut link = Link::connect(memory, own.address, to).await.map_err(broken)?;
+    let io_reason = |error| explain(&error, to);
+    let refusal_reason = |refusal: Refusal| refusal.reason().to_owned();
+    let mut link = Link::connect(memory, identity.address, to).await.map_err(io_reason)?;
 
-    let (greeting, hello) = Greeting::new(own, to, payload).map_err(refused)?;
-    link.write(&hello).await.map_err(broken)?;
-    let reply = link.read(SHORT_FRAME_MAX, FRAME_TIMEOUT).await.map_err(broken)?;
-    let mut sending = greeting.on_reply(&reply).map_err(refused)?;
+    let (greeting, hello) = Greeting::new(identity, to, payload).map_err(refusal_reason)?;
+    link.write(&hello).await.map_err(io_reason)?;
+    let reply = link.read(SHORT_FRAME_MAX, FRAME_TIMEOUT).await.map_err(io_reason)?;
+    let mut sending = greeting.on_reply(&reply).map_err(refusal_reason)?;
 
     while let Some(frame) = sending.next_frame() {
-        link.write(&frame.map_err(refused)?).await.map_err(broken)?;
+        link.write(&frame.map_err(refusal_reason)?).await.map_err(io_reason)?;
     }
 
     Ok((link, sending))

@@ -134,13 +134,16 @@ pub(super) struct Sending {
 
 impl Greeting {
     /// Begins the handshake. Returns the sender's state and the hello frame to send.
-    pub(super) fn new(own: &Identity, to: SocketAddr, payload: Bytes) -> Result<(Self, Vec<u8>), Refusal> {
+    pub(super) fn new(identity: &Identity, to: SocketAddr, payload: Bytes) -> Result<(Self, Vec<u8>), Refusal> {
         // An agent that sends its datagrams unencrypted uses no key here either, because the receiver may not have one
         // yet.
-        let keyring = own.keyring.as_ref().filter(|keyring| keyring.plain() != Plain::Sent);
+        let keyring = identity
+            .keyring
+            .as_ref()
+            .filter(|keyring| keyring.plain() != Plain::Sent);
         let key = keyring.and_then(|keyring| keyring.keys().first());
-        let choice = key.map_or([0, 0], |key| [1, key.id()]);
-        let prologue = [&START[..], &own.cluster.0.to_be_bytes(), &choice].concat();
+        let key_selector = key.map_or([0, 0], |key| [1, key.id()]);
+        let prologue = [&START[..], &identity.cluster.0.to_be_bytes(), &key_selector].concat();
 
         let noise = noise(&prologue, key.map_or(&NO_KEY, Key::secret)).and_then(Builder::build_initiator);
         let mut noise = noise.map_err(|_| Refusal::Unreadable)?;
@@ -149,13 +152,13 @@ impl Greeting {
         let mut writer = Writer::new(&mut envelope);
         let len = u32::try_from(payload.len()).map_err(|_| Refusal::TooLong)?;
         writer
-            .address(&own.address)
+            .address(&identity.address)
             .and(writer.address(&to))
             .and(writer.u32(len))
             .expect("they take 42 bytes");
 
-        let first = output(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
-        Ok((Self { noise, payload }, [prologue, first].concat()))
+        let first_message = output(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
+        Ok((Self { noise, payload }, [prologue, first_message].concat()))
     }
 
     /// Completes the handshake with the receiver's reply. Fails if the receiver refuses the message.
@@ -166,7 +169,8 @@ impl Greeting {
             _ => return Err(Refusal::Unreadable),
         };
 
-        Refusal::read(&output(SHORT_FRAME_MAX, |out| self.noise.read_message(second, out))?)?;
+        let verdict = output(SHORT_FRAME_MAX, |out| self.noise.read_message(second, out))?;
+        Refusal::read(&verdict)?;
         let noise = self.noise.into_transport_mode().map_err(|_| Refusal::Unreadable)?;
         Ok(Sending { noise, rest: Some(self.payload) })
     }
@@ -208,22 +212,22 @@ pub(super) struct Receiving {
 
 impl Greeted {
     /// Checks and decrypts a hello.
-    pub(super) fn new(own: &Identity, hello: &[u8]) -> Result<Self, Refusal> {
-        let (prologue, first) = hello.split_first_chunk::<PROLOGUE_LEN>().ok_or(Refusal::Unreadable)?;
+    pub(super) fn new(identity: &Identity, hello: &[u8]) -> Result<Self, Refusal> {
+        let (prologue, first_message) = hello.split_first_chunk::<PROLOGUE_LEN>().ok_or(Refusal::Unreadable)?;
         let [start @ .., high, low, has_key, id] = *prologue;
         if start != START {
             return Err(Refusal::Unreadable);
         }
-        if ClusterTag(u16::from_be_bytes([high, low])) != own.cluster {
+        if ClusterTag(u16::from_be_bytes([high, low])) != identity.cluster {
             return Err(Refusal::OtherNetwork);
         }
 
-        let accepts_plain = own
+        let accepts_plain = identity
             .keyring
             .as_ref()
             .is_none_or(|keyring| keyring.plain() != Plain::Refused);
         // Several keys may share an id, so each of them is tried.
-        let keys = own
+        let keys = identity
             .keyring
             .iter()
             .flat_map(Keyring::keys)
@@ -231,28 +235,25 @@ impl Greeted {
         let mut keys = keys
             .map(Key::secret)
             .chain((has_key == 0 && accepts_plain).then_some(&NO_KEY));
-        let open = |key| {
+        let try_key = |key| {
             let mut noise = noise(prologue, key).and_then(Builder::build_responder).ok()?;
-            Some((
-                output(SHORT_FRAME_MAX, |out| noise.read_message(first, out)).ok()?,
-                noise,
-            ))
+            let envelope = output(SHORT_FRAME_MAX, |out| noise.read_message(first_message, out)).ok()?;
+            Some((envelope, noise))
         };
-        let (envelope, noise) = keys.find_map(open).ok_or(Refusal::OtherKeys)?;
+        let (envelope, noise) = keys.find_map(try_key).ok_or(Refusal::OtherKeys)?;
 
-        let reader = &mut Reader::new(&envelope);
-        let mut read = || {
-            Some((
-                reader.address()?,
-                reader.address::<SocketAddr>()?,
-                reader.u32()? as usize,
-            ))
-        };
-        match read().ok_or(Refusal::Unreadable)? {
-            (_, to, _) if to != own.address => Err(Refusal::OtherAddress),
-            (.., len) if len > LONG_MESSAGE_MAX => Err(Refusal::TooLong),
-            (from, _, len) => Ok(Self { noise, from, len }),
+        let mut reader = Reader::new(&envelope);
+        let from: SocketAddr = reader.address().ok_or(Refusal::Unreadable)?;
+        let to: SocketAddr = reader.address().ok_or(Refusal::Unreadable)?;
+        let len = reader.u32().ok_or(Refusal::Unreadable)? as usize;
+        if to != identity.address {
+            return Err(Refusal::OtherAddress);
         }
+        if len > LONG_MESSAGE_MAX {
+            return Err(Refusal::TooLong);
+        }
+
+        Ok(Self { noise, from, len })
     }
 
     /// Answers the hello with a verdict. Returns the reply frame, and the next state unless the verdict is a refusal.
@@ -263,14 +264,12 @@ impl Greeted {
         let frame = second.map_or_else(Refusal::in_cleartext, |second| [&[1], &second[..]].concat());
 
         let noise = verdict.ok().and_then(|()| self.noise.into_transport_mode().ok());
-        (
-            frame,
-            noise.map(|noise| Receiving {
-                noise,
-                len: self.len,
-                payload: BytesMut::with_capacity(self.len),
-            }),
-        )
+        let receiving = noise.map(|noise| Receiving {
+            noise,
+            len: self.len,
+            payload: BytesMut::with_capacity(self.len),
+        });
+        (frame, receiving)
     }
 }
 
@@ -279,7 +278,8 @@ impl Receiving {
     pub(super) fn on_frame(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Refusal> {
         let chunk = output(frame.len(), |out| self.noise.read_message(frame, out))?;
         // Every frame but the last must be full, because short frames could keep a connection busy for ever.
-        if chunk.len() != (self.len - self.payload.len()).min(FRAME_MAX - TAG_LEN) {
+        let expected_len = (self.len - self.payload.len()).min(FRAME_MAX - TAG_LEN);
+        if chunk.len() != expected_len {
             return Err(Refusal::Unreadable);
         }
 
@@ -299,21 +299,21 @@ impl Receiving {
 /// accepted is a hello without a key.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) {
-    let own = Identity {
+    let identity = Identity {
         address: ([10, 0, 0, 1], 7400).into(),
         cluster: ClusterTag(0),
         keyring: None,
     };
-    let greet = || Greeting::new(&own, own.address, Bytes::new()).unwrap();
+    let greet = || Greeting::new(&identity, identity.address, Bytes::new()).unwrap();
     assert!(
-        Greeted::new(&own, bytes)
+        Greeted::new(&identity, bytes)
             .ok()
             .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
     );
     assert!(greet().0.on_reply(bytes).is_err());
 
     let (greeting, hello) = greet();
-    let (reply, receiving) = Greeted::new(&own, &hello).unwrap().reply(Ok(()));
+    let (reply, receiving) = Greeted::new(&identity, &hello).unwrap().reply(Ok(()));
     assert!(receiving.unwrap().on_frame(bytes).is_err());
     assert!(greeting.on_reply(&reply).unwrap().on_receipt(bytes).is_none());
 
@@ -321,7 +321,7 @@ pub(super) fn check(bytes: &[u8]) {
     let mut sender = noise(prologue, &NO_KEY).unwrap().build_initiator().unwrap();
     let first = output(FRAME_MAX, |out| sender.write_message(bytes, out)).unwrap();
     assert!(
-        Greeted::new(&own, &[prologue, &first].concat())
+        Greeted::new(&identity, &[prologue, &first].concat())
             .ok()
             .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
     );

@@ -55,11 +55,11 @@ async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc
     let is_taken = receive(&mut link, &agent, &inbox, &memory).await.unwrap_or(false);
 
     let count = move |driver: &mut Driver| {
-        *if is_taken {
-            &mut driver.long.received
+        if is_taken {
+            driver.long.received += 1;
         } else {
-            &mut driver.long.refused
-        } += 1
+            driver.long.refused += 1;
+        }
     };
     // This fails only if the agent has ended.
     let _ = agent.with(count).await;
@@ -68,30 +68,27 @@ async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc
 /// Receives one message, and returns true if the application has taken it. Failures are not logged here, because the
 /// sender reports them.
 async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
-    let unreadable = |refusal: Refusal| io::Error::other(refusal.reason());
+    let to_io_error = |refusal: Refusal| io::Error::other(refusal.reason());
     let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
-    let greeted = match Greeted::new(
-        &agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?,
-        &hello,
-    ) {
+    let identity = agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?;
+    let greeted = match Greeted::new(&identity, &hello) {
         Ok(greeted) => greeted,
         Err(refusal) => return link.write(&refusal.in_cleartext()).await.map(|()| false),
     };
 
-    // `room` holds the memory for the message until this function returns.
+    // `memory_permit` holds the memory for the message until this function returns.
     let address = greeted.from;
-    let room = admit(&greeted, agent, memory).await;
-    let (reply, receiving) = greeted.reply(room.as_ref().map(drop).map_err(|&refusal| refusal));
+    let memory_permit = admit(&greeted, agent, memory).await;
+    let verdict = memory_permit.as_ref().map(drop).map_err(|&refusal| refusal);
+    let (reply, receiving) = greeted.reply(verdict);
     link.write(&reply).await?;
     let Some(mut receiving) = receiving else {
         return Ok(false);
     };
 
     let payload = loop {
-        if let Some(payload) = receiving
-            .on_frame(&link.read(FRAME_MAX, FRAME_TIMEOUT).await?)
-            .map_err(unreadable)?
-        {
+        let frame = link.read(FRAME_MAX, FRAME_TIMEOUT).await?;
+        if let Some(payload) = receiving.on_frame(&frame).map_err(to_io_error)? {
             break payload;
         }
     };
@@ -104,7 +101,7 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
 
     let receipt = receiving
         .receipt(if is_taken { Ok(()) } else { Err(Refusal::NotTaken) })
-        .map_err(unreadable)?;
+        .map_err(to_io_error)?;
     // The application's verdict stands even if the receipt cannot be sent.
     let _ = link.write(&receipt).await;
     Ok(is_taken)
@@ -123,6 +120,6 @@ async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -
         sleep(RETRY_INTERVAL).await;
     }
 
-    let room = timeout(MEMORY_TIMEOUT, memory.acquire_many(hello.len as u32)).await;
-    room.ok().and_then(Result::ok).ok_or(Refusal::Busy)
+    let acquired = timeout(MEMORY_TIMEOUT, memory.acquire_many(hello.len as u32)).await;
+    acquired.ok().and_then(Result::ok).ok_or(Refusal::Busy)
 }

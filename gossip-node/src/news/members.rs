@@ -41,7 +41,8 @@ impl Driver {
     /// Handles a change of a member's state. A suspect counts as alive, so only some changes get a line.
     pub(super) fn on_state(&mut self, at: Instant, address: SocketAddr, state: MemberState) {
         self.end_former(address, false);
-        let was_live = self.is_newcomer(address) || self.shown_of(address).is_some_and(|it| it.state == State::Alive);
+        let was_live =
+            self.is_newcomer(address) || self.shown_of(address).is_some_and(|shown| shown.state == State::Alive);
 
         match state {
             // The core sends no separate event for metadata that change together with the state.
@@ -83,8 +84,8 @@ impl Driver {
         }
 
         self.introduce(address);
-        let now = self.node.member(&address).map(|member| member.metadata);
-        if now != self.shown_of(address).as_ref().map(|shown| &*shown.metadata) {
+        let metadata = self.node.member(&address).map(|member| member.metadata);
+        if metadata != self.shown_of(address).as_ref().map(|shown| &*shown.metadata) {
             self.tell_member(address, Change::Tags);
         }
     }
@@ -157,14 +158,16 @@ impl Driver {
     fn await_name(&mut self, at: Instant, address: SocketAddr) {
         let is_live = self.node.member(&address).is_some_and(|member| member.state.is_live());
         if is_live && !self.is_newcomer(address) {
-            let due = at
-                + if self.has_lost_metadata(address) {
-                    SUCCESSION_MAX
-                } else {
-                    INTRODUCTION_MAX
-                };
-            let waiting = &mut self.shown.arrivals.waiting;
-            waiting.insert(waiting.partition_point(|&(other, _)| other <= due), (due, address));
+            let timeout = if self.has_lost_metadata(address) {
+                SUCCESSION_MAX
+            } else {
+                INTRODUCTION_MAX
+            };
+            let due = at + timeout;
+
+            let newcomers = &mut self.shown.arrivals.waiting;
+            let index = newcomers.partition_point(|&(other, _)| other <= due);
+            newcomers.insert(index, (due, address));
             self.hide_state_until_named(address, due);
         }
     }
@@ -201,11 +204,11 @@ impl Driver {
 
     /// Removes a member from the newcomers, and returns true if it was one.
     fn take_newcomer(&mut self, address: SocketAddr) -> bool {
-        let waiting = &mut self.shown.arrivals.waiting;
-        waiting
+        let newcomers = &mut self.shown.arrivals.waiting;
+        newcomers
             .iter()
             .position(|&(_, newcomer)| newcomer == address)
-            .and_then(|place| waiting.remove(place))
+            .and_then(|index| newcomers.remove(index))
             .is_some()
     }
 
@@ -237,11 +240,11 @@ impl Driver {
     pub(crate) fn follow_versions(&self) {
         self.history.with_members(|members| {
             for (address, shown) in members {
-                let same = self
-                    .node
-                    .member(address)
-                    .filter(|member| *member.metadata == *shown.metadata);
-                shown.version = same.map_or(shown.version, |member| member.metadata_version);
+                if let Some(member) = self.node.member(address)
+                    && *member.metadata == *shown.metadata
+                {
+                    shown.version = member.metadata_version;
+                }
             }
         });
     }

@@ -76,13 +76,20 @@ impl Paths {
 
     /// Handles a `Prove` in which the node `by` sees this agent at the address `seen` instead of its advertised one.
     /// Starts a handshake, or warns if that node is too old for one.
-    fn on_other_address(&mut self, view: View<'_>, by: SocketAddr, seen: SocketAddr, is_old: bool, received: usize) {
+    fn on_other_address(
+        &mut self,
+        view: View<'_>,
+        by: SocketAddr,
+        seen: SocketAddr,
+        is_old: bool,
+        received_len: usize,
+    ) {
         if is_old {
             let trouble = Trouble::OldSeesOther { by, seen };
             self.outputs.push_back(Output::Warn(trouble.clone()));
             self.fail(view.now, by, trouble);
         } else {
-            self.greet_in_response(view, by, TRANSLATED, received);
+            self.greet_in_response(view, by, TRANSLATED, received_len);
         }
     }
 
@@ -100,16 +107,17 @@ impl Paths {
             return;
         }
 
-        let since = self
+        let first_held_at = self
             .held
             .recent(now, from, IDENTITY_LIFETIME)
             .map_or(now, |held| held.since);
-        self.held.insert(now, from, Held { prove: prove.to_vec(), since });
+        self.held
+            .insert(now, from, Held { prove: prove.to_vec(), since: first_held_at });
 
         if !is_old {
             self.greet(view, from, Route::Advertised);
         }
-        if is_old || now.since(since) >= PATIENCE {
+        if is_old || now.since(first_held_at) >= PATIENCE {
             self.outputs
                 .extend(acknowledgement(view, seq).map(|ack| Output::Send(Route::Advertised, from, ack)));
         }

@@ -62,17 +62,18 @@ impl Paths {
         self.hello(view, to, 0, route, usize::MAX);
     }
 
-    /// Sends a `Hello` in reaction to a datagram of `received` bytes. Because that datagram may be spoofed, nothing is
-    /// sent if the `Hello` would exceed the amplification limit.
-    pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received: usize) {
-        self.hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received);
+    /// Sends a `Hello` in reaction to a datagram of `received_len` bytes. Because that datagram may be spoofed, nothing
+    /// is sent if the `Hello` would exceed the amplification limit.
+    pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received_len: usize) {
+        self.hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received_len);
     }
 
     /// Sends a `Hello`, unless it is longer than `len_max` or `called` is this agent's own address.
     pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
         let from = view.node.local();
         let cluster = view.node.config().cluster;
-        let flags = flags | self.flags_for(called) | if route == Route::Advertised { 0 } else { INDIRECT };
+        let route_flags = if route == Route::Advertised { 0 } else { INDIRECT };
+        let flags = flags | self.flags_for(called) | route_flags;
         let nonce = self.hash(called, Some(epoch(view.now)));
         let hello = Handshake {
             kind: Kind::Hello,
@@ -129,10 +130,10 @@ impl Paths {
     ) {
         let now = view.now;
         let called = message.called;
-        let is_own = self.has_own_nonce(now, &message);
+        let has_own_nonce = self.has_own_nonce(now, &message);
 
         match (message.kind, refusal(view, &message, bytes, code)) {
-            (Kind::Hello, Some(Kind::SameAddress)) if is_own => {
+            (Kind::Hello, Some(Kind::SameAddress)) if has_own_nonce => {
                 // This agent has received its own `Hello`. A load-balanced address also leads to other agents, so this
                 // does not replace another agent that is known to be there.
                 if [called, message.from].contains(&self.target(view, called)) {
@@ -141,10 +142,10 @@ impl Paths {
             }
             (Kind::Hello, Some(kind)) => self.refuse(view, source, Handshake { kind, ..message }),
             (Kind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
-            (Kind::Welcome | Kind::Seen, None) if is_own => self.on_response(view, source, message),
+            (Kind::Welcome | Kind::Seen, None) if has_own_nonce => self.on_response(view, source, message),
             // This happens after a key rotation, for example: the peer accepts this agent's key, but responds with a
             // newer one.
-            (Kind::Welcome | Kind::Seen, Some(reason)) if is_own => {
+            (Kind::Welcome | Kind::Seen, Some(reason)) if has_own_nonce => {
                 self.counts.handshakes_refused += 1;
                 if let Some(trouble) = trouble_of(reason, called) {
                     self.fail(now, called, trouble);
@@ -152,7 +153,7 @@ impl Paths {
             }
             (Kind::Grant, None) if message.nonce == self.ticket_for(message.from) => self.take_ticket(view, &message),
             // Anything else is a refusal of this agent's own `Hello`, or is invalid.
-            (kind, _) => match trouble_of(kind, called).filter(|_| is_own) {
+            (kind, _) => match trouble_of(kind, called).filter(|_| has_own_nonce) {
                 Some(trouble) => self.fail(now, called, trouble),
                 None => self.counts.handshakes_refused += 1,
             },
@@ -169,16 +170,16 @@ impl Paths {
         }
     }
 
-    /// Responds to an acceptable `Hello` of `received` bytes.
-    fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received: usize) {
+    /// Responds to an acceptable `Hello` of `received_len` bytes.
+    fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received_len: usize) {
         let local = view.node.local();
         let is_rewritten = source != hello.from || hello.called != local;
-        let found = if is_rewritten && hello.flags & INDIRECT == 0 {
+        let detected_flags = if is_rewritten && hello.flags & INDIRECT == 0 {
             TRANSLATED
         } else {
             0
         };
-        let flags = hello.flags | found | self.flags_for(hello.from);
+        let flags = hello.flags | detected_flags | self.flags_for(hello.from);
 
         let seen = Handshake {
             kind: Kind::Seen,
@@ -195,7 +196,7 @@ impl Paths {
         };
 
         // The two responses share the amplification limit.
-        let len_max = AMPLIFICATION_MAX * received / 2;
+        let len_max = AMPLIFICATION_MAX * received_len / 2;
         self.send(view, route_for(flags), hello.from, welcome, len_max);
         if is_rewritten {
             self.send(view, Route::Routed, source, seen, len_max);
@@ -225,13 +226,8 @@ impl Paths {
             if !is_repeated {
                 self.identities.insert(now, called, from);
                 if flags & REDIRECTED == 0 {
-                    self.hello(
-                        view,
-                        from,
-                        flags & TRANSLATED | REDIRECTED,
-                        route_for(flags),
-                        usize::MAX,
-                    );
+                    let hello_flags = (flags & TRANSLATED) | REDIRECTED;
+                    self.hello(view, from, hello_flags, route_for(flags), usize::MAX);
                 }
             }
             return;
@@ -239,21 +235,20 @@ impl Paths {
 
         self.identities.insert(now, called, from);
         if flags & TRANSLATED != 0 || source != from {
-            let nonce = ticket;
-            let ticket = self.ticket_for(from);
             let grant = Handshake {
                 kind: Kind::Grant,
                 from: local,
-                nonce,
-                ticket,
+                nonce: ticket,
+                ticket: self.ticket_for(from),
                 ..response
             };
             self.send(view, Route::SecondPort, from, grant, usize::MAX);
             self.take_ticket(view, &response);
         }
 
-        self.outputs
-            .extend(held.map(|held| Output::Deliver(called, held.prove)));
+        if let Some(held) = held {
+            self.outputs.push_back(Output::Deliver(called, held.prove));
+        }
     }
 
     /// Stores the ticket that the sender of a message has issued to this agent.

@@ -162,7 +162,8 @@ impl Paths {
             }
 
             Some(Packet::Handshake(message, code)) => {
-                self.on_handshake(view, source, message, &bytes[..bytes.len() - code.len()], code);
+                let without_code = &bytes[..bytes.len() - code.len()];
+                self.on_handshake(view, source, message, without_code, code);
                 None
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-/// A map with at most `max` entries. When it is full, an insertion evicts the oldest entry and counts it in `evicted`.
+/// A map with a fixed capacity. When it is full, an insertion evicts the oldest entry and counts it in `evicted`.
 #[derive(Debug)]
 pub(super) struct Table<T> {
     entries: BTreeMap<SocketAddr, (Instant, T)>,
@@ -16,8 +16,12 @@ pub(super) struct Table<T> {
 }
 
 impl<T> Table<T> {
-    pub(super) const fn new(max: usize) -> Self {
-        Self { entries: BTreeMap::new(), max, evicted: 0 }
+    pub(super) const fn new(capacity: usize) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            max: capacity,
+            evicted: 0,
+        }
     }
 
     pub(super) fn insert(&mut self, now: Instant, address: SocketAddr, value: T) {
@@ -36,11 +40,11 @@ impl<T> Table<T> {
         self.entries.get(&address).map(|(_, value)| value)
     }
 
-    /// Returns the value for an address, if it was inserted less than `age` ago.
-    pub(super) fn recent(&self, now: Instant, address: SocketAddr, age: Duration) -> Option<&T> {
+    /// Returns the value for an address, if it was inserted less than `age_max` ago.
+    pub(super) fn recent(&self, now: Instant, address: SocketAddr, age_max: Duration) -> Option<&T> {
         self.entries
             .get(&address)
-            .filter(|(at, _)| now.since(*at) < age)
+            .filter(|(at, _)| now.since(*at) < age_max)
             .map(|(_, value)| value)
     }
 

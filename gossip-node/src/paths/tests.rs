@@ -68,12 +68,8 @@ impl Host {
         }
 
         while let Some(transmit) = self.node.poll_transmit(now, &mut buffer) {
-            sent.push(
-                self.paths
-                    .wrap(self.node.local(), transmit.to, &buffer[..transmit.len])
-                    .1
-                    .to_vec(),
-            );
+            let (_, bytes) = self.paths.wrap(self.node.local(), transmit.to, &buffer[..transmit.len]);
+            sent.push(bytes.to_vec());
         }
         sent
     }

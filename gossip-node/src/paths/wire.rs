@@ -103,25 +103,18 @@ impl<'a> Packet<'a> {
             return Some(Self::Envelope { from, ticket, datagram: reader.rest() });
         }
 
-        let kind = Kind::from_byte(kind)?;
-        let flags = reader.u8()?;
-        let cluster = ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?]));
-        let called = reader.address()?;
-        let seen = reader.address()?;
-        let nonce = reader.u64()?;
-        Some(Self::Handshake(
-            Handshake {
-                kind,
-                flags,
-                cluster,
-                from,
-                called,
-                seen,
-                nonce,
-                ticket,
-            },
-            reader.rest(),
-        ))
+        // The fields are read in the order in which they are listed.
+        let message = Handshake {
+            kind: Kind::from_byte(kind)?,
+            flags: reader.u8()?,
+            cluster: ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?])),
+            from,
+            called: reader.address()?,
+            seen: reader.address()?,
+            nonce: reader.u64()?,
+            ticket,
+        };
+        Some(Self::Handshake(message, reader.rest()))
     }
 
     /// Encodes the packet into `out`, replacing its contents.
