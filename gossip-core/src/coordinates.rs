@@ -89,8 +89,8 @@ impl Coordinate {
 
     /// Moves the position by `direction * force / norm`.
     fn step(&mut self, direction: [i64; DIMENSIONS], norm: i64, force: i64) {
-        for (place, part) in self.position.iter_mut().zip(direction) {
-            *place = (*place + part * force / norm.max(1)).clamp(-FAR, FAR);
+        for (component, delta) in self.position.iter_mut().zip(direction) {
+            *component = (*component + delta * force / norm.max(1)).clamp(-FAR, FAR);
         }
     }
 }
@@ -274,9 +274,12 @@ mod tests {
                         node.on_received(1, lie);
                         node.on_round_trip(&1, Duration::from_nanos(rtt), &mut rng);
 
-                        let fell = length(before.position) / 1_000;
+                        let origin_distance_us = length(before.position) / 1_000;
                         let moved = length(before.away_from(&node.own));
-                        assert!(moved <= STEP_MAX + fell * fell / GRAVITY + 4, "{moved} by {lie:?}");
+                        assert!(
+                            moved <= STEP_MAX + origin_distance_us * origin_distance_us / GRAVITY + 4,
+                            "{moved} by {lie:?}"
+                        );
                         assert!((node.own.height - before.height).abs() <= STEP_MAX);
                         assert!(node.own.adjustment.abs() <= *RTT.end() / 40 && node.own.error <= ERROR_MAX);
                     }
@@ -299,7 +302,7 @@ mod tests {
         for probe in 0..200_usize {
             for a in 3..30 {
                 let b = (a + 1 + rng.below(29) as usize) % 30;
-                let told = if b < 3 {
+                let reported = if b < 3 {
                     let far = if probe % 2 == 0 { FAR } else { -FAR };
                     Coordinate {
                         position: [far, -far, far, 0],
@@ -310,23 +313,23 @@ mod tests {
                 } else {
                     nodes[b].own
                 };
-                nodes[a].on_received(b as u16, told);
+                nodes[a].on_received(b as u16, reported);
                 nodes[a].on_round_trip(&(b as u16), round_trip(a, b), &mut rng);
             }
         }
 
-        let mut wrong: Vec<f64> = Vec::new();
+        let mut errors: Vec<f64> = Vec::new();
         for a in 3..30 {
             for b in a + 1..30 {
-                let told = nodes[a].own.distance_to(&nodes[b].own);
+                let estimated = nodes[a].own.distance_to(&nodes[b].own);
                 let real = round_trip(a, b);
-                wrong.push((told.as_secs_f64() / real.as_secs_f64() - 1.0).abs());
+                errors.push((estimated.as_secs_f64() / real.as_secs_f64() - 1.0).abs());
             }
         }
 
-        wrong.sort_by(f64::total_cmp);
-        std::println!("median relative error among liars: {:.2}", wrong[wrong.len() / 2]);
-        assert!(wrong[wrong.len() / 2] < 0.5, "{}", wrong[wrong.len() / 2]);
+        errors.sort_by(f64::total_cmp);
+        std::println!("median relative error among liars: {:.2}", errors[errors.len() / 2]);
+        assert!(errors[errors.len() / 2] < 0.5, "{}", errors[errors.len() / 2]);
     }
 
     #[test]

@@ -97,9 +97,9 @@ impl Backlog {
     pub(crate) fn insert_sent(&mut self, slot: u32, transmissions: u8) {
         if self.entries > 2 * self.len() + OUTDATED_MAX {
             let tickets = &self.tickets;
-            self.queues
-                .iter_mut()
-                .for_each(|queue| queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket)));
+            for queue in &mut self.queues {
+                queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket));
+            }
             self.entries = self.len();
         }
 
@@ -144,17 +144,17 @@ impl Backlog {
         }
 
         let mut skipped = [(0, 0); SKIPS_MAX];
-        let mut skips = 0;
+        let mut skip_count = 0;
         // A sent item moves to the end of the next queue, and must not be offered twice. So the length of each queue is
         // read before items move into it.
-        let mut count = self.queues.first().map_or(0, VecDeque::len);
-        for sent in 0..self.queues.len() {
-            let next_count = self.queues.get(sent + 1).map_or(0, VecDeque::len);
-            let first_skip = skips;
+        let mut queue_len = self.queues.first().map_or(0, VecDeque::len);
+        for times_sent in 0..self.queues.len() {
+            let next_queue_len = self.queues.get(times_sent + 1).map_or(0, VecDeque::len);
+            let first_skip = skip_count;
             let mut ended = false;
 
-            for _ in 0..count {
-                let Some(entry) = self.queues[sent].pop_front() else {
+            for _ in 0..queue_len {
+                let Some(entry) = self.queues[times_sent].pop_front() else {
                     break;
                 };
                 let (slot, ticket) = entry;
@@ -163,7 +163,7 @@ impl Backlog {
                     continue;
                 }
 
-                let transmissions = sent as u8 + 1;
+                let transmissions = times_sent as u8 + 1;
                 match send(slot, transmissions) {
                     Offer::Sent { last: true } => {
                         self.tickets.remove(&slot);
@@ -171,18 +171,18 @@ impl Backlog {
                         self.finished.push(slot);
                     }
                     Offer::Sent { last: false } => {
-                        let next = usize::from(transmissions.min(TRANSMISSIONS_MAX));
-                        if self.queues.len() <= next {
+                        let next_queue = usize::from(transmissions.min(TRANSMISSIONS_MAX));
+                        if self.queues.len() <= next_queue {
                             self.queues.push(VecDeque::new());
                         }
-                        self.queues[next].push_back(entry);
+                        self.queues[next_queue].push_back(entry);
                     }
-                    Offer::Skip if skips < SKIPS_MAX => {
-                        skipped[skips] = entry;
-                        skips += 1;
+                    Offer::Skip if skip_count < SKIPS_MAX => {
+                        skipped[skip_count] = entry;
+                        skip_count += 1;
                     }
                     Offer::Skip | Offer::Full => {
-                        self.queues[sent].push_front(entry);
+                        self.queues[times_sent].push_front(entry);
                         ended = true;
                         break;
                     }
@@ -190,15 +190,14 @@ impl Backlog {
             }
 
             // Skipped items return to the front of their queue, in their original order.
-            skipped[first_skip..skips]
-                .iter()
-                .rev()
-                .for_each(|&entry| self.queues[sent].push_front(entry));
+            for &entry in skipped[first_skip..skip_count].iter().rev() {
+                self.queues[times_sent].push_front(entry);
+            }
 
             if ended {
                 return;
             }
-            count = next_count;
+            queue_len = next_queue_len;
         }
     }
 

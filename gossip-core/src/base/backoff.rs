@@ -12,7 +12,7 @@ const FREE: u8 = 3;
 /// The backoff resets when no attempt was made for longer than both the last wait and 64 units.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Backoff<const DOUBLINGS: u8> {
-    /// The number of actions allowed since the last reset, capped at `FREE + DOUBLINGS`.
+    /// The number of actions allowed since the last reset, capped at `FREE` + `DOUBLINGS`.
     allowed: u8,
     /// The earliest time of the next action.
     not_before: Instant,
@@ -23,8 +23,9 @@ pub(crate) struct Backoff<const DOUBLINGS: u8> {
 impl<const DOUBLINGS: u8> Backoff<DOUBLINGS> {
     /// Records an attempt, and returns true if the action may happen now. `unit` is the shortest wait.
     pub(crate) fn allows(&mut self, now: Instant, unit: Duration) -> bool {
-        let quiet = now.since(core::mem::replace(&mut self.last, now));
-        if quiet > self.wait(unit).max(unit.saturating_mul(64)) {
+        let idle_time = now.since(self.last);
+        self.last = now;
+        if idle_time > self.wait(unit).max(unit.saturating_mul(64)) {
             self.allowed = 0;
         } else if now < self.not_before {
             return false;

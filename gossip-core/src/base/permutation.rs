@@ -25,7 +25,8 @@ impl Permutation {
     pub(crate) fn new(len: u32, rng: &mut Rng) -> Self {
         let bits = 32 - len.saturating_sub(1).leading_zeros();
         let half_bits = bits.div_ceil(2).max(1);
-        let (a, b) = (rng.next_u64(), rng.next_u64());
+        let a = rng.next_u64();
+        let b = rng.next_u64();
         Self {
             len,
             half_bits,

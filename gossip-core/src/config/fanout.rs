@@ -46,8 +46,10 @@ impl Fanout {
             Self::Fixed(fanout) => fanout.into(),
             Self::Growing => grown(members),
             Self::Logarithmic => covering(members),
-            Self::HeavyTail { beta_hundredths } => drawn(exponent(beta_hundredths), hash_of(local).finish())
-                .min(greatest(exponent(beta_hundredths), members)),
+            Self::HeavyTail { beta_hundredths } => {
+                let uncapped = drawn(exponent(beta_hundredths), hash_of(local).finish());
+                uncapped.min(greatest(exponent(beta_hundredths), members))
+            }
         }
     }
 
@@ -97,7 +99,8 @@ fn exponent(beta_hundredths: u16) -> f64 {
 /// random number.
 fn drawn(exponent: f64, hash: u32) -> u32 {
     let uniform = (f64::from(hash) + 1.0) / 4_294_967_296.0;
-    1 << (-libm::log2(uniform) / exponent).min(CLASS_LAST.into()) as u32
+    let log2_fanout = (-libm::log2(uniform) / exponent).min(CLASS_LAST.into()) as u32;
+    1 << log2_fanout
 }
 
 /// Returns the cap of a heavy-tailed fan-out: N^(1/(β−1)), which is about the largest of N draws.

@@ -262,6 +262,7 @@ impl Config {
     /// # Errors
     /// Returns an error that names the first invalid value.
     pub fn check(&self) -> Result<(), ConfigError> {
+        let valid_spans = Duration::from_millis(1)..=Duration::from_secs(86_400);
         for (name, span) in [
             ("gossip_interval", self.gossip_interval),
             ("probe_interval", self.probe_interval),
@@ -271,15 +272,10 @@ impl Config {
             ("event_lifetime", self.event_lifetime),
             ("tombstone_lifetime", self.tombstone_lifetime),
         ] {
-            rule(
-                (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(&span),
-                name,
-                "must be 1 ms to 1 day",
-            )?;
+            rule(valid_spans.contains(&span), name, "must be 1 ms to 1 day")?;
         }
-        let sync = (Duration::from_millis(1)..=Duration::from_secs(86_400)).contains(&self.sync_interval);
         rule(
-            sync || self.sync_interval.is_zero(),
+            valid_spans.contains(&self.sync_interval) || self.sync_interval.is_zero(),
             "sync_interval",
             "must be 1 ms to 1 day, or 0 for no anti-entropy",
         )?;
@@ -368,8 +364,11 @@ impl Config {
             "queries_max",
             "must be 1 to 1,024",
         )?;
-        let answers = (1..=1_000_000).contains(&self.answers_per_second_max);
-        rule(answers, "answers_per_second_max", "must be 1 to 1,000,000")?;
+        rule(
+            (1..=1_000_000).contains(&self.answers_per_second_max),
+            "answers_per_second_max",
+            "must be 1 to 1,000,000",
+        )?;
 
         rule(
             (1..=1 << 20).contains(&self.outbox_max),

@@ -56,17 +56,31 @@ impl Strategy {
     pub const ALL: [Self; 4] = [Self::Push, Self::Pull, Self::PushPull, Self::Eager];
 
     pub(crate) const fn rules(self) -> Rules {
-        let (calls_without_news, asks_for_answer, calls_carry_events, forwards_at_once) = match self {
-            Self::Push => (Some(false), false, true, false),
-            Self::Pull => (Some(true), true, false, false),
-            Self::PushPull => (None, true, true, false),
-            Self::Eager => (None, true, true, true),
-        };
-        Rules {
-            calls_without_news,
-            asks_for_answer,
-            calls_carry_events,
-            forwards_at_once,
+        match self {
+            Self::Push => Rules {
+                calls_without_news: Some(false),
+                asks_for_answer: false,
+                calls_carry_events: true,
+                forwards_at_once: false,
+            },
+            Self::Pull => Rules {
+                calls_without_news: Some(true),
+                asks_for_answer: true,
+                calls_carry_events: false,
+                forwards_at_once: false,
+            },
+            Self::PushPull => Rules {
+                calls_without_news: None,
+                asks_for_answer: true,
+                calls_carry_events: true,
+                forwards_at_once: false,
+            },
+            Self::Eager => Rules {
+                calls_without_news: None,
+                asks_for_answer: true,
+                calls_carry_events: true,
+                forwards_at_once: true,
+            },
         }
     }
 }

@@ -119,10 +119,11 @@ impl<A: Address> Ledgers<A> {
     }
 
     /// Gives up the holes whose events have expired, and returns the origin and the number of missed events for each
-    /// affected ledger. Drops the unused ledgers of earlier lives, and of origins for which `known` returns false.
-    pub(crate) fn sweep(&mut self, now: Instant, config: &Config, known: impl Fn(&A) -> bool) -> Vec<(A, u64)> {
+    /// affected ledger. Drops the unused ledgers of earlier lives, and of origins for which `is_known` returns false.
+    pub(crate) fn sweep(&mut self, now: Instant, config: &Config, is_known: impl Fn(&A) -> bool) -> Vec<(A, u64)> {
         if now.since(self.period) >= config.recent_span() {
-            (self.period, self.active) = (now, [0, self.active[0]]);
+            self.period = now;
+            self.active = [0, self.active[0]];
         }
 
         let mut missed = Vec::new();
@@ -131,9 +132,9 @@ impl<A: Address> Ledgers<A> {
         }
         self.next_sweep = now + config.event_lifetime / 4;
 
-        let mut latest: BTreeMap<A, Instant> = BTreeMap::new();
+        let mut last_use_by_origin: BTreeMap<A, Instant> = BTreeMap::new();
         for (&(origin, _), ledger) in &mut self.ledgers {
-            latest
+            last_use_by_origin
                 .entry(origin)
                 .and_modify(|used| *used = ledger.used.max(*used))
                 .or_insert(ledger.used);
@@ -147,7 +148,9 @@ impl<A: Address> Ledgers<A> {
             // The ledger of a known origin is dropped only if another of its ledgers was used more than two event
             // lifetimes later. So a late copy from an earlier life cannot displace the ledger of the present life.
             let unused_from = ledger.used + 2 * config.event_lifetime;
-            now <= unused_from || ledger.expiry.is_some() || (latest[origin] <= unused_from && known(origin))
+            now <= unused_from
+                || ledger.expiry.is_some()
+                || (last_use_by_origin[origin] <= unused_from && is_known(origin))
         });
 
         self.ranges = self.ledgers.values().map(Ledger::further_ranges).sum();
@@ -157,9 +160,8 @@ impl<A: Address> Ledgers<A> {
 
 impl Ledger {
     fn new(now: Instant) -> Self {
-        let settled = Ranges::default();
         Self {
-            settled,
+            settled: Ranges::default(),
             owed: None,
             young: None,
             floor: 0,

@@ -100,8 +100,12 @@ impl Log {
     /// of the gossip store's limits. Only unconfirmed events of the same or a higher priority count. If there are none,
     /// the event always fits.
     pub(crate) fn has_room(&self, len: usize, priority: Priority, shares: usize, config: &Config) -> bool {
-        let classes = self.unconfirmed[priority as usize..].iter();
-        let (events, bytes) = classes.fold((0, len), |sum, class| (sum.0 + class.0, sum.1 + class.1));
+        let mut events = 0_usize;
+        let mut bytes = len;
+        for &(priority_events, priority_bytes) in &self.unconfirmed[priority as usize..] {
+            events += priority_events;
+            bytes += priority_bytes;
+        }
         events == 0 || (events < config.events_max / shares && bytes <= config.event_bytes_max / shares)
     }
 
@@ -153,9 +157,8 @@ impl Log {
 
     /// Returns an event in the form in which it is sent, together with its stamp, or `None` if it is not in the log.
     pub(crate) fn get<A>(&self, now: Instant, origin: A, number: u64) -> Option<Stamped<'_, A>> {
-        let entry = self
-            .entries
-            .get(usize::try_from(number.checked_sub(self.floor)?).ok()?)?;
+        let index = usize::try_from(number.checked_sub(self.floor)?).ok()?;
+        let entry = self.entries.get(index)?;
         let rumor = Rumor {
             origin,
             sequence: self.sequence(number),

@@ -65,12 +65,12 @@ impl Peer {
     pub(crate) fn is_due(&self, now: Instant, config: &Config) -> bool {
         self.pending.is_none_or(|pending| {
             let is_silent = now.since(pending.first_sent) >= 2 * config.probe_interval;
-            now.since(pending.sent)
-                >= if is_silent {
-                    config.probe_interval
-                } else {
-                    config.gossip_interval / 2
-                }
+            let retry_delay = if is_silent {
+                config.probe_interval
+            } else {
+                config.gossip_interval / 2
+            };
+            now.since(pending.sent) >= retry_delay
         })
     }
 }

@@ -34,9 +34,9 @@ impl Ranges {
         let end = self.0.partition_point(|range| range.start <= new.end);
         let touched = &self.0[first..end];
         let known: u64 = touched.iter().map(|range| range.end - range.start).sum();
-        let merged = touched
-            .iter()
-            .fold(new, |all, range| all.start.min(range.start)..all.end.max(range.end));
+        let merged = touched.iter().fold(new, |union, range| {
+            union.start.min(range.start)..union.end.max(range.end)
+        });
         let added = merged.end - merged.start - known;
 
         self.0.splice(first..end, [merged]);

@@ -38,8 +38,8 @@ impl Timeline {
     pub(super) fn push(&mut self, now: Instant, number: u64) {
         if self.runs.len() >= RUNS_MIN.max(2 * self.merged) {
             self.runs.dedup_by(|later, run| {
-                let merges =
-                    later.to.since(run.from) <= (now.since(later.to) / RESOLUTION).max(Duration::from_millis(1));
+                let span_max = (now.since(later.to) / RESOLUTION).max(Duration::from_millis(1));
+                let merges = later.to.since(run.from) <= span_max;
                 if merges {
                     run.to = later.to;
                 }
@@ -53,9 +53,8 @@ impl Timeline {
 
     /// Returns the number of the first event that is known to have started at `time` or later.
     pub(super) fn first_since(&self, time: Instant) -> Option<u64> {
-        self.runs
-            .get(self.runs.partition_point(|run| run.from < time))
-            .map(|run| run.first)
+        let index = self.runs.partition_point(|run| run.from < time);
+        self.runs.get(index).map(|run| run.first)
     }
 }
 

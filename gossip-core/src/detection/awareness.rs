@@ -23,8 +23,8 @@ impl Awareness {
     /// sent neither an `Ack` nor a `Nack`. Each silent helper suggests that this node is at fault, and adds 1. If there
     /// were no helpers, the score rises by 1.
     pub(crate) fn on_probe_failure(&mut self, helpers: u8, silent: u8, max: u8) {
-        let bad = if helpers == 0 { 1 } else { silent };
-        self.score = self.score.saturating_add(bad).min(max);
+        let penalty = if helpers == 0 { 1 } else { silent };
+        self.score = self.score.saturating_add(penalty).min(max);
     }
 
     /// Raises the score by 1, because this node had to refute a suspicion about itself, or was stalled. The Lifeguard

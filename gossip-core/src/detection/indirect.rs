@@ -80,7 +80,8 @@ impl<A> IndirectProbe<A> {
             self.nack = None;
             Some(Action::Nack)
         } else if due(self.verdict) {
-            (self.verdict, self.retry) = (None, None);
+            self.verdict = None;
+            self.retry = None;
             Some(Action::Fail)
         } else if due(self.retry) {
             self.retry = Some(now + spacing(config));

@@ -68,10 +68,10 @@ impl<A: Copy + Eq> Detector<A> {
     /// Starts the probe of a protocol period. Returns the sequence number of its first ping, and its timeouts.
     pub(crate) fn start_probe(&mut self, now: Instant, target: Slot, addr: A, config: &Config) -> (u32, ProbeTimeouts) {
         let Config { probe_timeout, probe_pings, .. } = *config;
-        let least = config.retransmission_min();
+        let margin_min = config.retransmission_min();
         let rto = self
             .round_trips
-            .retransmission_timeout(target, least)
+            .retransmission_timeout(target, margin_min)
             .filter(|_| measures(config));
         let rto = rto.map(|rto| self.awareness.scale(rto));
         let timeouts = ProbeTimeouts::new(self.awareness.scale(probe_timeout), probe_pings, rto);

@@ -149,7 +149,8 @@ impl<A: Copy + Eq> Probe<A> {
     /// Returns the index of the ping with this sequence number, counted from 0, or `None` if this probe sent no such
     /// ping.
     fn repeat_of(&self, seq: u32) -> Option<u32> {
-        Some((seq.wrapping_sub(self.seq)) % SEQUENCES).filter(|&repeat| seq < SEQUENCES && repeat <= self.repeats)
+        let index = seq.wrapping_sub(self.seq) % SEQUENCES;
+        (seq < SEQUENCES && index <= self.repeats).then_some(index)
     }
 
     /// Returns the round-trip time of the ping that the target answered. Each probe gives at most one sample, and only
@@ -160,12 +161,17 @@ impl<A: Copy + Eq> Probe<A> {
             repeat if repeat == self.repeats => self.sent_last,
             _ => return None,
         };
-        (!core::mem::replace(&mut self.measured, true)).then(|| now.since(sent))
+        if self.measured {
+            return None;
+        }
+
+        self.measured = true;
+        Some(now.since(sent))
     }
 
     pub(crate) fn on_nack(&mut self, helper: Slot) {
-        if let Some(place) = self.place(helper) {
-            self.nacks |= 1 << place;
+        if let Some(index) = self.place(helper) {
+            self.nacks |= 1 << index;
         }
     }
 

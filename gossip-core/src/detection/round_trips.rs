@@ -36,51 +36,51 @@ impl RoundTrips {
     /// Adds a measured round trip.
     pub(crate) fn sample(&mut self, slot: Slot, rtt: Duration) {
         let len = self.0.len();
-        let wanted = slot as usize + 1;
-        if len < wanted {
+        let needed_len = slot as usize + 1;
+        if len < needed_len {
             // Members are probed in a random order, so the vector grows only about ln N times for N members.
-            self.0.reserve_exact(wanted - len);
-            self.0.resize(wanted, RoundTrip::default());
+            self.0.reserve_exact(needed_len - len);
+            self.0.resize(needed_len, RoundTrip::default());
         }
 
-        let known = &mut self.0[slot as usize];
+        let estimate = &mut self.0[slot as usize];
         let sample = u64::try_from(rtt.as_micros())
             .unwrap_or(u64::MAX)
             .div_ceil(UNIT)
             .clamp(1, u16::MAX.into()) as u16;
-        *known = if known.srtt == 0 {
+        *estimate = if estimate.srtt == 0 {
             RoundTrip { srtt: sample, rttvar: sample.div_ceil(2) }
         } else {
             let average = |old: u16, new: u16, weight: u32| {
                 // Rounded up, so that a steady value is reached from below as well.
                 ((u32::from(old) * (weight - 1) + u32::from(new)).div_ceil(weight)) as u16
             };
-            let rttvar = average(known.rttvar, known.srtt.abs_diff(sample), 4);
-            RoundTrip { srtt: average(known.srtt, sample, 8), rttvar }
+            let rttvar = average(estimate.rttvar, estimate.srtt.abs_diff(sample), 4);
+            RoundTrip { srtt: average(estimate.srtt, sample, 8), rttvar }
         };
     }
 
     /// Discards the estimate for a member. This is needed when the member did not answer, or when its slot is freed for
     /// another member.
     pub(crate) fn forget(&mut self, slot: Slot) {
-        if let Some(known) = self.0.get_mut(slot as usize) {
-            *known = RoundTrip::default();
+        if let Some(estimate) = self.0.get_mut(slot as usize) {
+            *estimate = RoundTrip::default();
         }
     }
 
     /// Returns the smoothed round-trip time (SRTT), or `None` if the member has no estimate.
     pub(crate) fn smoothed(&self, slot: Slot) -> Option<Duration> {
-        self.known(slot).map(|known| duration(known.srtt.into()))
+        self.known(slot).map(|estimate| duration(estimate.srtt.into()))
     }
 
-    /// Returns the retransmission timeout (RTO) with `least` as G, or `None` if the member has no estimate.
-    pub(crate) fn retransmission_timeout(&self, slot: Slot, least: Duration) -> Option<Duration> {
-        let known = self.known(slot)?;
-        Some(duration(known.srtt.into()) + least.max(duration(4 * u64::from(known.rttvar))))
+    /// Returns the retransmission timeout (RTO) with `margin_min` as G, or `None` if the member has no estimate.
+    pub(crate) fn retransmission_timeout(&self, slot: Slot, margin_min: Duration) -> Option<Duration> {
+        let estimate = self.known(slot)?;
+        Some(duration(estimate.srtt.into()) + margin_min.max(duration(4 * u64::from(estimate.rttvar))))
     }
 
     fn known(&self, slot: Slot) -> Option<RoundTrip> {
-        self.0.get(slot as usize).copied().filter(|known| known.srtt > 0)
+        self.0.get(slot as usize).copied().filter(|estimate| estimate.srtt > 0)
     }
 }
 

@@ -61,7 +61,7 @@ impl Stall {
     /// Records that a timer was served in time, so datagrams are again read as they arrive. This has no effect at the
     /// very instant at which a stall was detected.
     pub(crate) fn on_punctual_timer(&mut self, now: Instant) {
-        self.input_delayed = self.input_delayed.filter(|(_, found)| *found >= now);
+        self.input_delayed = self.input_delayed.filter(|(_, detected_at)| *detected_at >= now);
     }
 
     /// Returns the time since which the current datagram may have waited unread, or `None` if the node is not

@@ -45,21 +45,18 @@ impl<A: Address> Suspicion<A> {
     /// Starts a suspicion by `accuser` in a cluster of size `members`.
     pub(crate) fn new(now: Instant, accuser: A, members: u32, config: &Config) -> Self {
         // The accuser and the suspect cannot confirm.
-        let possible = members.saturating_sub(2).min(u32::from(config.suspicion_confirmations));
-        let min = scaled(
-            config
-                .probe_interval
-                .saturating_mul(u32::from(config.suspicion_multiplier)),
-            members,
-        )
-        .max(config.suspicion_min);
+        let possible_confirmations = members.saturating_sub(2).min(u32::from(config.suspicion_confirmations));
+        let base_timeout = config
+            .probe_interval
+            .saturating_mul(u32::from(config.suspicion_multiplier));
+        let min = scaled(base_timeout, members).max(config.suspicion_min);
 
         Self {
             started: now,
             accusers: [accuser; ACCUSERS_MAX],
             count: 1,
             turn: 0,
-            confirmations_max: possible as u8,
+            confirmations_max: possible_confirmations as u8,
             min,
             max: min.saturating_mul(u32::from(config.suspicion_max_multiplier)),
             limit: None,
@@ -160,12 +157,8 @@ fn timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duratio
 /// Returns `span` · max(1, log10 `members`).
 fn scaled(span: Duration, members: u32) -> Duration {
     let factor = (log2_fixed(members.max(1)) * 65_536 / LOG2_10).max(65_536);
-    Duration::from_micros(
-        u64::try_from(span.as_micros())
-            .unwrap_or(u64::MAX)
-            .saturating_mul(factor)
-            / 65_536,
-    )
+    let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
+    Duration::from_micros(micros.saturating_mul(factor) / 65_536)
 }
 
 #[cfg(test)]

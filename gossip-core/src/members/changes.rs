@@ -44,7 +44,8 @@ impl<A: Copy> ChangeLog<A> {
     /// Returns the changes after `version`, or `None` if some of them are no longer kept.
     pub(crate) fn since(&self, version: u64) -> Option<impl Iterator<Item = A> + '_> {
         let missed = usize::try_from(self.version.checked_sub(version)?).ok()?;
-        Some(self.log.range(self.log.len().checked_sub(missed)?..).copied())
+        let start = self.log.len().checked_sub(missed)?;
+        Some(self.log.range(start..).copied())
     }
 }
 

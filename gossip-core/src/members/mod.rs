@@ -114,13 +114,12 @@ impl<A: Address> Members<A> {
             || Arc::new(Table::new(FixedState::with_seed(hash_seed))),
             |table| table.0.clone(),
         );
-        let found = table.find(&local);
-        let cycle = Cycle::NEW;
+        let own_slot = table.find(&local);
         let mut members = Self {
             table,
-            me: found.unwrap_or(0),
+            me: own_slot.unwrap_or(0),
             sender: 0,
-            cycle,
+            cycle: Cycle::NEW,
             ring: Ring::default(),
             changes: ChangeLog::new(0),
             names: None,
@@ -128,7 +127,7 @@ impl<A: Address> Members<A> {
             hash_seed,
         };
 
-        match found {
+        match own_slot {
             None => members.me = members.insert(local, alive(incarnation), stated(metadata)),
             Some(me) => {
                 // The node's own row is replaced only if it differs, because any change copies the shared table.
@@ -302,8 +301,9 @@ impl<A: Address> Members<A> {
     pub(crate) fn keep_names(&mut self, wanted: bool) {
         self.names = wanted.then(|| {
             let mut names = NameIndex::new(FixedState::with_seed(self.hash_seed));
-            self.slots()
-                .for_each(|slot| names.replace(slot, &[], self.metadata(slot).bytes));
+            for slot in self.slots() {
+                names.replace(slot, &[], self.metadata(slot).bytes);
+            }
             names
         });
     }
@@ -323,14 +323,14 @@ impl<A: Address> Members<A> {
     pub(crate) fn random_peers(&self, count: usize, except: Option<Slot>, rng: &mut Rng, chosen: &mut Vec<Slot>) {
         chosen.clear();
 
-        let allowed = |slot: Slot| Some(slot) != except && self.is_peer(slot);
-        let others = self.peers() - u32::from(except.is_some_and(|slot| self.is_peer(slot)));
-        let wanted = count.min(others as usize);
+        let is_candidate = |slot: Slot| Some(slot) != except && self.is_peer(slot);
+        let candidates = self.peers() - u32::from(except.is_some_and(|slot| self.is_peer(slot)));
+        let wanted = count.min(candidates as usize);
 
-        if 2 * wanted >= others as usize {
+        if 2 * wanted >= candidates as usize {
             // If at least half of the candidates are wanted, repeated drawing would hit many duplicates. So all
             // candidates are collected and partially shuffled.
-            chosen.extend(self.slots().filter(|&slot| allowed(slot)));
+            chosen.extend(self.slots().filter(|&slot| is_candidate(slot)));
             for i in 0..wanted {
                 let j = i + rng.below((chosen.len() - i) as u32) as usize;
                 chosen.swap(i, j);
@@ -340,7 +340,7 @@ impl<A: Address> Members<A> {
 
         while chosen.len() < wanted {
             let slot = rng.below(self.table.rows());
-            if allowed(slot) && !chosen.contains(&slot) {
+            if is_candidate(slot) && !chosen.contains(&slot) {
                 chosen.push(slot);
             }
         }

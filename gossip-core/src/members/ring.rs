@@ -31,14 +31,14 @@ impl Ring {
 /// Returns the alive member among `slots` that comes first after `me` on the ring.
 fn nearest<A: Address>(table: &Table<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
     let local = table.get(me)?.addr;
-    let place = |slot| {
+    let ring_position = |slot| {
         let row = table
             .get(slot)
             .filter(|row| slot != me && row.state == MemberState::Alive)?;
         // `false` sorts first, so addresses above the local one come before those that wrap around.
         Some((row.addr < local, row.addr, slot))
     };
-    slots.filter_map(place).min().map(|(.., slot)| slot)
+    slots.filter_map(ring_position).min().map(|(.., slot)| slot)
 }
 
 #[cfg(test)]

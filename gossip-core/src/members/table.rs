@@ -100,14 +100,14 @@ impl<A: Address> Table<A> {
 
     #[inline(always)]
     pub(crate) fn find(&self, addr: &A) -> Option<Slot> {
-        let is_it = |&slot: &Slot| self.get(slot).is_some_and(|row| row.addr == *addr);
-        self.index.find(hash(&self.hasher, addr), is_it).copied()
+        let has_addr = |&slot: &Slot| self.get(slot).is_some_and(|row| row.addr == *addr);
+        self.index.find(hash(&self.hasher, addr), has_addr).copied()
     }
 
     #[inline]
     pub(crate) fn metadata(&self, slot: Slot) -> Metadata<'_> {
-        let own = self.metadata.get(&slot);
-        own.map_or(Metadata::default(), |(version, bytes)| Metadata {
+        let stored = self.metadata.get(&slot);
+        stored.map_or(Metadata::default(), |(version, bytes)| Metadata {
             version: *version,
             bytes,
         })
@@ -159,7 +159,8 @@ impl<A: Address> Table<A> {
         let Some(row) = self.get_mut(slot) else { return };
         let identity = hash_of(&row.addr);
         let old = row.claim();
-        (row.incarnation, row.state) = (claim.incarnation, claim.state);
+        row.incarnation = claim.incarnation;
+        row.state = claim.state;
 
         let known = self.metadata(slot);
         let item = |claim: Claim, metadata| {
@@ -170,10 +171,12 @@ impl<A: Address> Table<A> {
         };
         let before = item(old, known);
         let after = item(claim, metadata.unwrap_or(known));
-        before
-            .into_iter()
-            .chain(after)
-            .for_each(|item| self.digests.toggle(item));
+        if let Some(old_item) = before {
+            self.digests.toggle(old_item);
+        }
+        if let Some(new_item) = after {
+            self.digests.toggle(new_item);
+        }
         self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
 
         match metadata {
@@ -221,7 +224,9 @@ impl<A: Address> Table<A> {
             let row = self.get(slot).expect("a member");
             assert_eq!(self.find(&row.addr), Some(slot), "{row:?} is found by its address");
             live += u32::from(row.state.is_live());
-            self.item(slot).into_iter().for_each(|item| digests.toggle(item));
+            if let Some(item) = self.item(slot) {
+                digests.toggle(item);
+            }
         }
 
         assert_eq!((self.len(), self.live), (self.index.len(), live));

@@ -79,7 +79,10 @@ impl Address for SocketAddr {
                 let (octets, rest) = rest.split_first_chunk::<16>()?;
                 let ip = Ipv6Addr::from(*octets);
                 // An IPv4-mapped address is rejected, so that each address has only one encoding.
-                (ip.to_ipv4_mapped().is_none().then_some(ip)?.into(), rest)
+                if ip.to_ipv4_mapped().is_some() {
+                    return None;
+                }
+                (ip.into(), rest)
             }
             _ => return None,
         };

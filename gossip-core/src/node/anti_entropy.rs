@@ -180,20 +180,20 @@ impl<A: Address> Node<A> {
             (false, false) => (0, state.unanswered.saturating_add(1)),
         };
 
-        let (least, doublings) = match (quiet, state.answered) {
+        let (base_pause, doublings) = match (quiet, state.answered) {
             (true, _) => (self.config.gossip_interval, fruitless),
             (false, true) => (self.config.sync_interval, fruitless),
             (false, false) => (self.config.gossip_interval, unanswered),
         };
-        let mut gap = least.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
+        let mut pause = base_pause.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
 
         let tried = if fruitless == 0 { 0 } else { state.tried };
-        let bit = 1 << (difference % u64::BITS);
-        if fruitless > 0 && tried & bit == 0 {
-            gap = gap.min(self.config.sync_interval);
+        let difference_bit = 1 << (difference % u64::BITS);
+        if fruitless > 0 && tried & difference_bit == 0 {
+            pause = pause.min(self.config.sync_interval);
         }
 
-        if self.phase != Phase::Member || state.opened.is_some_and(|opened| now.since(opened) < gap) {
+        if self.phase != Phase::Member || state.opened.is_some_and(|opened| now.since(opened) < pause) {
             return;
         }
 
@@ -213,7 +213,7 @@ impl<A: Address> Node<A> {
             learnt,
             answered: false,
             fruitless,
-            tried: tried | bit,
+            tried: tried | difference_bit,
             unanswered,
             short_news: 0,
             late: if state.answered { 0 } else { state.late },
@@ -239,9 +239,9 @@ impl<A: Address> Node<A> {
     /// datagram.
     pub(super) fn on_short_news(&mut self) {
         let state = &mut self.anti_entropy;
-        state.short_news = state
-            .short_news
-            .saturating_add(u8::from(is_short(state.fruitless, state.unanswered)));
+        if is_short(state.fruitless, state.unanswered) {
+            state.short_news = state.short_news.saturating_add(1);
+        }
         self.counters.syncs_shortened += u64::from(state.short_news == 2);
     }
 
@@ -258,21 +258,22 @@ impl<A: Address> Node<A> {
     /// Answers a `SyncOpen` with a sketch of the buckets whose digests differ, or with a list if that is shorter.
     pub(super) fn on_sync_open(&mut self, from: A, bits: u8, digests: &[u8]) {
         let mut reader = Reader::new(digests);
-        let buckets = (0..1_usize << bits).fold(0, |buckets, number| {
-            let same = reader.u32() == Some(self.bucket_digest(number, bits));
-            buckets | u64::from(!same) << number
-        });
+        let mut buckets = 0_u64;
+        for number in 0..1_usize << bits {
+            let differs = reader.u32() != Some(self.bucket_digest(number, bits));
+            buckets |= u64::from(differs) << number;
+        }
         if buckets == 0 {
             return;
         }
 
-        let room = self.symbols_per_datagram();
+        let symbols_max = self.symbols_per_datagram();
         let symbols = match estimate(bits, buckets.count_ones()) {
             // A small difference takes about 1.7 symbols per item. Both formulas add a margin, which is larger while
             // news may arrive during the exchange.
-            Some(items) if self.has_news() => (3 * items + 16).min(room),
-            Some(items) => (2 * items + 6).min(room),
-            None => room,
+            Some(items) if self.has_news() => (3 * items + 16).min(symbols_max),
+            Some(items) => (2 * items + 6).min(symbols_max),
+            None => symbols_max,
         };
 
         let by_list = self.list_bytes(bits, buckets) <= symbols as usize * SYMBOL_LEN;
@@ -310,16 +311,16 @@ impl<A: Address> Node<A> {
         symbols: &[u8],
     ) {
         // Symbols that this node did not request leave the running exchange unchanged.
-        let few = symbols.len() <= SYMBOLS_PER_DATAGRAM_MAX as usize * SYMBOL_LEN;
+        let is_within_limit = symbols.len() <= SYMBOLS_PER_DATAGRAM_MAX as usize * SYMBOL_LEN;
         let requested = self.anti_entropy.running.take_if(|exchange| {
             let held = exchange.symbols.len();
-            let same = (exchange.bits, exchange.buckets) == (bits, buckets);
-            let next = first == 0 || (same && first as usize == held);
+            let same_buckets = (exchange.bits, exchange.buckets) == (bits, buckets);
+            let is_next = first == 0 || (same_buckets && first as usize == held);
             // Symbols can be early only if some are held already. After the sketch was restarted, symbols of the
             // earlier sketch are useless.
-            let early = same && held > 0 && first as usize > held && !symbols.is_empty();
-            let repeated = exchange.early.iter().any(|&(other, _)| other == first);
-            exchange.peer == from && exchange.expected > 0 && (next || (early && !repeated)) && few
+            let is_early = same_buckets && held > 0 && first as usize > held && !symbols.is_empty();
+            let is_repeated = exchange.early.iter().any(|&(other, _)| other == first);
+            exchange.peer == from && exchange.expected > 0 && (is_next || (is_early && !is_repeated)) && is_within_limit
         });
         let Some(mut exchange) = requested else {
             self.anti_entropy.late = LATE_MAX.min(self.anti_entropy.late + 1);
@@ -334,7 +335,9 @@ impl<A: Address> Node<A> {
         if first == 0 {
             exchange.symbols.clear();
             exchange.early.clear();
-            (exchange.bits, exchange.buckets, exchange.digest) = (bits, buckets, digest);
+            exchange.bits = bits;
+            exchange.buckets = buckets;
+            exchange.digest = digest;
         } else if exchange.digest != digest {
             // The peer's items changed between two datagrams, so the sketch has to start again.
             exchange.symbols.clear();
@@ -342,10 +345,10 @@ impl<A: Address> Node<A> {
             return;
         }
 
+        // The new symbols join the early ones, and all that continue the sketch without a gap are appended to it.
         let held = exchange.symbols.len();
-        exchange
-            .early
-            .push((first, symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect()));
+        let decoded: Vec<Symbol> = symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect();
+        exchange.early.push((first, decoded));
         while let Some(next) = exchange
             .early
             .iter()
@@ -357,9 +360,9 @@ impl<A: Address> Node<A> {
 
         // Each attempt to decode scans all known items, so it is not made for every datagram. But some attempts come
         // before the last datagram, because that one may be lost.
-        let grew = exchange.symbols.len() > held && exchange.expected.is_power_of_two();
+        let is_worth_decoding = exchange.symbols.len() > held && exchange.expected.is_power_of_two();
         let more_expected = exchange.expected > 0 && !symbols.is_empty();
-        if more_expected && !grew {
+        if more_expected && !is_worth_decoding {
             self.anti_entropy.running = Some(exchange);
             return;
         }
@@ -383,8 +386,8 @@ impl<A: Address> Node<A> {
         exchange.early.clear();
 
         let datagrams = received.clamp(1, DATAGRAMS_MAX);
-        let all = u32::from(received.saturating_add(datagrams)) * self.symbols_per_datagram();
-        if all > SYMBOLS_MAX || self.list_bytes(bits, buckets) < all as usize * SYMBOL_LEN {
+        let total_symbols = u32::from(received.saturating_add(datagrams)) * self.symbols_per_datagram();
+        if total_symbols > SYMBOLS_MAX || self.list_bytes(bits, buckets) < total_symbols as usize * SYMBOL_LEN {
             self.counters.syncs_by_list += 1;
             // The peer's list will end the exchange.
             exchange.expected = 0;
@@ -445,9 +448,9 @@ impl<A: Address> Node<A> {
         let mut members = corrections;
         let mut events = Vec::new();
         if !wanted.is_empty() && self.grant(LIST_GRANTS) {
-            let (known, kept) = self.select(|item| wanted.binary_search(&identity(item)).is_ok());
-            members.extend(known);
-            events = kept;
+            let (wanted_members, wanted_events) = self.select(|item| wanted.binary_search(&identity(item)).is_ok());
+            members.extend(wanted_members);
+            events = wanted_events;
         }
 
         self.send_missing(
@@ -525,7 +528,8 @@ impl<A: Address> Node<A> {
 
     /// Computes and encodes `count` symbols of the sketch of the selected buckets, starting at index `first`.
     pub(super) fn symbols(&self, bits: u8, buckets: u64, first: u32, count: u32) -> Vec<u8> {
-        let mut symbols = alloc::vec![Symbol::default(); count.min(SYMBOLS_MAX.saturating_sub(first)) as usize];
+        let count = count.min(SYMBOLS_MAX.saturating_sub(first));
+        let mut symbols = alloc::vec![Symbol::default(); count as usize];
         self.items_in(bits, buckets)
             .for_each(|item| sketch::add(&mut symbols, first, item));
         symbols.into_iter().flat_map(Symbol::to_bytes).collect()
@@ -539,13 +543,13 @@ impl<A: Address> Node<A> {
     pub(super) fn symbols_in(&self, len: usize) -> u32 {
         // The 8 further bytes are for the message's other fields: the buckets, the index of the first symbol, and the
         // length.
-        let taken = SEALED_HEADER_LEN + TAG_LEN + message_max::<A>() + 8;
-        ((len.saturating_sub(taken) / SYMBOL_LEN) as u32).clamp(1, SYMBOLS_PER_DATAGRAM_MAX)
+        let overhead = SEALED_HEADER_LEN + TAG_LEN + message_max::<A>() + 8;
+        ((len.saturating_sub(overhead) / SYMBOL_LEN) as u32).clamp(1, SYMBOLS_PER_DATAGRAM_MAX)
     }
 
     /// Returns the approximate total length of the two lists that the nodes would exchange for the selected buckets.
     fn list_bytes(&self, bits: u8, buckets: u64) -> usize {
-        let all = self.members.len() * MEMBER_BYTES + self.rumors.len() * EVENT_BYTES + self.rumors.bytes();
-        2 * ((all * buckets.count_ones() as usize) >> bits)
+        let full_list_bytes = self.members.len() * MEMBER_BYTES + self.rumors.len() * EVENT_BYTES + self.rumors.bytes();
+        2 * ((full_list_bytes * buckets.count_ones() as usize) >> bits)
     }
 }

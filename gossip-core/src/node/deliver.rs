@@ -179,13 +179,16 @@ impl<A: Address> Node<A> {
     ///
     /// Replies with a `Receipt` if this node was polled, or if it needs to learn the first event that it is owed.
     pub(super) fn on_progress(&mut self, now: Instant, stream: Stream<A>, floor: u64, poll: Option<(u32, Range<u64>)>) {
-        let (token, asked) = poll.unwrap_or_default();
-        let read = |ledger: &mut Ledger| {
+        let (token, polled_range) = poll.unwrap_or_default();
+        let update_ledger = |ledger: &mut Ledger| {
             ledger.set_floor(floor);
-            let wants_owed = ledger.owed().is_none() && ledger.holes(0..floor.max(asked.end)).next().is_some();
-            (wants_owed, ledger.holes(asked).take(HOLES_MAX).collect::<Vec<_>>())
+            let wants_owed = ledger.owed().is_none() && ledger.holes(0..floor.max(polled_range.end)).next().is_some();
+            (
+                wants_owed,
+                ledger.holes(polled_range).take(HOLES_MAX).collect::<Vec<_>>(),
+            )
         };
-        let Some((wants_owed, holes)) = self.with_ledger(now, stream, read) else {
+        let Some((wants_owed, holes)) = self.with_ledger(now, stream, update_ledger) else {
             return;
         };
 

@@ -47,37 +47,37 @@ impl<A: Address> Node<A> {
     /// Sends a direct query to the live addressees that have not confirmed it, and schedules the next repetition with
     /// exponential backoff. Drops the query's state if no such addressee is left.
     pub(super) fn on_ask_timeout(&mut self, now: Instant, sequence: u64) {
-        let Some(mut asking) = self.asking.remove(&sequence) else {
+        let Some(mut pending) = self.asking.remove(&sequence) else {
             return;
         };
-        asking.members.retain(|to| {
+        pending.members.retain(|to| {
             self.live_peer(to)
                 .is_some_and(|slot| self.queries.awaits(now, sequence, slot))
         });
 
-        let mut pause = None;
-        for &to in &asking.members {
-            self.enqueue_request(now, to, asking.attempts > 0, || {
-                Content::Ask(Box::new(asking.ask.clone()))
+        let mut retry_delay = None;
+        for &to in &pending.members {
+            self.enqueue_request(now, to, pending.attempts > 0, || {
+                Content::Ask(Box::new(pending.ask.clone()))
             });
-            pause = pause.max(Some(self.response_timeout(&to)));
+            retry_delay = retry_delay.max(Some(self.response_timeout(&to)));
         }
 
-        if let Some(pause) = pause {
-            let pause = pause
-                .saturating_mul(1 << asking.attempts.min(16))
+        if let Some(retry_delay) = retry_delay {
+            let retry_delay = retry_delay
+                .saturating_mul(1 << pending.attempts.min(16))
                 .min(self.config.probe_timeout);
-            self.timers.set(Timer::Ask(sequence), now + pause);
+            self.timers.set(Timer::Ask(sequence), now + retry_delay);
             self.asking
-                .insert(sequence, Asking { attempts: asking.attempts + 1, ..asking });
+                .insert(sequence, Asking { attempts: pending.attempts + 1, ..pending });
         }
     }
 
     /// Returns the retransmission timeout measured for a member, or `probe_timeout` if there is no measurement.
     fn response_timeout(&self, member: &A) -> Duration {
-        let least = self.config.retransmission_min();
+        let margin_min = self.config.retransmission_min();
         let slot = self.members.find(member);
-        let measured = slot.and_then(|slot| self.detector.round_trips.retransmission_timeout(slot, least));
+        let measured = slot.and_then(|slot| self.detector.round_trips.retransmission_timeout(slot, margin_min));
         measured.unwrap_or(self.config.probe_timeout)
     }
 
@@ -92,14 +92,12 @@ impl<A: Address> Node<A> {
     pub(super) fn encode_ask(&self, now: Instant, buffer: &mut [u8], Ask { sequence, entry }: &Ask) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_ASK, body: &[] })?;
         let age_ms = u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX);
-        let origin = self.local();
-        let attributes = entry.attributes;
         let rumor = Rumor {
-            origin,
+            origin: self.local(),
             sequence: *sequence,
             age_ms,
             hops: 1,
-            attributes,
+            attributes: entry.attributes,
             payload: &entry.payload,
         };
         encoder.push_rumor((rumor, entry.stamp)).then(|| encoder.finish())

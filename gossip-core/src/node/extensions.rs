@@ -133,7 +133,7 @@ impl<A: Address> Node<A> {
         }
 
         // This is the highest extension kind that this node knows, given the release that it behaves like.
-        let last = if self.is_current { KIND_ASK } else { KIND_SERVICE };
-        matches!(*message, Message::Extension { kind, .. } if kind <= last)
+        let highest_kind = if self.is_current { KIND_ASK } else { KIND_SERVICE };
+        matches!(*message, Message::Extension { kind, .. } if kind <= highest_kind)
     }
 }

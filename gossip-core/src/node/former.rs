@@ -110,10 +110,10 @@ impl<A: Copy + PartialEq> Former<A> {
     /// one.
     pub(super) fn insert(&mut self, entry: Entry<A>) {
         self.remove(&entry.addr);
-        let place = self.entries.partition_point(|other| other.answers > entry.answers);
-        if place < FORMER_MAX {
+        let index = self.entries.partition_point(|other| other.answers > entry.answers);
+        if index < FORMER_MAX {
             self.entries.truncate(FORMER_MAX - 1);
-            self.entries.insert(place, entry);
+            self.entries.insert(index, entry);
         }
     }
 
@@ -130,12 +130,12 @@ impl<A: Copy + PartialEq> Former<A> {
                 minutes: UNLIMITED,
             };
 
-            let place = rng.below(seen) as usize;
+            let index = rng.below(seen) as usize;
             if self.entries.len() < FORMER_MAX {
                 self.entries.push(entry);
                 let last = self.entries.len() - 1;
-                self.entries.swap(place, last);
-            } else if let Some(old) = self.entries.get_mut(place) {
+                self.entries.swap(index, last);
+            } else if let Some(old) = self.entries.get_mut(index) {
                 *old = entry;
             }
         }
@@ -153,8 +153,10 @@ impl<A: Copy + PartialEq> Former<A> {
         } else {
             UNLIMITED
         };
-        let unknown = (MemberState::Dead, u8::from(state == MemberState::Dead));
-        let (state, answers) = self.get(&addr).map_or(unknown, |entry| (state, entry.answers));
+        let (state, answers) = match self.get(&addr) {
+            Some(entry) => (state, entry.answers),
+            None => (MemberState::Dead, u8::from(state == MemberState::Dead)),
+        };
         self.insert(Entry {
             addr,
             incarnation,
@@ -228,32 +230,35 @@ impl<A: Copy + PartialEq> Former<A> {
     /// Returns the address to call next, or `None` if there is none. Each round goes through the seeds, the favourites,
     /// and the next `OTHERS` of the remaining former members.
     fn next(&mut self, seeds: &[A]) -> Option<A> {
-        let is_called = |entry: &&mut Entry<A>| entry.minutes > 0 && (entry.answers > 0 || entry.calls < CALLS_MAX);
-        let called = self.entries.iter_mut().filter(is_called).count();
+        let is_callable = |entry: &&mut Entry<A>| entry.minutes > 0 && (entry.answers > 0 || entry.calls < CALLS_MAX);
+        let callable = self.entries.iter_mut().filter(is_callable).count();
 
         // The numbers of answers vary by chance, so numbers with the same highest bit count as equal.
-        let has_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
-        let current = || self.entries.iter().filter(|entry| entry.minutes > 0);
-        let next = current().nth(FAVOURITES_MAX);
-        let favourites = next.map_or(called, |next| {
-            current().take_while(|entry| has_more(entry, next)).count()
+        let answered_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
+        let unexpired = || self.entries.iter().filter(|entry| entry.minutes > 0);
+        let runner_up = unexpired().nth(FAVOURITES_MAX);
+        let favourites = runner_up.map_or(callable, |runner_up| {
+            unexpired().take_while(|entry| answered_more(entry, runner_up)).count()
         });
 
-        let first = seeds.len() + favourites;
-        let others = called - favourites;
-        let round = first + others.min(OTHERS);
-        let rounds = self.turn.checked_div(round)?;
-        let mut place = self.turn % round;
+        let always_called = seeds.len() + favourites;
+        let others = callable - favourites;
+        let others_per_round = others.min(OTHERS);
+        let round_len = always_called + others_per_round;
+
+        let past_rounds = self.turn.checked_div(round_len)?;
+        let mut index = self.turn % round_len;
         self.turn += 1;
-        if place >= first {
-            place = first + (rounds * others.min(OTHERS) + place - first) % others;
+        if index >= always_called {
+            // Each round continues among the others where the previous round stopped.
+            index = always_called + (past_rounds * others_per_round + index - always_called) % others;
         }
 
-        if let Some(seed) = seeds.get(place) {
+        if let Some(seed) = seeds.get(index) {
             return Some(*seed);
         }
 
-        let entry = self.entries.iter_mut().filter(is_called).nth(place - seeds.len())?;
+        let entry = self.entries.iter_mut().filter(is_callable).nth(index - seeds.len())?;
         entry.calls = entry.calls.saturating_add(1);
         Some(entry.addr)
     }
@@ -294,9 +299,9 @@ impl<A: Address> Node<A> {
                 .is_some_and(|slot| self.members.row(slot).state.is_live())
         };
         let seeds: Vec<A> = self.seeds.iter().copied().filter(|seed| !is_live(seed)).collect();
-        let all = self.former.entries.len() + seeds.len();
+        let outsiders = self.former.entries.len() + seeds.len();
 
-        if all > 0 && self.former.periods >= (ROUND / all).clamp(1, PERIODS_MAX) {
+        if outsiders > 0 && self.former.periods >= (ROUND / outsiders).clamp(1, PERIODS_MAX) {
             self.former.periods = 0;
             if let Some(to) = self.former.next(&seeds) {
                 self.ask_to_join(now, to);

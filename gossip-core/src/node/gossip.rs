@@ -85,8 +85,8 @@ impl<A: Address> Node<A> {
             self.round.forwards = 0;
             self.anti_entropy.on_gossip_round();
 
-            if let Phase::Leaving(rounds) = self.phase {
-                self.on_leave_round(rounds);
+            if let Phase::Leaving(rounds_left) = self.phase {
+                self.on_leave_round(rounds_left);
                 return;
             }
 
@@ -108,8 +108,8 @@ impl<A: Address> Node<A> {
             let interval = u64::try_from(self.config.gossip_interval.as_nanos())
                 .unwrap_or(u64::MAX)
                 .max(1);
-            let rest = Duration::from_nanos(interval - now.as_nanos() % interval);
-            self.timers.set(Timer::Gossip, now + rest);
+            let until_next_round = Duration::from_nanos(interval - now.as_nanos() % interval);
+            self.timers.set(Timer::Gossip, now + until_next_round);
         }
     }
 
@@ -149,7 +149,7 @@ impl<A: Address> Node<A> {
             return false;
         };
         match self.drawn.iter().position(|&slot| slot == successor) {
-            Some(place) => self.drawn.swap(0, place),
+            Some(index) => self.drawn.swap(0, index),
             None => self.drawn[0] = successor,
         }
         true
@@ -204,36 +204,38 @@ impl<A: Address> Node<A> {
     /// This applies only while more updates are waiting than fit into a datagram. Fewer updates are piggybacked at no
     /// extra cost.
     pub(super) fn on_feedback(&mut self, from: A, digest: u32, differs: bool, message: &Message<'_, A>) {
-        let unused = Feedback { digest, members: 0, last: None };
-        let feedback = &mut self.round.feedback;
-        if differs || feedback.digest != digest {
-            *feedback = unused;
+        let empty_streak = Feedback { digest, members: 0, last: None };
+        let streak = &mut self.round.feedback;
+        if differs || streak.digest != digest {
+            *streak = empty_streak;
         }
 
         // Only these messages count, because their senders are a random sample. Other kinds may come from one member
         // again and again.
-        let drawn = matches!(
+        let is_random_sender = matches!(
             message,
             Message::Gossip { .. } | Message::Answer | Message::Ping { .. } | Message::Ack { .. }
         );
-        if differs || !drawn || feedback.last == Some(from) || !self.overflows_datagram() {
+        if differs || !is_random_sender || streak.last == Some(from) || !self.overflows_datagram() {
             return;
         }
 
-        let feedback = &mut self.round.feedback;
-        feedback.members += 1;
-        feedback.last = Some(from);
-        if feedback.members < self.retransmit_limit() {
+        let streak = &mut self.round.feedback;
+        streak.members += 1;
+        streak.last = Some(from);
+        if streak.members < self.retransmit_limit() {
             return;
         }
 
-        self.round.feedback = unused;
+        self.round.feedback = empty_streak;
         // Only updates about alive members are dropped, because the digest does not show that a member is suspect, dead
         // or left.
-        let alive = |&(slot, _): &(Slot, u8)| self.members.row(slot).state == MemberState::Alive;
-        let known: Vec<_> = self.updates.iter().filter(alive).collect();
-        known.iter().for_each(|&(slot, _)| self.updates.remove(slot));
-        self.counters.updates_dropped_by_feedback += known.len() as u64;
+        let is_alive = |&(slot, _): &(Slot, u8)| self.members.row(slot).state == MemberState::Alive;
+        let redundant: Vec<_> = self.updates.iter().filter(is_alive).collect();
+        for &(slot, _) in &redundant {
+            self.updates.remove(slot);
+        }
+        self.counters.updates_dropped_by_feedback += redundant.len() as u64;
     }
 
     /// Marks this node as having left, abandons its running probe, and sends the first round of announcements.
@@ -250,10 +252,10 @@ impl<A: Address> Node<A> {
         self.on_leave_round(LEAVE_ROUNDS);
     }
 
-    /// Announces to random members that this node leaves. Finishes leaving instead if no `rounds` remain or there is no
+    /// Announces to random members that this node leaves. Finishes leaving instead if `rounds_left` is 0 or there is no
     /// other member.
-    fn on_leave_round(&mut self, rounds: u8) {
-        if rounds == 0 || self.members.peers() == 0 {
+    fn on_leave_round(&mut self, rounds_left: u8) {
+        if rounds_left == 0 || self.members.peers() == 0 {
             self.phase = Phase::Left;
             self.timers.clear(Timer::Gossip);
             self.timers.clear(Timer::Probe);
@@ -264,7 +266,7 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        self.phase = Phase::Leaving(rounds - 1);
+        self.phase = Phase::Leaving(rounds_left - 1);
         let calls = self.config.fanout.calls(&self.local(), self.members.live());
         let count = calls.clamp(*LEAVE_FANOUT.start(), *LEAVE_FANOUT.end()) as usize;
         self.members.random_peers(count, None, &mut self.rng, &mut self.drawn);
@@ -292,7 +294,9 @@ impl<A: Address> Node<A> {
             .filter(|&(_, deadline)| deadline <= now)
             .map(|(slot, _)| slot)
             .collect();
-        overdue.into_iter().for_each(|slot| self.forget(slot));
+        for slot in overdue {
+            self.forget(slot);
+        }
 
         self.start_timers(now);
     }

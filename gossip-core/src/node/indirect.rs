@@ -81,16 +81,17 @@ impl<A: Address> Node<A> {
     pub(super) fn corroborate_suspicion(&mut self, slot: Slot) {
         let addr = self.members.row(slot).addr;
         let state = self.members.row(slot).state;
-        if state == MemberState::Suspect
-            && self.detector.awareness.score() == 0
-            && self
-                .detector
-                .indirect
-                .iter()
-                .any(|probe| probe.target == addr && probe.has_failed())
-        {
-            let local = self.local();
-            self.counters.suspicions_corroborated += u64::from(self.confirm_suspicion(slot, local, None));
+        if state != MemberState::Suspect || self.detector.awareness.score() > 0 {
+            return;
+        }
+
+        let has_failed = self
+            .detector
+            .indirect
+            .iter()
+            .any(|probe| probe.target == addr && probe.has_failed());
+        if has_failed && self.confirm_suspicion(slot, self.local(), None) {
+            self.counters.suspicions_corroborated += 1;
         }
     }
 }

@@ -29,9 +29,12 @@ impl<A: Address> Node<A> {
             );
         }
 
-        let own = self.members.row(self.members.me());
+        let own_row = self.members.row(self.members.me());
         let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
-        assert_eq!(own.state, if leaving { MemberState::Left } else { MemberState::Alive });
+        assert_eq!(
+            own_row.state,
+            if leaving { MemberState::Left } else { MemberState::Alive }
+        );
 
         for timer in [Timer::Gossip, Timer::Probe] {
             assert_eq!(
@@ -60,9 +63,9 @@ impl<A: Address> Node<A> {
     }
 
     fn check_failure_detection(&self) {
-        let in_state = |states: fn(MemberState) -> bool| -> Vec<Slot> {
+        let in_state = |is_wanted: fn(MemberState) -> bool| -> Vec<Slot> {
             let others = self.members.slots().filter(|&slot| slot != self.members.me());
-            others.filter(|&slot| states(self.members.row(slot).state)).collect()
+            others.filter(|&slot| is_wanted(self.members.row(slot).state)).collect()
         };
 
         let tombstones: Vec<Slot> = self.timers.tombstones().map(|(slot, _)| slot).collect();

@@ -45,31 +45,31 @@ impl<A: Address> Node<A> {
         source: Source<A>,
     ) {
         let old = self.members.row(slot).claim();
-        let known = self.members.metadata(slot);
+        let known_metadata = self.members.metadata(slot);
         // A new life always replaces the metadata, with empty ones if it brings none.
-        let newer = if self.is_new_life(slot, claim.incarnation) {
+        let new_metadata = if self.is_new_life(slot, claim.incarnation) {
             Some(metadata.unwrap_or_default())
         } else {
-            metadata.filter(|metadata| *metadata > known)
+            metadata.filter(|metadata| *metadata > known_metadata)
         };
-        let changed = newer.is_some_and(|newer| newer.bytes != known.bytes);
+        let metadata_changed = new_metadata.is_some_and(|new_metadata| new_metadata.bytes != known_metadata.bytes);
 
-        self.members.set(slot, claim, newer);
+        self.members.set(slot, claim, new_metadata);
         self.updates.insert(slot);
         self.after_change(now, slot, Some(old), source);
 
         // The highest incarnation is no sign of a restart, because only forged claims lead to it.
-        let is_true = claim.state.is_live() && claim.incarnation < INCARNATION_MAX;
-        if is_true && life_of(claim.incarnation) > life_of(old.incarnation) {
+        let is_credible = claim.state.is_live() && claim.incarnation < INCARNATION_MAX;
+        if is_credible && life_of(claim.incarnation) > life_of(old.incarnation) {
             self.events
                 .push_back(Event::MemberRestarted { addr: self.members.row(slot).addr });
         }
 
-        if changed && old.state == claim.state {
+        if metadata_changed && old.state == claim.state {
             self.events
                 .push_back(Event::MetadataChanged { addr: self.members.row(slot).addr });
         }
-        if changed || !old.state.is_live() {
+        if metadata_changed || !old.state.is_live() {
             self.check_name(slot);
         }
     }
@@ -88,14 +88,15 @@ impl<A: Address> Node<A> {
     /// overrides the metadata of that process, even at members that do not notice the restart.
     pub(super) fn raise_incarnation(&mut self, incarnation: u32) {
         let me = self.members.me();
-        let own = self.members.metadata(me);
+        let own_metadata = self.members.metadata(me);
         let is_first = self.members.row(me).incarnation == 0;
 
         let version = incarnation
             .checked_mul(TAKEOVER_STEP)
             .filter(|&version| version < INCARNATION_MAX);
-        let version = version.filter(|&version| self.is_current && is_first && (1..version).contains(&own.version));
-        let bytes = version.map(|_| Vec::from(own.bytes)).unwrap_or_default();
+        let version =
+            version.filter(|&version| self.is_current && is_first && (1..version).contains(&own_metadata.version));
+        let bytes = version.map(|_| Vec::from(own_metadata.bytes)).unwrap_or_default();
         let metadata = version.map(|version| Metadata { version, bytes: &bytes });
 
         self.members
@@ -121,14 +122,14 @@ impl<A: Address> Node<A> {
 
         // The rest of the cluster already knows the members in a member list. So their updates are queued as if nearly
         // all transmissions were done, and are sent only once, after all other updates.
-        let known = source.is_listed && claim.state == MemberState::Alive;
-        let all_but_one = self
+        let is_widely_known = source.is_listed && claim.state == MemberState::Alive;
+        let highest_limit = self
             .config
             .retransmit_multiplier
             .saturating_mul(DIGITS_MAX)
-            .min(TRANSMISSIONS_MAX)
-            - 1;
-        self.updates.insert_sent(slot, if known { all_but_one } else { 0 });
+            .min(TRANSMISSIONS_MAX);
+        let transmissions = if is_widely_known { highest_limit - 1 } else { 0 };
+        self.updates.insert_sent(slot, transmissions);
 
         self.after_change(now, slot, None, source);
         self.check_name(slot);
@@ -148,8 +149,8 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let ended = self.detector.suspicions.remove(&slot);
-        if ended.is_some() {
+        let ended_suspicion = self.detector.suspicions.remove(&slot);
+        if ended_suspicion.is_some() {
             self.timers.clear(Timer::Suspicion(slot));
         }
 
@@ -195,19 +196,20 @@ impl<A: Address> Node<A> {
             let (accuser, confirmations) = match claim.state {
                 MemberState::Suspect => (Some(accuser), 0),
                 MemberState::Dead => (
-                    ended.as_ref().map(Suspicion::first_accuser),
-                    ended.as_ref().map_or(0, Suspicion::confirmations),
+                    ended_suspicion.as_ref().map(Suspicion::first_accuser),
+                    ended_suspicion.as_ref().map_or(0, Suspicion::confirmations),
                 ),
                 MemberState::Alive | MemberState::Left => (None, 0),
             };
+            let declared_dead_by = ended_suspicion
+                .as_ref()
+                .and_then(Suspicion::declared_by)
+                .filter(|_| state == MemberState::Dead);
             self.events.push_back(Event::MemberChanged {
                 addr,
                 state,
                 incarnation,
-                reported_by: reported_by.or(ended
-                    .as_ref()
-                    .and_then(Suspicion::declared_by)
-                    .filter(|_| state == MemberState::Dead)),
+                reported_by: reported_by.or(declared_dead_by),
                 accuser,
                 confirmations,
             });

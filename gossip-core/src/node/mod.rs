@@ -215,7 +215,8 @@ impl<A: Address> Node<A> {
             Input::Command(command) => {
                 let result = self.on_command(now, command);
                 // A stamp and addressees apply to one command only, even if it fails.
-                (self.stamp, self.addressees) = (0, None);
+                self.stamp = 0;
+                self.addressees = None;
                 result.map_err(InputError::from)
             }
         }
@@ -294,9 +295,9 @@ impl<A: Address> Node<A> {
     /// Queues a message whose earlier copy got no answer. The path may lose long datagrams, so this message and its
     /// answers use short ones.
     fn enqueue_short(&mut self, to: A, content: Content<A>) {
-        let before = core::mem::replace(&mut self.is_short, true);
+        let was_short = core::mem::replace(&mut self.is_short, true);
         self.enqueue(to, content);
-        self.is_short = before;
+        self.is_short = was_short;
     }
 
     /// Adds a message to the outbox. If the outbox is full, the message is dropped and counted.

@@ -56,9 +56,15 @@ impl<A> Outbox<A> {
     /// Adds a message. Returns false if the oldest failure detection message was dropped to make room for it.
     #[inline(always)]
     pub(super) fn push_back(&mut self, outgoing: Outgoing<A>, rate: Rate) -> bool {
-        let urgent = rate > 0 && outgoing.detects_failure();
-        if urgent { &mut self.urgent } else { &mut self.others }.push_back(outgoing);
-        !urgent || self.urgent.len() <= rate.div_ceil(2) as usize || self.urgent.pop_front().is_none()
+        let is_urgent = rate > 0 && outgoing.detects_failure();
+        let queue = if is_urgent { &mut self.urgent } else { &mut self.others };
+        queue.push_back(outgoing);
+
+        let overflows = is_urgent && self.urgent.len() > rate.div_ceil(2) as usize;
+        if overflows {
+            self.urgent.pop_front();
+        }
+        !overflows
     }
 
     /// Stores an `Ack` on the fast path, which requires an empty outbox and no rate limit. Returns true if it was
@@ -122,10 +128,10 @@ impl<A> Outbox<A> {
 
         // The burst allowance as a duration, not counting the next datagram itself. Only failure detection may use all
         // of it.
-        let ahead = interval(rate) * (rate / 4).saturating_sub(1);
+        let burst = interval(rate) * (rate / 4).saturating_sub(1);
         match (self.urgent.is_empty(), self.others.is_empty()) {
-            (false, _) => Some(self.paid - ahead),
-            (true, false) => Some(self.paid - ahead / 2),
+            (false, _) => Some(self.paid - burst),
+            (true, false) => Some(self.paid - burst / 2),
             (true, true) => None,
         }
     }
@@ -230,7 +236,7 @@ mod tests {
 
         let sent: Vec<u16> = (1..=20)
             .filter_map(|second| outbox.pop(at(1_000 * second), RATE))
-            .map(|it| it.to)
+            .map(|outgoing| outgoing.to)
             .collect();
         assert_eq!(sent, (80..100).rev().collect::<Vec<_>>());
     }

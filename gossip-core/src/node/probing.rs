@@ -65,10 +65,10 @@ impl<A: Address> Node<A> {
 
     /// Repeats the ping of a probe that has no answer yet.
     pub(super) fn on_probe_retry(&mut self, now: Instant) {
-        let Some((to, seq, next)) = self.detector.repeat_ping(now) else {
+        let Some((to, seq, retry_delay)) = self.detector.repeat_ping(now) else {
             return;
         };
-        self.timers.set(Timer::ProbeRetry, now + next);
+        self.timers.set(Timer::ProbeRetry, now + retry_delay);
         self.counters.probes_retried += 1;
         self.enqueue_short(to, Content::Plain(Message::Ping { seq }));
     }
@@ -81,7 +81,9 @@ impl<A: Address> Node<A> {
 
         let timeout = self.detector.awareness.scale(self.config.probe_timeout);
         let configured = ProbeTimeouts::new(timeout, self.config.probe_pings, None);
-        let was_shortened = core::mem::replace(&mut probe.timeouts, configured).help < configured.help;
+        let was_shortened = probe.timeouts.help < configured.help;
+        probe.timeouts = configured;
+
         // If a shortened timeout is served late, the answer may have arrived and be waiting unread. So the probe falls
         // back to the configured timeout before it asks helpers.
         if was_shortened && now.since(deadline) >= configured.repeat {
@@ -124,8 +126,8 @@ impl<A: Address> Node<A> {
             .copied()
             .filter(|_| self.config.indirect_probes > 0);
         let is_live = |helper: &Slot| self.members.get(*helper).is_some_and(|row| row.state.is_live());
-        let known = detour.flatten().filter(is_live);
-        let likely = self
+        let known_helper = detour.flatten().filter(is_live);
+        let likely_helper = self
             .detector
             .detours
             .values()
@@ -133,7 +135,7 @@ impl<A: Address> Node<A> {
             .copied()
             .find(|other| *other != target && is_live(other));
 
-        let count = match (detour, known) {
+        let count = match (detour, known_helper) {
             (_, Some(_)) => 1,
             (Some(_), None) => HELPERS_MAX,
             (None, None) => usize::from(self.config.indirect_probes),
@@ -141,10 +143,11 @@ impl<A: Address> Node<A> {
 
         self.members
             .random_peers(count, Some(target), &mut self.rng, &mut self.drawn);
-        if let Some(helper) = known {
+        if let Some(helper) = known_helper {
             self.drawn.retain(|&other| other != helper);
             self.drawn.push(helper);
-        } else if let Some(helper) = likely.filter(|helper| self.drawn.len() > 1 && !self.drawn.contains(helper)) {
+        } else if let Some(helper) = likely_helper.filter(|helper| self.drawn.len() > 1 && !self.drawn.contains(helper))
+        {
             self.drawn[0] = helper;
         }
     }
@@ -252,13 +255,13 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let end = detector
+        let deadline_cap = detector
             .suspicions
             .values()
-            .map(|it| it.earliest_end() + config.probe_interval)
+            .map(|other| other.earliest_end() + config.probe_interval)
             .max();
         let are_silent = detector.suspicions.values().all(|suspicion| !suspicion.is_heard);
-        let end = end.filter(|_| are_silent && detector.awareness.was_healthy());
+        let deadline_cap = deadline_cap.filter(|_| are_silent && detector.awareness.was_healthy());
 
         let is_witness = |addr: &&A| {
             members
@@ -266,10 +269,10 @@ impl<A: Address> Node<A> {
                 .is_some_and(|slot| members.row(slot).state == MemberState::Alive)
         };
         for (&slot, suspicion) in &mut detector.suspicions {
-            let before = suspicion.deadline();
+            let old_deadline = suspicion.deadline();
             let accusers = suspicion.accusers().iter().filter(is_witness).count();
-            suspicion.limit(end.filter(|_| accusers >= witnesses));
-            if suspicion.deadline() != before {
+            suspicion.limit(deadline_cap.filter(|_| accusers >= witnesses));
+            if suspicion.deadline() != old_deadline {
                 timers.set(Timer::Suspicion(slot), suspicion.deadline());
             }
         }
@@ -279,12 +282,10 @@ impl<A: Address> Node<A> {
     /// shortened timeouts are reviewed.
     #[cold]
     pub(super) fn on_suspect_heard(&mut self, slot: Slot) {
-        if self
-            .detector
-            .suspicions
-            .get_mut(&slot)
-            .is_some_and(|it| !core::mem::replace(&mut it.is_heard, true))
+        if let Some(suspicion) = self.detector.suspicions.get_mut(&slot)
+            && !suspicion.is_heard
         {
+            suspicion.is_heard = true;
             self.review_suspicions();
         }
     }
@@ -331,10 +332,11 @@ impl<A: Address> Node<A> {
     /// Returns true if this node hears from nobody, although not all other members are suspects. The fault is then
     /// likely its own, and a suspect's refutation could not reach it.
     fn is_cut_off(&self, now: Instant) -> bool {
-        self.detector
+        let is_silent = self
+            .detector
             .stall
-            .is_silent(now, self.config.probe_interval.saturating_mul(2))
-            && self.members.peers() as usize > self.detector.suspicions.len()
+            .is_silent(now, self.config.probe_interval.saturating_mul(2));
+        is_silent && self.members.peers() as usize > self.detector.suspicions.len()
     }
 
     /// Records that a datagram was accepted.
@@ -349,10 +351,9 @@ impl<A: Address> Node<A> {
         };
         if silence > self.config.probe_interval.saturating_mul(2) {
             self.extend_suspicions(now, silence);
-            self.detector
-                .suspicions
-                .keys()
-                .for_each(|&slot| self.updates.insert(slot));
+            for &slot in self.detector.suspicions.keys() {
+                self.updates.insert(slot);
+            }
         }
     }
 
@@ -407,38 +408,31 @@ impl<A: Address> Node<A> {
     /// Otherwise it may belong to an indirect probe for another member.
     pub(super) fn on_ack(&mut self, now: Instant, from: A, seq: u32) {
         let members = &self.members;
-        let answers = |addr: A, asked: &dyn Fn(Slot) -> bool| addr == from || members.find(&from).is_some_and(asked);
-        let Some(probe) = self
-            .detector
-            .probe
-            .as_mut()
-            .filter(|probe| probe.expects(seq) && answers(probe.addr, &|helper| probe.asked(helper)))
-        else {
+        let answered_probe = self.detector.probe.as_mut().filter(|probe| {
+            probe.expects(seq) && (probe.addr == from || members.find(&from).is_some_and(|slot| probe.asked(slot)))
+        });
+        let Some(probe) = answered_probe else {
             self.pass_on_ack(from, seq);
             return;
         };
 
-        if !core::mem::replace(&mut probe.acked, true) {
+        let target = probe.target;
+        if !probe.acked {
+            probe.acked = true;
             self.detector.awareness.on_probe_success();
-            self.members
-                .set_answers(probe.target, self.members.row(probe.target).answers.saturating_add(1));
+            let probes_answered = self.members.row(target).answers.saturating_add(1);
+            self.members.set_answers(target, probes_answered);
         }
 
-        let target = probe.target;
-        let rtt = if probe.addr == from {
-            probe.measure(seq, now)
-        } else {
-            None
-        };
         if probe.addr == from {
             self.detector.detours.remove(&target);
+            if let Some(rtt) = probe.measure(seq, now) {
+                self.on_round_trip(target, from, rtt);
+            }
         } else {
             self.detector.detours.insert(target, self.members.find(&from));
         }
 
-        if let Some(rtt) = rtt {
-            self.on_round_trip(target, from, rtt);
-        }
         self.clear_probe_timers();
     }
 

@@ -28,9 +28,9 @@ impl<A: Address> Node<A> {
         payload: Bytes,
         options: &EventOptions,
     ) -> Result<EventId<A>, CommandError> {
-        options
-            .lifetime
-            .map_or(Ok(()), |lifetime| self.check_lifetime(lifetime))?;
+        if let Some(lifetime) = options.lifetime {
+            self.check_lifetime(lifetime)?;
+        }
         self.check_room(&payload, options.priority)?;
 
         if !self.has_window(payload.len(), options.priority) {
@@ -93,8 +93,8 @@ impl<A: Address> Node<A> {
     /// Returns the identity of the next event or query.
     pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
-        let is_apart = kind != RumorKind::Event && self.has_extensions();
-        let next = if is_apart {
+        let uses_query_numbers = kind != RumorKind::Event && self.has_extensions();
+        let next = if uses_query_numbers {
             &mut self.next_query
         } else {
             &mut self.next_sequence
@@ -144,11 +144,17 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    /// Sends the driver of a member a service message that expects a response. `again` marks a repetition, of which a
-    /// copy also goes through a third member.
-    pub(super) fn send_call(&mut self, now: Instant, to: A, payload: &Bytes, again: bool) -> Result<(), CommandError> {
+    /// Sends the driver of a member a service message that expects a response. `is_repeated` marks a repetition, of
+    /// which a copy also goes through a third member.
+    pub(super) fn send_call(
+        &mut self,
+        now: Instant,
+        to: A,
+        payload: &Bytes,
+        is_repeated: bool,
+    ) -> Result<(), CommandError> {
         let to = self.check_receiver(to, payload)?;
-        self.enqueue_request(now, to, again, || Content::Service(payload.clone()));
+        self.enqueue_request(now, to, is_repeated, || Content::Service(payload.clone()));
         Ok(())
     }
 

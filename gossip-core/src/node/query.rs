@@ -54,10 +54,10 @@ impl<A: Address> Node<A> {
         let kind = RumorKind::Query { receipts: options.receipts || addressees.is_some() };
         let id = self.next_id(kind);
         self.counters.queries_started += 1;
-        let count = addressees
+        let receiver_count = addressees
             .as_ref()
             .map_or(self.members.peers(), |members| members.len() as u32);
-        self.queries.start(id, now + deadline, count);
+        self.queries.start(id, now + deadline, receiver_count);
 
         let attributes = RumorAttributes {
             priority: options.priority,

@@ -56,7 +56,7 @@ impl<A: Address> Node<A> {
     /// Counts a refused datagram under its reason, and returns the error.
     pub(super) fn refuse(&mut self, error: DecodeError) -> Result<(), InputError> {
         let counters = &mut self.counters;
-        *match error {
+        let counter = match error {
             DecodeError::Foreign => &mut counters.datagrams_foreign,
             DecodeError::Version(_) => &mut counters.datagrams_other_version,
             DecodeError::Cluster(_) => &mut counters.datagrams_other_cluster,
@@ -68,7 +68,8 @@ impl<A: Address> Node<A> {
             DecodeError::Forged => &mut counters.datagrams_forged,
             DecodeError::Replayed => &mut counters.datagrams_replayed,
             DecodeError::SendersFull => &mut counters.senders_refused,
-        } += 1;
+        };
+        *counter += 1;
         Err(error.into())
     }
 
@@ -147,41 +148,43 @@ impl<A: Address> Node<A> {
         }
 
         let is_live = slot.is_some_and(|slot| self.members.row(slot).state.is_live());
-        let is_heard = proof.is_some() || (!is_other_life && is_live);
-        if !is_heard || matches!(message, Message::Join { .. }) {
+        let is_trusted = proof.is_some() || (!is_other_life && is_live);
+        if !is_trusted || matches!(message, Message::Join { .. }) {
             self.counters.datagrams_of_strangers += 1;
             self.answer_stranger(now, from, message, items.next().is_some());
             return false;
         }
 
         self.on_silence_ended(now);
-        let leaves = matches!(message, Message::Leave);
+        let is_leaving = matches!(message, Message::Leave);
         let is_proven = proof.is_some() || self.answers_probe(from, message);
         let metadata = slot.and_then(|slot| self.metadata_of_new_life(slot, sender.incarnation, items));
-        let sender_is_live = leaves || self.on_sender(now, (from, slot), (sender.incarnation, metadata), is_proven);
+        let sender_is_live = is_leaving || self.on_sender(now, (from, slot), (sender.incarnation, metadata), is_proven);
 
         if let Some(slot) = slot.filter(|_| !self.routes.is_empty()) {
             self.on_direct_message(slot, message);
         }
-        if sender_is_live && !leaves && self.phase == Phase::Alone {
+        if sender_is_live && !is_leaving && self.phase == Phase::Alone {
             self.phase = Phase::Member;
             self.events.push_back(Event::Joined { through: from });
         }
 
         // A claim about this node is taken to be about an earlier life only if it comes with the `Prove` of the first
         // member that answers. Later claims may be about the present life.
-        let meets_first = self.is_newborn && self.phase != Phase::Alone;
-        self.is_newborn &= !meets_first;
-        let begins = meets_first && matches!(message, Message::Prove { .. });
+        let is_first_contact = self.is_newborn && self.phase != Phase::Alone;
+        if is_first_contact {
+            self.is_newborn = false;
+        }
+        let begins_life = is_first_contact && matches!(message, Message::Prove { .. });
 
-        let learnt = self.learnt();
+        let learnt_before = self.learnt();
         self.note_version(from, version);
         let (corrections, extras) = if items.is_empty() {
             (Vec::new(), Extras::default())
         } else {
-            self.on_items(now, from, message, items, sender_is_live, begins)
+            self.on_items(now, from, message, items, sender_is_live, begins_life)
         };
-        if wants_short && via(message) == Via::Sync && self.learnt() > learnt {
+        if wants_short && via(message) == Via::Sync && self.learnt() > learnt_before {
             self.on_short_news();
         }
 
@@ -189,13 +192,14 @@ impl<A: Address> Node<A> {
             self.on_proof(now, from, number, message);
         }
 
-        if !(sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extras)) {
+        let is_handled = sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extras);
+        if !is_handled {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
         proof.is_some()
     }
 
-    /// Processes the items of a datagram. `begins` says that a claim about this node refers to an earlier life.
+    /// Processes the items of a datagram. `begins_life` says that a claim about this node refers to an earlier life.
     ///
     /// Returns the *corrections* and the extension items. The corrections are members that the sender considers live
     /// but that are dead or have left.
@@ -207,7 +211,7 @@ impl<A: Address> Node<A> {
         message: &Message<'_, A>,
         items: &mut Items<'a, A>,
         sender_is_live: bool,
-        begins: bool,
+        begins_life: bool,
     ) -> (Vec<Slot>, Extras<'a>) {
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
         let is_direct = self.is_current && matches!(message, Message::Extension { kind: KIND_ASK, .. });
@@ -221,18 +225,18 @@ impl<A: Address> Node<A> {
 
         // No digest covers members that are dead or have left. So an anti-entropy exchange corrects a sender that still
         // considers them live.
-        let corrects = matches!(message, Message::SyncWant { .. });
+        let collects_corrections = matches!(message, Message::SyncWant { .. });
         let mut corrections = Vec::new();
         let mut has_new_events = false;
 
         while let (stamp, Some(item)) = (extras.collect(items), items.next()) {
             match item {
-                Item::Update(update) if begins && update.addr == self.local() => {
+                Item::Update(update) if begins_life && update.addr == self.local() => {
                     self.begin_life(update.claim.incarnation);
                 }
                 Item::Update(ref update) => {
                     self.on_update(now, from, update, matches!(message, Message::Members));
-                    if corrects && update.claim.state.is_live() {
+                    if collects_corrections && update.claim.state.is_live() {
                         let is_gone = |slot: &Slot| !self.members.row(*slot).state.is_live();
                         corrections.extend(self.members.find(&update.addr).filter(is_gone));
                     }
@@ -262,11 +266,11 @@ impl<A: Address> Node<A> {
             return None;
         }
 
-        let own = items.clone().find_map(|item| match item {
+        let sender_metadata = items.clone().find_map(|item| match item {
             Item::Update(update) if update.addr == addr && update.claim.incarnation == incarnation => update.metadata,
             _ => None,
         });
-        own.filter(|metadata| metadata.bytes.len() <= self.config.metadata_max)
+        sender_metadata.filter(|metadata| metadata.bytes.len() <= self.config.metadata_max)
     }
 
     /// Treats a datagram as a claim that its sender is alive. `is_proven` says that the datagram responds to a message
@@ -300,27 +304,33 @@ impl<A: Address> Node<A> {
         self.members.row(slot).state.is_live()
     }
 
-    /// Handles an update about a member. `is_listed` says that it comes from the member list that a joining node
+    /// Handles an update about a member. `from_member_list` says that it comes from the member list that a joining node
     /// receives.
     #[inline]
-    pub(super) fn on_update(&mut self, now: Instant, from: A, update: &Update<'_, A>, is_listed: bool) {
+    pub(super) fn on_update(&mut self, now: Instant, from: A, update: &Update<'_, A>, from_member_list: bool) {
         let slot = self.members.find(&update.addr);
         // Most updates only repeat that another member is alive, so they take a fast path.
         let is_repeated = |slot| slot != self.members.me() && self.members.row(slot).claim() == update.claim;
         if update.claim.state == MemberState::Alive && update.metadata.is_none() && slot.is_some_and(is_repeated) {
             self.counters.updates_stale += 1;
         } else {
-            self.weigh_update(now, from, (update, slot), is_listed);
+            self.weigh_update(now, from, (update, slot), from_member_list);
         }
     }
 
     /// Compares an update with what this node knows about the member, and applies, refutes or ignores it.
-    fn weigh_update(&mut self, now: Instant, from: A, (update, slot): (&Update<'_, A>, Option<Slot>), is_listed: bool) {
+    fn weigh_update(
+        &mut self,
+        now: Instant,
+        from: A,
+        (update, slot): (&Update<'_, A>, Option<Slot>),
+        from_member_list: bool,
+    ) {
         let Update { addr, claim, accuser, mut metadata } = *update;
         let source = Source {
             reported_by: Some(from),
             accuser: accuser.unwrap_or(from),
-            is_listed,
+            is_listed: from_member_list,
         };
 
         if slot == Some(self.members.me()) {
@@ -337,13 +347,14 @@ impl<A: Address> Node<A> {
         }
 
         let Some(slot) = slot else {
-            let old = self.former.claim(&addr).is_some_and(|known| !claim.supersedes(known));
-            if claim.state == MemberState::Alive && !old {
+            let is_outdated = self.former.claim(&addr).is_some_and(|known| !claim.supersedes(known));
+            if claim.state == MemberState::Alive && !is_outdated {
                 self.admit(now, addr, claim, metadata, source);
             } else {
-                if claim.state.is_live() && old {
+                if claim.state.is_live() && is_outdated {
                     self.doubt(now, from, addr);
-                } else if is_listed && !claim.state.is_live() && !old && now < self.former.inherits_until {
+                } else if from_member_list && !claim.state.is_live() && !is_outdated && now < self.former.inherits_until
+                {
                     self.former.inherit(addr, claim, self.has_extensions());
                 }
                 // Only a claim that an unknown member is alive adds it to the table.
@@ -353,7 +364,7 @@ impl<A: Address> Node<A> {
         };
 
         let known = self.members.row(slot).claim();
-        if is_listed && !claim.state.is_live() && known.state.is_live() {
+        if from_member_list && !claim.state.is_live() && known.state.is_live() {
             // A member list never ends a live member: a sender that was cut off lists all others as dead, and its
             // records of members that left may be outdated.
             self.counters.updates_stale += 1;
@@ -417,21 +428,21 @@ impl<A: Address> Node<A> {
     /// such metadata from an earlier life of this node, or from another node with the same address.
     fn restate_metadata(&mut self, now: Instant, theirs: Metadata<'_>) {
         let me = self.members.me();
-        let own = self.members.metadata(me);
+        let ours = self.members.metadata(me);
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
-        let step = if self.is_current && name(theirs) != name(own) {
+        let step = if self.is_current && name(theirs) != name(ours) {
             TAKEOVER_STEP
         } else {
             1
         };
-        let version = if theirs.bytes == own.bytes {
+        let version = if theirs.bytes == ours.bytes {
             theirs.version
         } else {
             theirs.version.saturating_add(step)
         };
 
-        if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= own || version == own.version {
+        if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= ours || version == ours.version {
             return;
         }
 
@@ -440,7 +451,7 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let bytes = Vec::from(own.bytes);
+        let bytes = Vec::from(ours.bytes);
         self.members.set(
             me,
             self.members.row(me).claim(),

@@ -78,18 +78,18 @@ impl<A: Address> Node<A> {
     /// Applies the new `tombstone_lifetime`, the time for which dead members and members that left are remembered. If
     /// the table exceeds `members_max`, forgets the members whose tombstones expire first.
     fn shrink_members(&mut self, old: &Config) {
-        let before = old.tombstone_lifetime;
-        let after = self.config.tombstone_lifetime;
+        let old_lifetime = old.tombstone_lifetime;
+        let new_lifetime = self.config.tombstone_lifetime;
         let mut tombstones: Vec<_> = self
             .timers
             .tombstones()
-            .map(|(slot, deadline)| (deadline - before + after, slot))
+            .map(|(slot, deadline)| (deadline - old_lifetime + new_lifetime, slot))
             .collect();
         tombstones.sort_unstable();
 
         let excess = self.members.len().saturating_sub(self.config.members_max);
-        for (number, (deadline, slot)) in tombstones.into_iter().enumerate() {
-            if number < excess {
+        for (index, (deadline, slot)) in tombstones.into_iter().enumerate() {
+            if index < excess {
                 self.forget(slot);
                 self.counters.members_evicted += 1;
             } else {

@@ -54,11 +54,11 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let known = detour.flatten().filter(|&helper| self.can_relay(helper));
+        let known_helper = detour.flatten().filter(|&helper| self.can_relay(helper));
         // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
         // therefore use a random helper.
-        let known = known.filter(|_| !is_repeated || self.rng.below(2) == 0);
-        let Some(helper) = known.or_else(|| self.draw_relay(slot)) else {
+        let known_helper = known_helper.filter(|_| !is_repeated || self.rng.below(2) == 0);
+        let Some(helper) = known_helper.or_else(|| self.draw_relay(slot)) else {
             return;
         };
 
@@ -134,22 +134,19 @@ impl<A: Address> Node<A> {
             .routes
             .get(&self.members.find(to)?)
             .filter(|route| route.until > now)?;
-        Some(
-            self.members
-                .row(route.helper.filter(|&helper| self.can_relay(helper))?)
-                .addr,
-        )
+        let helper = route.helper.filter(|&helper| self.can_relay(helper))?;
+        Some(self.members.row(helper).addr)
     }
 
     /// Handles a live member's request to pass a message on to another member.
     pub(super) fn on_relay(&mut self, from: A, relay: Relay<'_, A>) {
         // A message must not wait at this node, because the ages and uptimes in it would become wrong.
-        let is_able = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
+        let can_forward = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
         #[cfg(feature = "keyring")]
-        let is_able = is_able && !self.sealing.is_mixed();
-        let is_able =
-            is_able && relay.body.len() + self.seal_len() + Relay::<A>::OVERHEAD_MAX <= self.config.datagram_max;
-        if !is_able || relay.peer == from || self.live_peer(&relay.peer).is_none() {
+        let can_forward = can_forward && !self.sealing.is_mixed();
+        let can_forward =
+            can_forward && relay.body.len() + self.seal_len() + Relay::<A>::OVERHEAD_MAX <= self.config.datagram_max;
+        if !can_forward || relay.peer == from || self.live_peer(&relay.peer).is_none() {
             self.counters.detours_refused += 1;
             return;
         }
@@ -168,7 +165,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_relayed(&mut self, now: Instant, helper: A, Relay { opens_route, peer, body }: Relay<'_, A>) {
         let datagram = wire::decode_body::<A>(wire::VERSION, body)
             .ok()
-            .filter(|it| is_relayed_kind(&it.message));
+            .filter(|decoded| is_relayed_kind(&decoded.message));
         let (Some(mut datagram), Some(slot)) = (datagram, self.live_peer(&peer).filter(|_| peer != helper)) else {
             self.counters.detours_refused += 1;
             return;

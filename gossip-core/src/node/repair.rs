@@ -134,8 +134,9 @@ impl<A: Address> Node<A> {
         self.log.trim(now, &self.config);
 
         let evictions = self.counters.events_evicted;
-        let has_evicted = core::mem::replace(&mut self.polls.evictions, evictions) != evictions;
+        let has_evicted = self.polls.evictions != evictions;
         if has_evicted {
+            self.polls.evictions = evictions;
             self.polls.evicted_at = Some(now);
         }
 
@@ -197,11 +198,11 @@ impl<A: Address> Node<A> {
         }
 
         self.advance_window(now);
-        let Self { config, polls, .. } = &*self;
-        if config.datagrams_per_second_max > 0 && self.outbox.len() > 0 {
+        if self.is_rate_limited() {
             return;
         }
 
+        let Self { config, polls, .. } = &*self;
         let per_round = (config.gossip_interval * config.answers_per_second_max).as_secs();
         let budget = per_round.min(config.outbox_max as u64 / 2).max(1) as usize;
 
@@ -214,7 +215,9 @@ impl<A: Address> Node<A> {
         let in_turn = self
             .peer_slots(polls.cursor)
             .chain(self.peer_slots(0).take_while(|&slot| slot < polls.cursor));
-        for slot in in_turn.filter(is_due).take(budget).collect::<Vec<_>>() {
+        let due_slots: Vec<Slot> = in_turn.filter(is_due).take(budget).collect();
+
+        for slot in due_slots {
             self.polls.cursor = slot + 1;
             self.poll(now, slot);
         }
@@ -239,9 +242,9 @@ impl<A: Address> Node<A> {
         let mut behind = 0;
         for peer in self.peer_slots(0).map(|slot| self.polls.peers.get(&slot)) {
             if !peer.is_some_and(|peer| peer.is_out_of_contact(now, &self.config)) {
-                let has = peer.map_or(0, |peer| peer.has);
-                confirmed = confirmed.min(has);
-                behind += u32::from(has < self.polls.target);
+                let confirmed_end = peer.map_or(0, |peer| peer.has);
+                confirmed = confirmed.min(confirmed_end);
+                behind += u32::from(confirmed_end < self.polls.target);
             }
         }
         self.polls.behind = behind;
@@ -268,14 +271,14 @@ impl<A: Address> Node<A> {
         let repeated = peer
             .pending
             .filter(|pending| pending.carries_events == carries_events && pending.end > floor);
-        let new = Pending {
+        let new_poll = Pending {
             token,
             end: self.polls.target,
             first_sent: now,
             sent: now,
             carries_events,
         };
-        peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new) });
+        peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new_poll) });
         peer.stalled_since.get_or_insert(now);
         peer.attempts = peer.attempts.wrapping_add(1);
 
@@ -298,14 +301,9 @@ impl<A: Address> Node<A> {
     /// Removes and returns the pending poll that a response with this token answers, together with the member's slot.
     fn take_pending(&mut self, from: A, token: u32) -> Option<(Slot, Pending)> {
         let slot = self.members.find(&from)?;
-        Some((
-            slot,
-            self.polls
-                .peers
-                .get_mut(&slot)?
-                .pending
-                .take_if(|pending| pending.token == token)?,
-        ))
+        let peer = self.polls.peers.get_mut(&slot)?;
+        let pending = peer.pending.take_if(|pending| pending.token == token)?;
+        Some((slot, pending))
     }
 
     /// Handles a member's `Receipt`: records what the member has, resends the events in its holes, and polls it again
@@ -335,11 +333,12 @@ impl<A: Address> Node<A> {
             .min(self.log.handed_over())
             .max(self.log.floor());
         // A receipt with `HOLES_MAX` holes may be truncated, so it says nothing about the events after its last hole.
-        let covered = holes.get(HOLES_MAX - 1).map_or(end, |last| last.end.min(end));
+        let covered_end = holes.get(HOLES_MAX - 1).map_or(end, |last| last.end.min(end));
         let holes = holes.into_iter().map(|hole| hole.start.max(first)..hole.end.min(end));
         let holes: VecDeque<Range<u64>> = holes.filter(|hole| !hole.is_empty()).collect();
 
-        let attempts = self.on_confirmed(now, slot, holes.front().map_or(covered, |hole| hole.start));
+        let confirmed_end = holes.front().map_or(covered_end, |hole| hole.start);
+        let attempts = self.on_confirmed(now, slot, confirmed_end);
         let Some(attempts) = attempts.filter(|&attempts| attempts == 0 || !attempts.is_multiple_of(ATTEMPTS)) else {
             return;
         };
@@ -375,13 +374,15 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Records that a member needs no event below the number `has`. Returns the number of polls since the member last
-    /// made progress, or `None` if it has reached the target or is not being polled.
-    fn on_confirmed(&mut self, now: Instant, slot: Slot, has: u64) -> Option<u8> {
+    /// Records that a member needs no event below the number `confirmed_end`. Returns the number of polls since the
+    /// member last made progress, or `None` if it has reached the target or is not being polled.
+    fn on_confirmed(&mut self, now: Instant, slot: Slot, confirmed_end: u64) -> Option<u8> {
         let peer = self.polls.peers.get_mut(&slot)?;
-        if has > peer.has.max(self.log.floor()) {
-            (peer.has, peer.stalled_since, peer.attempts) = (has, None, 0);
-            self.log.hand_over(has);
+        if confirmed_end > peer.has.max(self.log.floor()) {
+            peer.has = confirmed_end;
+            peer.stalled_since = None;
+            peer.attempts = 0;
+            self.log.hand_over(confirmed_end);
         }
 
         if peer.has < self.polls.target {
@@ -430,8 +431,8 @@ impl<A: Address> Node<A> {
     /// more than the default.
     pub(super) fn relayed_len(&self, now: Instant, repair: &Repair, len: usize) -> usize {
         let default = Config::lan();
-        let next = repair.holes.iter().find(|hole| hole.end > self.log.floor());
-        let event = next.and_then(|hole| self.log.get(now, self.local(), hole.start.max(self.log.floor())));
+        let next_hole = repair.holes.iter().find(|hole| hole.end > self.log.floor());
+        let event = next_hole.and_then(|hole| self.log.get(now, self.local(), hole.start.max(self.log.floor())));
         let is_long = event.is_some_and(|(rumor, _)| rumor.payload.len() > event_payload_max::<A>(&default));
         if is_long { len } else { len.min(default.datagram_max) }
     }
@@ -445,7 +446,7 @@ impl<A: Address> Node<A> {
         mut repair: Box<Repair>,
     ) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_REPAIR, body: &[] })?;
-        let room = encoder.room();
+        let initial_room = encoder.room();
 
         while let Some(hole) = repair.holes.front_mut() {
             hole.start = self.push_own(now, &mut encoder, hole.clone());
@@ -456,7 +457,7 @@ impl<A: Address> Node<A> {
         }
 
         repair.datagrams -= 1;
-        if repair.datagrams > 0 && !repair.holes.is_empty() && encoder.room() < room {
+        if repair.datagrams > 0 && !repair.holes.is_empty() && encoder.room() < initial_room {
             self.outbox.push_front(Outgoing {
                 to,
                 content: Content::Repair(repair),
@@ -470,11 +471,9 @@ impl<A: Address> Node<A> {
     /// end of the range if all did.
     fn push_own(&mut self, now: Instant, encoder: &mut Encoder<'_>, numbers: Range<u64>) -> u64 {
         for number in numbers.start.max(self.log.floor())..numbers.end {
-            if !self
-                .log
-                .get(now, self.local(), number)
-                .is_some_and(|event| encoder.push_rumor(event))
-            {
+            let event = self.log.get(now, self.local(), number);
+            let was_pushed = event.is_some_and(|event| encoder.push_rumor(event));
+            if !was_pushed {
                 return number;
             }
             self.counters.events_resent += 1;

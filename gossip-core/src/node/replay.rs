@@ -95,12 +95,12 @@ pub(crate) enum Check {
     OtherLife,
 }
 
-/// Result of noting the counter of a new datagram.
+/// Result of recording the counter of a new datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Noted {
-    /// The counter is noted.
+    /// The counter is recorded.
     Yes,
-    /// The counter is noted, and another sender was evicted to make room.
+    /// The counter is recorded, and another sender was evicted to make room.
     Evicted,
     /// There is no room for another sender.
     Full,
@@ -147,8 +147,11 @@ impl<A: Address> ReplayWindows<A> {
 
     /// Notes the number of restarts that a sender's incarnation shows. Returns true if it is higher than any before.
     pub(crate) fn raise_restarts(&mut self, addr: &A, restarts: u32) -> bool {
-        let lower = self.find(addr).filter(|&at| self.senders[at].restarts < restarts);
-        lower.inspect(|&at| self.senders[at].restarts = restarts).is_some()
+        let Some(at) = self.find(addr).filter(|&at| self.senders[at].restarts < restarts) else {
+            return false;
+        };
+        self.senders[at].restarts = restarts;
+        true
     }
 
     /// Makes `session` the present life of a sender that has shown it to be current. The life that was present becomes
@@ -183,7 +186,7 @@ impl<A: Address> ReplayWindows<A> {
 
         let present = Life { session, window: Window::new(counter) };
         let sender = Sender { addr: *addr, present, former: None, restarts: 0 };
-        let (at, noted) = if self.senders.len() < max {
+        let (at, outcome) = if self.senders.len() < max {
             if self.senders.len() == self.senders.capacity() {
                 // Doubling would waste up to half of the memory.
                 self.senders.reserve_exact(self.senders.len() / 4 + 4);
@@ -200,7 +203,7 @@ impl<A: Address> ReplayWindows<A> {
         let Self { senders, index, hasher, .. } = self;
         let hash = |&at: &u32| hasher.hash_one(senders[at as usize].addr);
         index.insert_unique(hash(&(at as u32)), at as u32, hash);
-        noted
+        outcome
     }
 
     /// Searches for a `forgettable` sender and removes it from the index. Returns its position in `senders`, which can
@@ -224,9 +227,9 @@ impl<A: Address> ReplayWindows<A> {
     }
 
     fn find(&self, addr: &A) -> Option<usize> {
-        let is_it = |&at: &u32| self.senders[at as usize].addr == *addr;
+        let has_addr = |&at: &u32| self.senders[at as usize].addr == *addr;
         self.index
-            .find(self.hasher.hash_one(addr), is_it)
+            .find(self.hasher.hash_one(addr), has_addr)
             .map(|&at| at as usize)
     }
 }
@@ -272,23 +275,23 @@ mod tests {
         let mut senders = ReplayWindows::new(1);
         senders.note(&7_u16, 5, 100, 10, ANY);
 
-        let all = |senders: &ReplayWindows<u16>| {
+        let check_all = |senders: &ReplayWindows<u16>| {
             [(5, 100), (5, 101), (4, 0), (6, 0)].map(|(session, counter)| senders.check(&7, session, counter))
         };
         assert_eq!(
-            all(&senders),
+            check_all(&senders),
             [Check::Replay, Check::New, Check::OtherLife, Check::OtherLife]
         );
 
         senders.begin_life(&7, 4, 0);
         assert_eq!(
-            all(&senders),
+            check_all(&senders),
             [Check::Replay, Check::OtherLife, Check::Replay, Check::OtherLife]
         );
 
         senders.begin_life(&7, 5, 101);
         assert_eq!(
-            all(&senders),
+            check_all(&senders),
             [Check::Replay, Check::Replay, Check::Replay, Check::OtherLife],
             "it remembers both"
         );
@@ -335,17 +338,18 @@ mod tests {
         #[test]
         fn a_window_agrees_with_a_set(steps in prop::collection::vec((0_u64..400, any::<bool>()), 1..300)) {
             let mut window = Window::new(1_000);
-            let mut came = BTreeSet::from([1_000]);
+            let mut received = BTreeSet::from([1_000]);
             let mut highest: u64 = 1_000;
 
             for (distance, ahead) in steps {
                 let counter = if ahead { highest + distance / 4 } else { highest - distance.min(highest) };
                 if window.is_fresh(counter) {
-                    assert!(came.insert(counter), "{counter} came twice");
+                    assert!(received.insert(counter), "{counter} came twice");
                     assert!(counter + BLOCKS * 64 > highest);
                     window.mark(counter);
                 } else {
-                    assert!(came.contains(&counter) || counter + WINDOW_MIN < highest, "{counter} refused at {highest}");
+                    let is_too_old = counter + WINDOW_MIN < highest;
+                    assert!(received.contains(&counter) || is_too_old, "{counter} refused at {highest}");
                 }
                 highest = highest.max(counter);
             }

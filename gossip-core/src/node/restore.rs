@@ -28,13 +28,13 @@ impl<A: Address> Node<A> {
     pub fn snapshot(&self, now: Instant, out: &mut Vec<u8>) {
         let mut composer = Composer::begin(out, self.config.cluster);
         let me = self.members.me();
-        let own = self.members.row(me);
-        composer.node(own.addr, own.incarnation, self.members.metadata(me));
+        let own_row = self.members.row(me);
+        composer.node(own_row.addr, own_row.incarnation, self.members.metadata(me));
 
         composer.addresses(self.seeds.iter().copied());
         let members = self.members.slots().map(|slot| self.members.row(slot));
         let live = members
-            .filter(|row| row.state.is_live() && row.addr != own.addr)
+            .filter(|row| row.state.is_live() && row.addr != own_row.addr)
             .map(|row| row.addr);
         composer.addresses(live.chain(self.former.addresses()));
 
@@ -50,8 +50,8 @@ impl<A: Address> Node<A> {
         let (forgotten_before, ids) = self.rumors.remembered(now);
         // Events older than `event_lifetime` were either refused, or delivered and forgotten. After the restart the
         // node may have a longer `event_lifetime`, and must not mistake them for new events.
-        let oldest = self.config.event_lifetime;
-        let forgotten_before = Some(forgotten_before.map_or(oldest, |age| age.min(oldest)));
+        let age_max = self.config.event_lifetime;
+        let forgotten_before = Some(forgotten_before.map_or(age_max, |age| age.min(age_max)));
         let ids = ids.filter(|remembered| !undelivered.contains(&remembered.id));
         composer.events(forgotten_before, ids.chain(self.rumors.forgotten()));
 
@@ -116,12 +116,12 @@ impl<A: Address> Node<A> {
     }
 
     /// Raises the version of this node's metadata to the version in the snapshot, plus one if the bytes have changed.
-    fn restore_metadata(&mut self, former: Metadata<'_>) {
+    fn restore_metadata(&mut self, saved: Metadata<'_>) {
         let me = self.members.me();
-        let own = self.members.metadata(me);
-        let version = former.version.saturating_add(u32::from(own.bytes != former.bytes));
-        if version > own.version {
-            let bytes = Vec::from(own.bytes);
+        let current = self.members.metadata(me);
+        let version = saved.version.saturating_add(u32::from(current.bytes != saved.bytes));
+        if version > current.version {
+            let bytes = Vec::from(current.bytes);
             self.members.set(
                 me,
                 self.members.row(me).claim(),

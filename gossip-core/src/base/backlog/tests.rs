@@ -111,10 +111,10 @@ impl Model {
 enum Step {
     Insert(u32),
     Remove(u32),
-    /// Fills a datagram. The random bytes in `fates` decide which items fit (see `fate`), and `limit` is the number of
-    /// transmissions after which an item is dropped.
+    /// Fills a datagram. The random bytes in `draws` decide which items fit (see `draw_outcome`), and `limit` is the
+    /// number of transmissions after which an item is dropped.
     Offer {
-        fates: Vec<u8>,
+        draws: Vec<u8>,
         limit: u8,
     },
 }
@@ -123,14 +123,15 @@ fn arb_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         3 => (0..24_u32).prop_map(Step::Insert),
         1 => (0..26_u32).prop_map(Step::Remove),
-        2 => (prop::collection::vec(any::<u8>(), 1..40), 1..6_u8).prop_map(|(fates, limit)| Step::Offer { fates, limit }),
+        2 => (prop::collection::vec(any::<u8>(), 1..40), 1..6_u8)
+            .prop_map(|(draws, limit)| Step::Offer { draws, limit }),
     ]
 }
 
 /// Decides what happens to the item that was offered last. About one item in three does not fit, and one in thirty-two
 /// ends the offer.
-fn fate(fates: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> Offer {
-    match fates[offered.len() % fates.len()] {
+fn draw_outcome(draws: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> Offer {
+    match draws[offered.len() % draws.len()] {
         0..8 => Offer::Full,
         8..92 => Offer::Skip,
         92.. => Offer::Sent { last: sent >= limit },
@@ -140,7 +141,8 @@ fn fate(fates: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> Offer {
 proptest! {
     #[test]
     fn a_backlog_offers_what_a_sorted_list_would(steps in prop::collection::vec(arb_step(), 0..60)) {
-        let (mut backlog, mut model) = (Backlog::default(), Model::default());
+        let mut backlog = Backlog::default();
+        let mut model = Model::default();
 
         for step in steps {
             match step {
@@ -153,15 +155,16 @@ proptest! {
                     backlog.remove(slot);
                     model.remove(slot);
                 }
-                Step::Offer { fates, limit } => {
-                    let (mut offered, mut expected) = (Vec::new(), Vec::new());
+                Step::Offer { draws, limit } => {
+                    let mut offered = Vec::new();
+                    let mut expected = Vec::new();
                     backlog.offer(|slot, sent| {
                         offered.push((slot, sent));
-                        fate(&fates, &offered, sent, limit)
+                        draw_outcome(&draws, &offered, sent, limit)
                     });
                     model.offer(|slot, sent| {
                         expected.push((slot, sent));
-                        fate(&fates, &expected, sent, limit)
+                        draw_outcome(&draws, &expected, sent, limit)
                     });
                     assert_eq!(offered, expected);
                 }
