@@ -27,7 +27,7 @@ const FACTS_MAX: usize = 768 * 1024;
 
 impl Engine {
     /// Enrols a machine as a host, or as the replacement of the host with that name, whose labels it keeps.
-    pub(super) fn enrol(&mut self, now: Now, new: Enrolment) -> Result<Answer, Refusal> {
+    pub(super) fn enrol(&mut self, now: Now, enrolment: Enrolment) -> Result<Answer, Refusal> {
         let Enrolment {
             host: name,
             cluster,
@@ -36,7 +36,7 @@ impl Engine {
             last_order,
             used_order,
             replaces,
-        } = new;
+        } = enrolment;
 
         let invalid = |detail| refuse(Problem::Invalid, detail);
         text::check_name("the host", &name).map_err(invalid)?;
@@ -123,12 +123,12 @@ impl Engine {
         }
 
         let old = &mut self.find_host(name)?.row.labels;
-        let set = labels.iter().filter(|&(label, value)| old.get(label) != Some(value));
+        let added_or_changed = labels.iter().filter(|&(label, value)| old.get(label) != Some(value));
         let removed = old
             .keys()
             .filter(|&label| !labels.contains_key(label))
             .map(|label| format!("removed {label}"));
-        let changes: Vec<String> = set
+        let changes: Vec<String> = added_or_changed
             .map(|(label, value)| format!("{label}={value}"))
             .chain(removed)
             .collect();
@@ -216,14 +216,14 @@ impl Engine {
         }
     }
 
-    /// Fails all open tasks of a host in the jobs up to `last`, including tasks whose turn has not come.
+    /// Fails all open tasks of a host in the jobs up to `last_job`, including tasks whose turn has not come.
     ///
     /// A task whose order number is in `spared` continues.
-    pub(super) fn fail_all(&mut self, now: Now, name: &str, last: JobId, spared: &BTreeSet<u64>, reason: &str) {
+    pub(super) fn fail_all(&mut self, now: Now, name: &str, last_job: JobId, spared: &BTreeSet<u64>, reason: &str) {
         let is_lost = |task: &Task| task.host == name && task.order_number.is_none_or(|order| !spared.contains(&order));
         let places: Vec<Place> = self
             .jobs
-            .range(..=last)
+            .range(..=last_job)
             .flat_map(|(_, job)| job.open_tasks(is_lost))
             .collect();
         for place in places {
@@ -270,13 +270,13 @@ impl Engine {
     /// rebooting host only seems dead.
     pub(super) fn on_dead(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
-        let restarts =
+        let is_reboot =
             |place: &Place| matches!(self.jobs[&place.job].stages[place.stage].row.action, Action::Reboot(_));
         let running: BTreeSet<Place> = host
             .running
             .values()
             .copied()
-            .filter(|place| !restarts(place))
+            .filter(|place| !is_reboot(place))
             .collect();
         for place in running {
             self.lose(now, place, format!("{name} is dead"));
@@ -287,14 +287,14 @@ impl Engine {
 /// Refuses to replace a host unless the join token is meant for that, and is for the host's cluster. An admin of one
 /// cluster must not be able to take over the hosts of another.
 fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<(), Refusal> {
-    let host::Host { name, cluster: own, .. } = old;
+    let host::Host { name, cluster: old_cluster, .. } = old;
     let detail = if !replaces {
         format!(
             "there is a host {name} already: choose another name, or replace it with a token of `hearsay host add {name}`"
         )
-    } else if own != cluster {
+    } else if old_cluster != cluster {
         format!(
-            "{name} is in the cluster {own}, and not in {cluster}: \
+            "{name} is in the cluster {old_cluster}, and not in {cluster}: \
              run `hearsay host move {name} --cluster {cluster}` first"
         )
     } else {
@@ -305,15 +305,13 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
 
 impl Host {
     pub(super) fn new(now: Now, row: host::Host) -> Self {
-        let due = BTreeSet::new();
-        let running = BTreeMap::new();
         Self {
             row,
             session: None,
             lost_at: now.steady,
             is_dead: false,
-            due,
-            running,
+            due: BTreeSet::new(),
+            running: BTreeMap::new(),
         }
     }
 }

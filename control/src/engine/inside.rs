@@ -48,9 +48,12 @@ impl Engine {
 
     /// Returns whether a host has a due or running task of a job.
     pub(crate) fn is_working(&self, name: &str, job: JobId) -> bool {
-        self.hosts
-            .get(name)
-            .is_some_and(|host| host.due.iter().chain(host.running.values()).any(|it| it.job == job))
+        self.hosts.get(name).is_some_and(|host| {
+            host.due
+                .iter()
+                .chain(host.running.values())
+                .any(|place| place.job == job)
+        })
     }
 
     /// Returns the step that a task runs, or `None` if its action is not a step or its job is not in memory.

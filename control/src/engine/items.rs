@@ -114,9 +114,9 @@ impl Engine {
         let result = session
             .zip(order_number)
             .and_then(|(session, order)| session.held.remove(&order));
+        let Some(result) = result else { return false };
 
-        result
-            .inspect(|result| self.on_result(now, &host, result, 0, None))
-            .is_some()
+        self.on_result(now, &host, &result, 0, None);
+        true
     }
 }

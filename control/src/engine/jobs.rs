@@ -56,12 +56,12 @@ impl Job {
             return reason.clone();
         }
 
-        let count = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
+        let count_failed = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
         match self.stages.get(self.at) {
             Some(stage) => format!(
                 "stage {} failed on {} of {} hosts",
                 self.at + 1,
-                count(stage),
+                count_failed(stage),
                 stage.tasks.len()
             ),
             None => {
@@ -90,10 +90,10 @@ impl Job {
         })
     }
 
-    /// Returns the places of the open tasks for which `fits` holds.
-    pub(super) fn open_tasks(&self, fits: impl Fn(&Task) -> bool) -> Vec<Place> {
+    /// Returns the places of the open tasks for which `predicate` holds.
+    pub(super) fn open_tasks(&self, predicate: impl Fn(&Task) -> bool) -> Vec<Place> {
         self.places()
-            .filter(|(_, task)| task.state.is_open() && fits(task))
+            .filter(|(_, task)| task.state.is_open() && predicate(task))
             .map(|(place, _)| place)
             .collect()
     }
@@ -101,7 +101,7 @@ impl Job {
 
 impl Stage {
     pub(super) fn new(row: job::Stage, tasks: Vec<Task>) -> Self {
-        let count = |fits: fn(&Task) -> bool| tasks.iter().filter(|task| fits(task)).count();
+        let count = |predicate: fn(&Task) -> bool| tasks.iter().filter(|task| predicate(task)).count();
         let open = count(|task| task.state.is_open());
         let active = count(|task| task.state.is_open() && task.start_by.is_some());
         let failed = count(|task| !task.state.is_open() && task.state != State::Successful);
@@ -168,16 +168,16 @@ impl Engine {
         }
 
         if job.row.state == State::Pending && !job.is_cancelled() {
-            let obstacle = self.obstacle(job);
-            let is_blocked = obstacle.is_some();
-            let is_new = obstacle != job.row.reason;
+            let waiting_reason = self.obstacle(job);
+            let is_blocked = waiting_reason.is_some();
+            let has_new_reason = waiting_reason != job.row.reason;
             self.change_job(id, |row| {
-                row.reason = obstacle;
+                row.reason = waiting_reason;
                 if !is_blocked {
                     row.state = State::Running;
                     row.started_at = Some(now.wall);
                 }
-                is_new || !is_blocked
+                has_new_reason || !is_blocked
             });
 
             if is_blocked {
@@ -241,23 +241,23 @@ impl Engine {
             return None;
         }
 
-        let before = |host| self.exclusive.get(host)?.range(..job.row.id).next_back();
+        let previous_job = |host| self.exclusive.get(host)?.range(..job.row.id).next_back();
         job.hosts()
-            .find_map(|host| Some(format!("waits for job {} on {host}", before(host)?)))
+            .find_map(|host| Some(format!("waits for job {} on {host}", previous_job(host)?)))
     }
 
     /// Cancels the tasks and stages of a job that have not had their turn, and ends the job once none of its tasks is
     /// open.
     fn stop(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
-        let at = job.at;
+        let stage_index = job.at;
         let is_cancelled = job.row.cancelled_at.is_some();
 
         if !job.is_stopped {
             job.is_stopped = true;
             let cause = match &job.row.reason {
                 Some(reason) if is_cancelled => reason.clone(),
-                _ => format!("stage {} failed", at + 1),
+                _ => format!("stage {} failed", stage_index + 1),
             };
             for place in job.open_tasks(|task| task.start_by.is_none()) {
                 self.end_task(now, place, State::Canceled, Some(cause.clone()));
@@ -273,10 +273,10 @@ impl Engine {
         }
     }
 
-    /// Sets the state of those stages of a job that `fits` accepts, and saves them.
-    fn end_stages(&mut self, id: JobId, state: State, fits: impl Fn(&job::Stage) -> bool) {
+    /// Sets the state of those stages of a job that `predicate` accepts, and saves them.
+    fn end_stages(&mut self, id: JobId, state: State, predicate: impl Fn(&job::Stage) -> bool) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
-        for stage in job.stages.iter_mut().filter(|stage| fits(&stage.row)) {
+        for stage in job.stages.iter_mut().filter(|stage| predicate(&stage.row)) {
             stage.row.state = state;
             self.effects.push_back(Effect::Save(Change::Stage(stage.row.clone())));
         }

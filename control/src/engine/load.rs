@@ -75,7 +75,7 @@ impl Engine {
         };
 
         // The wall clock may have jumped, so the remaining time is capped at the full length of the time limit.
-        let (end, longest) = match (task.order_number, task.start_by) {
+        let (deadline, time_limit) = match (task.order_number, task.start_by) {
             (Some(number), _) => {
                 host.running.insert(number, place);
                 let ends_soon = job.row.cancelled_at.is_some() && !job.stages[place.stage].is_uninterruptible();
@@ -88,8 +88,8 @@ impl Engine {
             (None, None) => return,
         };
 
-        let left = end.unwrap_or_default().since(now.wall).min(longest);
-        self.timers.set(Timer::Task(place), now.steady + left);
+        let remaining = deadline.unwrap_or_default().since(now.wall).min(time_limit);
+        self.timers.set(Timer::Task(place), now.steady + remaining);
     }
 
     /// Returns the position of a task, or `None` if its job is not in memory.

@@ -63,7 +63,7 @@ use timers::{Timer, Timers};
 #[derive(Debug, Default)]
 pub struct Engine {
     hosts: BTreeMap<String, Host>,
-    /// The open jobs, and the jobs listed in `ended`.
+    /// The open jobs, and the ended jobs that are still in memory.
     jobs: BTreeMap<JobId, Job>,
     /// Ended jobs that stay in memory because their end may not be in the database yet.
     ended: Vec<JobId>,
@@ -71,7 +71,7 @@ pub struct Engine {
     exclusive: BTreeMap<String, BTreeSet<JobId>>,
     /// The jobs that run an item of a batch. They record no events.
     items: BTreeSet<JobId>,
-    /// The jobs that the current input has affected, and that `settle` has yet to advance.
+    /// The jobs that the current input has affected, and that have yet to be advanced.
     touched: BTreeSet<JobId>,
     open_tasks: usize,
     last_job: JobId,
@@ -122,7 +122,7 @@ struct Job {
     /// The reason for which the fleet, the layer above the engine, has halted the job.
     halted: Option<String>,
     options: JobOptions,
-    /// With `keep_going`: the hosts that failed in a stage before `at`, with the number of that stage.
+    /// With `keep_going`: the hosts that failed in an earlier stage, with the number of that stage.
     dropped: BTreeMap<String, u32>,
 }
 
@@ -281,15 +281,13 @@ impl Engine {
         }
 
         self.last_event += 1;
-        let who = who.to_owned();
-        let host = host.map(str::to_owned);
         self.save(Change::Event(Event {
             id: self.last_event,
             at: now.wall,
-            who,
+            who: who.to_owned(),
             what,
             job,
-            host,
+            host: host.map(str::to_owned),
             detail,
         }));
     }

@@ -112,13 +112,8 @@ impl Engine {
         if is_old_database {
             // The host still has to report the result of an open order, so that outcome is not unknown.
             let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
-            self.fail_all(
-                now,
-                name,
-                self.last_loaded.unwrap_or(self.last_job),
-                &open_orders,
-                &reason,
-            );
+            let last_old_job = self.last_loaded.unwrap_or(self.last_job);
+            self.fail_all(now, name, last_old_job, &open_orders, &reason);
         }
 
         self.compare_running(now, name, last_order, &open_orders);
@@ -148,12 +143,8 @@ impl Engine {
                 let reason = format!("outcome unknown: {name} has lost order {order}");
                 self.end_task(now, place, State::Failed, Some(reason));
             } else if is_cancelled {
-                self.end_task(
-                    now,
-                    place,
-                    State::Canceled,
-                    Some(format!("cancelled before it reached {name}")),
-                );
+                let reason = format!("cancelled before it reached {name}");
+                self.end_task(now, place, State::Canceled, Some(reason));
             } else {
                 self.send_order(place, order);
             }
@@ -229,7 +220,7 @@ impl Engine {
         }
 
         let log_bytes = result.log_bytes.min(i64::MAX as u64);
-        let end = describe(result);
+        let description = describe(result);
         if let Some(&place) = self.hosts.get(name).and_then(|host| host.running.get(&order)) {
             self.change_task(place, |task| {
                 task.log_bytes = log_bytes;
@@ -243,10 +234,10 @@ impl Engine {
                 .as_ref()
                 .is_some_and(Step::is_survey);
             let (state, reason) = match result.outcome {
-                Outcome::Successful => (State::Successful, is_survey.then_some(end)),
-                Outcome::Failed => (State::Failed, Some(end)),
-                Outcome::Canceled => (State::Canceled, Some(end)),
-                Outcome::Refused => (State::Failed, Some(format!("{name} refused the order: {end}"))),
+                Outcome::Successful => (State::Successful, is_survey.then_some(description)),
+                Outcome::Failed => (State::Failed, Some(description)),
+                Outcome::Canceled => (State::Canceled, Some(description)),
+                Outcome::Refused => (State::Failed, Some(format!("{name} refused the order: {description}"))),
             };
             self.end_task(now, place, state, reason);
         } else if let Some(former) = former {
@@ -258,14 +249,8 @@ impl Engine {
                 if let Some(place) = self.place_of(&task) {
                     self.change_task(place, |row| row.clone_from(&task));
                 }
-                self.record(
-                    now,
-                    name,
-                    What::TaskLate,
-                    Some(task.job),
-                    Some(name),
-                    format!("{name} came back: {end}"),
-                );
+                let detail = format!("{name} came back: {description}");
+                self.record(now, name, What::TaskLate, Some(task.job), Some(name), detail);
                 self.save(Change::Task(task));
             }
         } else {

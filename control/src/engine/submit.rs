@@ -32,7 +32,8 @@ impl Engine {
 
         let name = new.name.clone();
         let (exclusive, stages) = self.resolve(new, &options)?;
-        Ok(self.create(now, new_job(now, author, name, key, exclusive), stages, options))
+        let row = new_job(now, author, name, key, exclusive);
+        Ok(self.create(now, row, stages, options))
     }
 
     /// Returns the job that this author has already submitted under this idempotency key, if any. Refuses the request
@@ -46,11 +47,11 @@ impl Engine {
         let Some((key, hash)) = key else { return Ok(None) };
         text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
 
-        let same = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
+        let has_same_key = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
         let known = self
             .jobs
             .values()
-            .find(same)
+            .find(has_same_key)
             .map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
 
         match known.or(former) {
@@ -73,12 +74,8 @@ impl Engine {
         exclusive: bool,
         stages: Vec<StageHosts>,
     ) -> JobId {
-        self.create(
-            now,
-            new_job(now, author.to_owned(), name, key, exclusive),
-            stages,
-            JobOptions::default(),
-        );
+        let row = new_job(now, author.to_owned(), name, key, exclusive);
+        self.create(now, row, stages, JobOptions::default());
         self.settle(now);
         self.last_job
     }
@@ -131,49 +128,47 @@ impl Engine {
             .exclusive
             .unwrap_or_else(|| new.stage.iter().any(|stage| stage.action.is_exclusive()));
         let mut stages = Vec::new();
-        let mut count = 0;
+        let mut task_count = 0;
         for (i, stage) in new.stage.into_iter().enumerate() {
-            let at = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
+            let invalid = |detail| refuse(Problem::Invalid, format!("stage {}: {detail}", i + 1));
             let options = options.stage(i);
             stage
                 .action
                 .check()
                 .and_then(|()| options.check(&stage.action))
-                .map_err(at)?;
+                .map_err(invalid)?;
             if stage.timeout.is_zero() {
-                return Err(at(
-                    "`timeout` is 0: leave it out, or give the action some time".to_owned()
+                return Err(invalid(
+                    "`timeout` is 0: leave it out, or give the action some time".to_owned(),
                 ));
             }
 
-            let hosts = stage.on.choose(self.hosts.values().map(|host| &host.row)).map_err(at)?;
-            count += hosts.len();
-            self.check_room(count)?;
+            let hosts = stage
+                .on
+                .choose(self.hosts.values().map(|host| &host.row))
+                .map_err(invalid)?;
+            task_count += hosts.len();
+            self.check_room(task_count)?;
             self.check_agents(&hosts, &stage.action, &options.host)?;
 
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
-            let share = |percent| {
+            let percent_of_hosts = |percent| {
                 u32::try_from(hosts.len() * percent as usize / 100)
                     .unwrap_or(u32::MAX)
                     .max(1)
             };
-            let parallel = options.parallel_percent.map_or(parallel, share);
-            let job = 0;
-            let number = 0;
-            let state = State::Pending;
-            stages.push((
-                job::Stage {
-                    job,
-                    number,
-                    state,
-                    action,
-                    parallel,
-                    tolerate,
-                    wait,
-                    timeout,
-                },
-                hosts,
-            ));
+            let parallel = options.parallel_percent.map_or(parallel, percent_of_hosts);
+            let row = job::Stage {
+                job: 0,
+                number: 0,
+                state: State::Pending,
+                action,
+                parallel,
+                tolerate,
+                wait,
+                timeout,
+            };
+            stages.push((row, hosts));
         }
 
         Ok((exclusive, stages))
@@ -213,15 +208,17 @@ impl Engine {
                 .hosts
                 .get(*name)
                 .and_then(|host| serde_json::from_str(&host.row.facts).ok());
-            let puts = |facts: &serde_json::Value| is_one_file && facts["ssh_put"].is_u64();
-            facts.is_some_and(|facts: serde_json::Value| facts[fact].as_u64().unwrap_or(0) < level && !puts(&facts))
+            let can_put_by_ssh = |facts: &serde_json::Value| is_one_file && facts["ssh_put"].is_u64();
+            facts.is_some_and(|facts: serde_json::Value| {
+                facts[fact].as_u64().unwrap_or(0) < level && !can_put_by_ssh(&facts)
+            })
         };
-        let Some(old) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else {
+        let Some(old_hosts) = list_hosts(hosts.iter().map(String::as_str).filter(is_old)) else {
             return Ok(());
         };
 
         let detail = format!(
-            "the agent is too old for `{what}` on {old}: upgrade it there, or exclude those hosts with `!NAME`. \
+            "the agent is too old for `{what}` on {old_hosts}: upgrade it there, or exclude those hosts with `!NAME`. \
              Nothing was started"
         );
         Err(refuse(Problem::Conflict, detail))
@@ -259,7 +256,7 @@ impl Engine {
 
         if let Some(step) = old_stages
             .iter()
-            .filter_map(|it| it.action.view().into_step())
+            .filter_map(|stage| stage.action.view().into_step())
             .find(Step::is_update)
         {
             let owner = match step {
@@ -285,10 +282,10 @@ impl Engine {
             .enumerate()
             .skip_while(|(_, stage)| stage.state == State::Successful)
         {
-            let left = tasks
+            let unsuccessful = tasks
                 .iter()
                 .filter(|task| task.stage == stage.number && task.state != State::Successful);
-            let hosts: BTreeSet<String> = left.map(|task| task.host.clone()).collect();
+            let hosts: BTreeSet<String> = unsuccessful.map(|task| task.host.clone()).collect();
             if let Some(host) = hosts.iter().find(|&host| !self.hosts.contains_key(host)) {
                 return Err(refuse(
                     Problem::Conflict,

@@ -31,8 +31,8 @@ impl Engine {
             return;
         };
 
-        let usual = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
-        let wait = stage.row.wait.unwrap_or(usual);
+        let default_wait = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
+        let wait = stage.row.wait.unwrap_or(default_wait);
         task.start_by = Some(now.wall.after(wait));
         host.due.insert(place);
 
@@ -61,22 +61,23 @@ impl Engine {
         host.due.remove(&place);
         host.running.insert(number, place);
 
-        let longest = stage.row.timeout + GRACE;
+        let time_limit = stage.row.timeout + GRACE;
         task.state = State::Running;
         task.order_number = Some(number);
         task.started_at = Some(now.wall);
-        task.deadline = Some(now.wall.after(longest));
+        task.deadline = Some(now.wall.after(time_limit));
         let task = task.clone();
-        self.timers.set(Timer::Task(place), now.steady + longest);
+        self.timers.set(Timer::Task(place), now.steady + time_limit);
 
         self.save_host(&task.host);
+        let detail = format!("order {number}");
         self.record(
             now,
             "server",
             What::TaskStarted,
             Some(task.job),
             Some(&task.host),
-            format!("order {number}"),
+            detail,
         );
         self.save(Change::Task(task));
         self.send_order(place, number);
@@ -91,10 +92,11 @@ impl Engine {
         let variables = [("HEARSAY_INDEX", place.task), ("HEARSAY_COUNT", stage.tasks.len())];
         // If the previous stage was a survey, such as a Redis primary reporting how far its data goes, its result is
         // passed on in an environment variable.
-        let before = job.stages[..place.stage]
+        let survey_stage = job.stages[..place.stage]
             .last()
-            .filter(|it| it.step.as_ref().is_some_and(Step::is_survey));
-        let survey = before.and_then(|it| Some((lineage::VARIABLE.to_owned(), it.tasks.first()?.reason.clone()?)));
+            .filter(|previous| previous.step.as_ref().is_some_and(Step::is_survey));
+        let survey = survey_stage
+            .and_then(|previous| Some((lineage::VARIABLE.to_owned(), previous.tasks.first()?.reason.clone()?)));
 
         let order = Order {
             number,
@@ -119,9 +121,9 @@ impl Engine {
         let task = self.task(place);
         let Some(host) = self.hosts.get(&task.host) else { return };
         let name = &host.row.name;
-        let seen = clock(now, host.row.seen_at);
+        let last_seen = clock(now, host.row.seen_at);
         let Some(number) = task.order_number else {
-            let reason = format!("{name} is not connected, last seen {seen}");
+            let reason = format!("{name} is not connected, last seen {last_seen}");
             return self.end_task(now, place, State::Failed, Some(reason));
         };
 
@@ -131,7 +133,7 @@ impl Engine {
             self.give_up(now, place, reason);
             self.send(&name, ToHost::Cancel(number));
         } else {
-            let reason = format!("no answer from {name} since {seen}");
+            let reason = format!("no answer from {name} since {last_seen}");
             self.give_up(now, place, reason);
         }
     }
@@ -168,12 +170,8 @@ impl Engine {
     /// Ends an open task without a report from its host. The task fails, unless its job was cancelled.
     pub(super) fn lose(&mut self, now: Now, place: Place, reason: String) {
         let is_cancelled = self.jobs[&place.job].row.cancelled_at.is_some();
-        self.end_task(
-            now,
-            place,
-            if is_cancelled { State::Canceled } else { State::Failed },
-            Some(reason),
-        );
+        let state = if is_cancelled { State::Canceled } else { State::Failed };
+        self.end_task(now, place, state, Some(reason));
     }
 
     /// Ends a task in the given state, updates the counts of its stage, and saves it. Does nothing if the task has
@@ -205,7 +203,9 @@ impl Engine {
             self.timers.stop(&Timer::Task(place));
             if let Some(host) = self.hosts.get_mut(&task.host) {
                 host.due.remove(&place);
-                task.order_number.map(|number| host.running.remove(&number));
+                if let Some(number) = task.order_number {
+                    host.running.remove(&number);
+                }
             }
             let detail = task.reason.as_ref().map_or_else(
                 || state.name().to_owned(),

@@ -35,8 +35,11 @@ impl Fleet {
         for id in self.updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
             if let Some(version) = previous.get(ticket) {
-                let noted = (Some(text::clean(version, TEXT_MAX)), unchanged.contains(ticket));
-                self.change_host(id, host, |row| (row.previous, row.unchanged) = noted);
+                let is_unchanged = unchanged.contains(ticket);
+                self.change_host(id, host, |row| {
+                    row.previous = Some(text::clean(version, TEXT_MAX));
+                    row.unchanged = is_unchanged;
+                });
             }
             if let Some(report) = report
                 .as_ref()
@@ -49,20 +52,18 @@ impl Fleet {
         let known = self.components.get(host).cloned().unwrap_or_default();
         // If the agent sends no list, as older agents do, the known components become unknown rather than staying
         // healthy.
-        let unknown = |row: &HostComponent| {
-            let reason = Some("the agent does not report its components".to_owned());
-            Component {
-                state: Health::Unknown,
-                reason,
-                ..row.component.clone()
-            }
+        let as_unknown = |row: &HostComponent| Component {
+            state: Health::Unknown,
+            reason: Some("the agent does not report its components".to_owned()),
+            ..row.component.clone()
         };
-        let components = components.unwrap_or_else(|| known.values().map(unknown).collect());
+        let components = components.unwrap_or_else(|| known.values().map(as_unknown).collect());
         let valid = components
             .into_iter()
-            .filter(|it| release::check_folder_name(&it.name).is_ok())
+            .filter(|component| release::check_folder_name(&component.name).is_ok())
             .take(COMPONENTS_MAX);
-        let reported: BTreeMap<String, Component> = valid.map(|it| (it.name.clone(), it)).collect();
+        let reported: BTreeMap<String, Component> =
+            valid.map(|component| (component.name.clone(), component)).collect();
 
         for (name, row) in &known {
             if row.update.is_none() && !reported.contains_key(name) {
@@ -117,9 +118,9 @@ impl Fleet {
         };
         if row
             .update
-            .take_if(|id| restored.is_none_or(|restored| restored == *id))
-            .is_some()
+            .is_some_and(|id| restored.is_none_or(|restored| restored == id))
         {
+            row.update = None;
             self.changes.push_back(Change::Component(row.clone()));
             self.on_facts(now, host);
         }

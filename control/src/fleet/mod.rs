@@ -64,7 +64,7 @@ pub struct Fleet {
     rollouts: BTreeMap<JobId, Rollout>,
     /// For each open restore job, the update to which it belongs.
     restores: BTreeMap<JobId, JobId>,
-    /// The updates that the current input has affected, and that `settle` has yet to advance.
+    /// The updates that the current input has affected, and that have yet to be advanced.
     touched: BTreeSet<JobId>,
     /// The installed components, by host and then by component name.
     components: BTreeMap<String, BTreeMap<String, HostComponent>>,
@@ -98,7 +98,9 @@ impl Fleet {
                 .or_default()
                 .insert(row.component.name.clone(), row);
         }
-        updates.into_iter().for_each(|update| fleet.add(update));
+        for update in updates {
+            fleet.add(update);
+        }
         fleet.settle(now);
 
         fleet.add_batches(batches, last_batch);
@@ -147,13 +149,11 @@ impl Fleet {
     /// Records an event in the history whose kind [`What`] cannot express, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
         let id = self.engine.next_event();
-        let who = who.to_owned();
-        let what = what.to_owned();
         self.changes.push_back(Change::Event(Event {
             id,
             at: now.wall,
-            who,
-            what,
+            who: who.to_owned(),
+            what: what.to_owned(),
             job,
             host: None,
             detail,
@@ -192,7 +192,9 @@ impl Fleet {
                     .engine
                     .host_row(host)
                     .is_some_and(|row| hello.last_order >= row.next_order);
-                let (host, was_absent) = (host.clone(), self.engine.absent_since(host).is_some());
+                let was_absent = self.engine.absent_since(host).is_some();
+                let host = host.clone();
+
                 self.engine.handle(now, input);
                 if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
                     self.on_old_database(now, &host);
@@ -295,11 +297,15 @@ impl Fleet {
 
     /// Appends an event to the history.
     fn record(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, host: Option<&str>, detail: String) {
-        let id = self.engine.next_event();
-        let who = who.to_owned();
-        let what = what.to_owned();
-        let host = host.map(str::to_owned);
-        self.changes
-            .push_back(Change::Event(Event { id, at: now.wall, who, what, job, host, detail }));
+        let event = Event {
+            id: self.engine.next_event(),
+            at: now.wall,
+            who: who.to_owned(),
+            what: what.to_owned(),
+            job,
+            host: host.map(str::to_owned),
+            detail,
+        };
+        self.changes.push_back(Change::Event(event));
     }
 }

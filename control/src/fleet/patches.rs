@@ -33,28 +33,29 @@ impl Fleet {
     ///
     /// A host reports before its preparation ends, so nothing is installed yet.
     fn fix_versions(&mut self, id: JobId, host: &str, Plan { system, packages }: Plan) {
-        let mut all = self.rollouts[&id].row.packages.clone();
-        // `own` collects the indexes in `all` of this host's upgrades. `conflict` is the first pair of indexes that
+        let mut all_planned = self.rollouts[&id].row.packages.clone();
+        // `host_indexes` locates this host's upgrades in `all_planned`. `conflict` is the first pair of indexes that
         // disagree.
-        let mut own = Vec::new();
+        let mut host_indexes = Vec::new();
         let mut conflict = None;
         for upgrade in packages.into_iter().take(PACKAGES_MAX) {
             let planned = Planned { system: system.clone(), upgrade };
-            let known = all.iter().position(|other| *other == planned);
-            let place = known.unwrap_or(all.len());
+            let known = all_planned.iter().position(|other| *other == planned);
+            let position = known.unwrap_or(all_planned.len());
             if known.is_none() {
-                conflict = conflict.or_else(|| Some((place, all.iter().position(|other| differs(other, &planned))?)));
-                all.push(planned);
+                conflict = conflict
+                    .or_else(|| Some((position, all_planned.iter().position(|other| differs(other, &planned))?)));
+                all_planned.push(planned);
             }
-            own.push(place);
+            host_indexes.push(position);
         }
 
-        if let Some((place, other)) = conflict {
+        if let Some((position, other)) = conflict {
             let rows = self.rollouts[&id].members.values().map(|member| &member.row);
             let mut holders = rows.filter(|row| row.packages.iter().flatten().any(|&index| index == other));
             let holder = holders.next().map_or(host, |row| &row.host);
-            let ours = &all[place].upgrade;
-            let theirs = &all[other].upgrade.new;
+            let ours = &all_planned[position].upgrade;
+            let theirs = &all_planned[other].upgrade.new;
             let name = &ours.name;
             let version = &ours.new;
             let remedy = format!("try again when their repositories agree, name {name}=VERSION, or patch them apart");
@@ -64,9 +65,9 @@ impl Fleet {
             );
         }
 
-        self.change_host(id, host, |row| row.packages = Some(own));
-        if all.len() > self.rollouts[&id].row.packages.len() {
-            self.change_update(id, |row| row.packages = all);
+        self.change_host(id, host, |row| row.packages = Some(host_indexes));
+        if all_planned.len() > self.rollouts[&id].row.packages.len() {
+            self.change_update(id, |row| row.packages = all_planned);
         }
     }
 }

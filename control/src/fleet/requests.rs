@@ -64,7 +64,7 @@ impl Fleet {
         };
 
         let canaries = &present[..update.canary.min(count) as usize];
-        let row = |host: &String| UpdateHost {
+        let host_row = |host: &String| UpdateHost {
             host: host.clone(),
             state: if is_absent(host) {
                 HostState::Skipped
@@ -85,7 +85,7 @@ impl Fleet {
             notes: Notes::default(),
         };
 
-        let hosts = chosen.iter().map(row).collect();
+        let hosts = chosen.iter().map(host_row).collect();
         let waits_for = self.engine.queue(present.iter());
         Ok(Preview {
             release: update.release.clone(),
@@ -97,23 +97,26 @@ impl Fleet {
 
     /// Refuses the update if one of these connected hosts cannot take part in it.
     fn check_hosts(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
-        let level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.steps);
-        conflict(hosts.iter().filter(|host| level(host).is_none()), |hosts| {
+        let step_level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.steps);
+        conflict(hosts.iter().filter(|host| step_level(host).is_none()), |hosts| {
             format!("just enrolled, and not ready yet: {hosts}. Try again in a moment")
         })?;
         self.engine.check_own_agents(hosts, "an update")?;
-        conflict(hosts.iter().filter(|host| level(host) < Some(step::LEVEL)), |hosts| {
-            format!(
-                "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"
-            )
-        })?;
+        conflict(
+            hosts.iter().filter(|host| step_level(host) < Some(step::LEVEL)),
+            |hosts| {
+                format!(
+                    "the agent is too old for updates on {hosts}: upgrade it there, or exclude those hosts with `!NAME`"
+                )
+            },
+        )?;
 
         let fields = release.newer_fields().join("`, `");
-        let has_options = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
+        let update_level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
         conflict(
             hosts
                 .iter()
-                .filter(|host| !fields.is_empty() && has_options(host) < Some(release::LEVEL)),
+                .filter(|host| !fields.is_empty() && update_level(host) < Some(release::LEVEL)),
             |hosts| {
                 format!(
                     "the agent is too old for `{fields}` on {hosts}: upgrade it there, or exclude those with `!NAME`"
@@ -123,18 +126,18 @@ impl Fleet {
 
         for (id, rollout) in &self.rollouts {
             let noun = rollout.row.release.noun();
-            let doing = if rollout.row.state == State::Running {
+            let activity = if rollout.row.state == State::Running {
                 "running"
             } else {
                 "still rolling back"
             };
             conflict(hosts.iter().filter(|host| rollout.occupies(host)), |hosts| {
-                format!("{noun} {id} is {doing} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
+                format!("{noun} {id} is {activity} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
             })?;
         }
 
         // An inconsistent component blocks the update if its later restore would undo a change to the same packages.
-        let is_in_the_way = |name: &str| match release.kind {
+        let blocks_update = |name: &str| match release.kind {
             Kind::Patch => true,
             Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
             _ => name == release.name,
@@ -144,16 +147,16 @@ impl Fleet {
             .filter_map(|host| self.components.get(host))
             .flat_map(BTreeMap::values);
         let mut names = rows
-            .filter(|it| it.component.state == Health::Inconsistent)
-            .map(|it| &it.component.name);
-        let Some(name) = names.find(|name| is_in_the_way(name) && !release.force) else {
+            .filter(|row| row.component.state == Health::Inconsistent)
+            .map(|row| &row.component.name);
+        let Some(name) = names.find(|name| blocks_update(name) && !release.force) else {
             return Ok(());
         };
 
         let noun = if name == patch::NAME { "patch" } else { "update" };
         let is_inconsistent = |host: &&String| {
             self.component(host, name)
-                .is_some_and(|it| it.state == Health::Inconsistent)
+                .is_some_and(|entry| entry.state == Health::Inconsistent)
         };
         conflict(hosts.iter().filter(is_inconsistent), |hosts| {
             format!(
@@ -180,8 +183,10 @@ impl Fleet {
 
         let Preview { release, parallel, hosts, .. } = self.preview(&update)?;
         let target = Target::new(&release, &ticket);
-        let names = |fits: fn(&UpdateHost) -> bool| -> Vec<String> {
-            let hosts = hosts.iter().filter(|row| row.state != HostState::Skipped && fits(row));
+        let hosts_where = |predicate: fn(&UpdateHost) -> bool| -> Vec<String> {
+            let hosts = hosts
+                .iter()
+                .filter(|row| row.state != HostState::Skipped && predicate(row));
             hosts.map(|row| row.host.clone()).collect()
         };
 
@@ -189,37 +194,22 @@ impl Fleet {
         // such a version too.
         let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
         // An install step may wait for the host's lock, then install, and then restore.
-        let install_time = release.timeout * 2 + ready + release.soak + restore_time(&release);
+        let install_timeout = release.timeout * 2 + ready + release.soak + restore_time(&release);
 
         let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
+        let install = Step::Install(target.clone());
         let stages = [
-            stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, names(|_| true)),
-            stage(
-                &Step::Install(target.clone()),
-                parallel,
-                install_time,
-                names(|row| row.canary),
-            ),
-            stage(
-                &Step::Install(target.clone()),
-                parallel,
-                install_time,
-                names(|row| !row.canary),
-            ),
-            stage(&Step::Verify(target.clone()), 0, MARGIN, names(|_| true)),
+            stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, hosts_where(|_| true)),
+            stage(&install, parallel, install_timeout, hosts_where(|row| row.canary)),
+            stage(&install, parallel, install_timeout, hosts_where(|row| !row.canary)),
+            stage(&Step::Verify(target.clone()), 0, MARGIN, hosts_where(|_| true)),
         ];
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
 
         let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
         let id = self.engine.submit_steps(now, &author, name, key, true, stages);
-        self.record(
-            now,
-            &author,
-            &format!("{}.started", release.noun()),
-            Some(id),
-            None,
-            target.to_string(),
-        );
+        let event = format!("{}.started", release.noun());
+        self.record(now, &author, &event, Some(id), None, target.to_string());
 
         let row = Update {
             id,
@@ -274,21 +264,17 @@ pub(super) fn restore_time(release: &Release) -> Duration {
 
 /// Returns a stage that runs a step on these hosts, and tolerates no failure.
 pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
-    let action = step.to_action();
-    let state = job::State::Pending;
-    (
-        job::Stage {
-            job: 0,
-            number: 0,
-            state,
-            action,
-            parallel,
-            tolerate: 0,
-            wait: None,
-            timeout,
-        },
-        hosts,
-    )
+    let row = job::Stage {
+        job: 0,
+        number: 0,
+        state: job::State::Pending,
+        action: step.to_action(),
+        parallel,
+        tolerate: 0,
+        wait: None,
+        timeout,
+    };
+    (row, hosts)
 }
 
 /// Refuses an update if `hosts` is not empty. `detail` builds the message from the list of their names.

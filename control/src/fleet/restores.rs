@@ -45,19 +45,19 @@ impl Fleet {
             .filter(|member| member.row.state == HostState::Owed);
         let (busy, idle): (Vec<&Member>, Vec<&Member>) = owing.partition(|member| is_busy(member));
         let changing = busy.iter().filter(|member| !member.row.failed).count();
-        let mut room = (rollout.row.parallel as usize).saturating_sub(changing);
+        let mut free_slots = (rollout.row.parallel as usize).saturating_sub(changing);
 
         let mut starting = Vec::new();
         let mut absent = Vec::new();
-        let mut times = Vec::new();
+        let mut wake_times = Vec::new();
         for Member { row, retry_at, .. } in idle {
             match self.engine.absent_since(&row.host) {
                 Some(_) if row.deferred => {}
-                Some(since) if since + ABSENCE > now.steady => times.push(since + ABSENCE),
+                Some(since) if since + ABSENCE > now.steady => wake_times.push(since + ABSENCE),
                 Some(_) => absent.push(row.host.clone()),
-                None if *retry_at > now.steady => times.push(*retry_at),
-                None if row.failed || room > 0 => {
-                    room -= usize::from(!row.failed);
+                None if *retry_at > now.steady => wake_times.push(*retry_at),
+                None if row.failed || free_slots > 0 => {
+                    free_slots -= usize::from(!row.failed);
                     starting.push(row.host.clone());
                 }
                 None => {}
@@ -66,13 +66,16 @@ impl Fleet {
 
         for host in absent {
             self.change_host(id, &host, |row| {
-                (row.deferred, row.reason) = (true, Some("not connected".to_owned()))
+                row.deferred = true;
+                row.reason = Some("not connected".to_owned());
             });
         }
-        starting.into_iter().for_each(|host| self.start_restore(now, id, &host));
+        for host in starting {
+            self.start_restore(now, id, &host);
+        }
 
         if let Some(rollout) = self.rollouts.get_mut(&id) {
-            rollout.wake_at = times.into_iter().min();
+            rollout.wake_at = wake_times.into_iter().min();
         }
     }
 
@@ -84,21 +87,13 @@ impl Fleet {
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
         let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
 
+        let name = format!("{step} ({} {id})", row.release.noun());
         // The job is not exclusive, so that no other job delays it.
-        let job = self.engine.submit_steps(
-            now,
-            &row.author,
-            format!("{step} ({} {id})", row.release.noun()),
-            None,
-            false,
-            stages,
-        );
+        let job = self.engine.submit_steps(now, &row.author, name, None, false, stages);
 
-        rollout
-            .members
-            .get_mut(host)
-            .into_iter()
-            .for_each(|member| member.is_restoring = true);
+        if let Some(member) = rollout.members.get_mut(host) {
+            member.is_restoring = true;
+        }
         self.restores.insert(job, id);
         self.change_host(id, host, |row| {
             row.jobs.drain(..row.jobs.len().saturating_sub(JOBS_MAX - 1));
@@ -109,7 +104,8 @@ impl Fleet {
 
     /// Marks a host as restored, or schedules its next attempt. After too many failures the host becomes inconsistent.
     pub(super) fn on_restore_ended(&mut self, now: Now, task: &Task) {
-        let Some((id, host)) = self.restores.remove(&task.job).map(|id| (id, &task.host)) else {
+        let host = &task.host;
+        let Some(id) = self.restores.remove(&task.job) else {
             return;
         };
         let Some(rollout) = self.rollouts.get_mut(&id) else {
@@ -125,26 +121,34 @@ impl Fleet {
             return;
         }
 
-        let is_later = task.exit_code == Some(LATER.into());
-        let reason = if is_later {
+        let is_postponed = task.exit_code == Some(LATER.into());
+        let reason = if is_postponed {
             Some("another step is changing the host".to_owned())
         } else {
             task.reason.clone()
         };
         if task.state == job::State::Successful {
             let name = rollout.row.release.name.clone();
-            self.change_host(id, host, |row| (row.state, row.reason) = (HostState::Restored, None));
+            self.change_host(id, host, |row| {
+                row.state = HostState::Restored;
+                row.reason = None;
+            });
             self.mark_consistent(now, host, &name, Some(id));
-        } else if is_later || task.reported_at.is_none() || task.state == job::State::Canceled {
+        } else if is_postponed || task.reported_at.is_none() || task.state == job::State::Canceled {
             member.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << member.postponed.min(8)));
             member.postponed = member.postponed.saturating_add(1);
             let deferred = member.postponed >= POSTPONEMENTS;
-            self.change_host(id, host, |row| (row.deferred, row.reason) = (deferred, reason));
+            self.change_host(id, host, |row| {
+                row.deferred = deferred;
+                row.reason = reason;
+            });
         } else {
-            (member.retry_at, member.postponed) = (now.steady + RETRY, 0);
+            member.retry_at = now.steady + RETRY;
+            member.postponed = 0;
             let failures = member.row.failed_restores + 1;
             self.change_host(id, host, |row| {
-                (row.failed_restores, row.reason) = (failures, reason.clone())
+                row.failed_restores = failures;
+                row.reason.clone_from(&reason);
             });
             if failures >= FAILURES_MAX {
                 self.give_up(now, id, host, reason.unwrap_or_default());
@@ -169,7 +173,10 @@ impl Fleet {
                 member.retry_at = Duration::ZERO;
             }
             if is_connected && member.row.deferred {
-                self.change_host(id, host, |row| (row.deferred, row.reason) = (false, None));
+                self.change_host(id, host, |row| {
+                    row.deferred = false;
+                    row.reason = None;
+                });
             }
             self.touched.insert(id);
         }

@@ -22,11 +22,11 @@ impl Fleet {
     ) -> Result<JobId, Refusal> {
         let id = saved.update.id;
         let noun = saved.update.release.noun();
-        let obstacle = match self
+        let state = self
             .rollouts
             .get(&id)
-            .map_or(saved.update.state, |rollout| rollout.row.state)
-        {
+            .map_or(saved.update.state, |rollout| rollout.row.state);
+        let obstacle = match state {
             // A repeated request succeeds, because the response to the first one may have been lost.
             State::RollingBack => return Ok(id),
             State::Running => Some(format!(
@@ -51,7 +51,7 @@ impl Fleet {
         for row in saved.hosts.iter_mut().filter(|row| can_be_restored(row)) {
             let is_followed = later
                 .iter()
-                .any(|it| it.update.release.name == *name && it.host(&row.host).is_some());
+                .any(|other| other.update.release.name == *name && other.host(&row.host).is_some());
             row.state = match self.engine.host_row(&row.host) {
                 None => HostState::Removed,
                 // The host has nothing to undo, and after the later update it may no longer have its record of this
@@ -59,20 +59,17 @@ impl Fleet {
                 Some(_) if is_followed && (!has_changed(row) || has_leftovers(row)) => HostState::Restored,
                 Some(_) => HostState::Owed,
             };
-            (row.failed_restores, row.reason) = (0, None);
+            row.failed_restores = 0;
+            row.reason = None;
         }
 
         let reason = format!("requested by {who}");
-        self.record(
-            now,
-            who,
-            &format!("{noun}.rolling_back"),
-            Some(id),
-            None,
-            reason.clone(),
-        );
+        let event = format!("{noun}.rolling_back");
+        self.record(now, who, &event, Some(id), None, reason.clone());
+
         saved.update.reason.get_or_insert(reason);
-        (saved.update.state, saved.update.ended_at) = (State::RollingBack, None);
+        saved.update.state = State::RollingBack;
+        saved.update.ended_at = None;
         self.save_and_add(saved);
         Ok(id)
     }
@@ -81,15 +78,15 @@ impl Fleet {
     /// there is one.
     fn rival(&self, saved: &SavedUpdate) -> Option<String> {
         self.rollouts.iter().find_map(|(id, rollout)| {
-            let own = saved.update.release.kind;
+            let kind = saved.update.release.kind;
             let other = &rollout.row.release;
-            let is_pair = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
-            let is_rival = is_pair(own, other.kind) || is_pair(other.kind, own);
+            let shares_packages = |a, b| a == Kind::Patch && matches!(b, Kind::Patch | Kind::Apt | Kind::Dnf);
+            let is_conflicting = shares_packages(kind, other.kind) || shares_packages(other.kind, kind);
 
             let restored = saved
                 .hosts
                 .iter()
-                .filter(|row| is_rival && can_be_restored(row))
+                .filter(|row| is_conflicting && can_be_restored(row))
                 .map(|row| &row.host);
             let hosts = list_hosts(restored.filter(|host| rollout.occupies(host)))?;
             Some(format!(
@@ -105,13 +102,13 @@ impl SavedUpdate {
     #[must_use]
     pub fn obstacle(&self, later: &Self) -> Option<String> {
         let Update { id, release, state, .. } = &later.update;
-        let own = &self.update.release;
-        let is_same = release.name == own.name;
+        let own_release = &self.update.release;
+        let is_same_component = release.name == own_release.name;
 
         // A later update that stayed on a host may have deleted the old version there.
         let has_stayed = match state {
             State::Failed => release.no_rollback,
-            State::RolledBack => is_same && later.update.succeeded_at.is_some(),
+            State::RolledBack => is_same_component && later.update.succeeded_at.is_some(),
             _ => true,
         };
 
@@ -121,12 +118,13 @@ impl SavedUpdate {
                 .iter()
                 .flatten()
                 .filter_map(|&index| later.update.packages.get(index));
-            matches!(own.kind, Kind::Apt | Kind::Dnf) && planned.any(|planned| planned.upgrade.name == own.name)
+            matches!(own_release.kind, Kind::Apt | Kind::Dnf)
+                && planned.any(|planned| planned.upgrade.name == own_release.name)
         };
-        let is_in_the_way = |row: &UpdateHost| match state {
+        let blocks_rollback = |row: &UpdateHost| match state {
             State::Running => true,
             State::RollingBack if row.state == HostState::Owed => true,
-            _ => has_changed(row) && (is_same || has_package(row)),
+            _ => has_changed(row) && (is_same_component || has_package(row)),
         };
 
         let restored = self
@@ -136,16 +134,16 @@ impl SavedUpdate {
         let hosts = list_hosts(
             restored
                 .map(|row| &row.host)
-                .filter(|it| later.host(it).is_some_and(is_in_the_way)),
+                .filter(|host| later.host(host).is_some_and(blocks_rollback)),
         )?;
 
         let noun = release.noun();
         let remedy = match state {
             State::Running | State::RollingBack => "wait for its end".to_owned(),
-            _ if is_same => {
+            _ if is_same_component => {
                 "a rollback goes back one step only, so install the old version with a new update".to_owned()
             }
-            _ => format!("that changed {}, so roll it back first", own.name),
+            _ => format!("that changed {}, so roll it back first", own_release.name),
         };
         Some(format!("was followed by {noun} {id} on {hosts}: {remedy}"))
     }

@@ -53,14 +53,16 @@ impl Rollbacks<'_> {
 
         // Another build under the same version is another release.
         let is_same_build = |withdrawn: &&SavedUpdate| {
-            let theirs = &withdrawn.update.release;
-            let own = &source.update.release;
-            let has_other_file = theirs
+            let withdrawn_release = &withdrawn.update.release;
+            let source_release = &source.update.release;
+            let has_other_file = withdrawn_release
                 .artifact
                 .as_ref()
-                .zip(own.artifact.as_ref())
+                .zip(source_release.artifact.as_ref())
                 .is_some_and(|(a, b)| a != b);
-            theirs.is_patch() || own.version != version || !(has_other_file || theirs.image != own.image)
+            withdrawn_release.is_patch()
+                || source_release.version != version
+                || !(has_other_file || withdrawn_release.image != source_release.image)
         };
 
         let concerns_these_hosts = |withdrawn: &&SavedUpdate| {

@@ -111,24 +111,20 @@ impl Fleet {
         let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
             && task.state == job::State::Successful;
         if has_prepared && self.rollouts[&task.job].members[&task.host].row.packages.is_none() {
-            self.fail(
-                task.job,
-                format!("{} has not reported its packages: try again", task.host),
-            );
+            let reason = format!("{} has not reported its packages: try again", task.host);
+            self.fail(task.job, reason);
         }
 
         if task.state == job::State::Failed {
             let host = &task.host;
             let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
-            self.fail(
-                task.job,
-                if names_host {
-                    reason.to_owned()
-                } else {
-                    format!("{host}: {reason}")
-                },
-            );
+            let reason = if names_host {
+                reason.to_owned()
+            } else {
+                format!("{host}: {reason}")
+            };
+            self.fail(task.job, reason);
         }
 
         if !task.state.is_open() {
@@ -143,15 +139,13 @@ impl Fleet {
     pub(super) fn on_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}");
         for id in self.updates_of(host) {
-            let unfinished = [
-                HostState::Untouched,
-                HostState::Touched,
-                HostState::Updated,
-                HostState::Owed,
-            ];
+            let mut unfinished = vec![HostState::Touched, HostState::Updated, HostState::Owed];
             // Once an update rolls back, no further host is told to install, so its untouched hosts are left out.
-            let is_running = self.rollouts[&id].row.state == State::Running;
-            for host in self.rollouts[&id].hosts_in(&unfinished[usize::from(!is_running)..]) {
+            if self.rollouts[&id].row.state == State::Running {
+                unfinished.push(HostState::Untouched);
+            }
+
+            for host in self.rollouts[&id].hosts_in(&unfinished) {
                 self.give_up(now, id, &host, reason.clone());
             }
             self.fail(id, reason.clone());
@@ -175,7 +169,8 @@ impl Fleet {
         for id in self.updates_of(host) {
             self.change_host(id, host, |row| {
                 if !matches!(row.state, HostState::Untouched | HostState::Restored) {
-                    (row.state, row.deferred) = (HostState::Removed, false);
+                    row.state = HostState::Removed;
+                    row.deferred = false;
                 }
             });
             self.touched.insert(id);
@@ -186,10 +181,11 @@ impl Fleet {
 
     /// Returns the open updates in which a host takes part.
     pub(super) fn updates_of(&self, host: &str) -> Vec<JobId> {
-        let takes_part = |it: &Rollout| {
-            it.members
+        let takes_part = |rollout: &Rollout| {
+            rollout
+                .members
                 .get(host)
-                .is_some_and(|it| it.row.state != HostState::Skipped)
+                .is_some_and(|member| member.row.state != HostState::Skipped)
         };
         self.rollouts
             .iter()
@@ -214,7 +210,9 @@ impl Fleet {
     pub(super) fn give_up(&mut self, now: Now, id: JobId, host: &str, reason: String) {
         self.mark_inconsistent(now, id, host, &reason);
         self.change_host(id, host, |row| {
-            (row.state, row.reason, row.deferred) = (HostState::Inconsistent, Some(reason), false);
+            row.state = HostState::Inconsistent;
+            row.reason = Some(reason);
+            row.deferred = false;
         });
         self.touched.insert(id);
     }
@@ -240,20 +238,20 @@ impl Fleet {
         if rolls_back {
             self.change_update(id, |row| row.state = State::RollingBack);
             self.record(now, "server", &event, Some(id), None, reason);
-            changed
-                .iter()
-                .for_each(|host| self.change_host(id, host, |row| row.state = HostState::Owed));
+            for host in &changed {
+                self.change_host(id, host, |row| row.state = HostState::Owed);
+            }
         }
         self.restore(now, id);
 
         let rollout = &self.rollouts[&id];
-        let has = |state| rollout.members.values().any(|member| member.row.state == state);
-        if has(HostState::Owed) || has_open_job {
+        let has_host_in = |state| rollout.members.values().any(|member| member.row.state == state);
+        if has_host_in(HostState::Owed) || has_open_job {
             return;
         }
 
         let state = match rollout.row.state {
-            _ if has(HostState::Inconsistent) => State::Inconsistent,
+            _ if has_host_in(HostState::Inconsistent) => State::Inconsistent,
             State::RollingBack => State::RolledBack,
             _ => State::Failed,
         };
@@ -265,7 +263,8 @@ impl Fleet {
         let unchanged = hosts.all(|row| row.unchanged || row.state == HostState::Skipped);
         self.change_update(id, |row| {
             row.unchanged = unchanged && state == State::Successful;
-            (row.state, row.ended_at) = (state, Some(now.wall));
+            row.state = state;
+            row.ended_at = Some(now.wall);
             row.succeeded_at = row.succeeded_at.or((state == State::Successful).then_some(now.wall));
         });
 
@@ -284,14 +283,8 @@ impl Fleet {
             .map(|reason| format!(": {reason}"))
             .unwrap_or_default();
         let event = format!("{}.ended", rollout.row.release.noun());
-        self.record(
-            now,
-            "server",
-            &event,
-            Some(id),
-            None,
-            format!("{}{reason}", state.name()),
-        );
+        let detail = format!("{}{reason}", state.name());
+        self.record(now, "server", &event, Some(id), None, detail);
     }
 
     pub(super) fn change_update(&mut self, id: JobId, change: impl FnOnce(&mut Update)) {

@@ -74,10 +74,16 @@ pub fn plan_after_rollbacks(
     components: &[HostComponent],
     requester: (String, Ticket),
 ) -> Result<(Plan, Option<Start>), Refusal> {
-    let installed: BTreeMap<&String, &String> = components.iter().map(|it| (&it.host, &it.component.version)).collect();
+    let installed: BTreeMap<&String, &String> = components
+        .iter()
+        .map(|row| (&row.host, &row.component.version))
+        .collect();
     // A host's standing update is the update from which it has its present version.
-    let standing = |host: &String| source_of_version(updates, host, installed.get(host)?);
-    let standing: BTreeMap<&String, &SavedUpdate> = hosts.iter().filter_map(|it| Some((it, standing(it)?))).collect();
+    let standing_of = |host: &String| source_of_version(updates, host, installed.get(host)?);
+    let standing: BTreeMap<&String, &SavedUpdate> = hosts
+        .iter()
+        .filter_map(|host| Some((host, standing_of(host)?)))
+        .collect();
 
     let rollbacks = Rollbacks { name, hosts, history };
     let forbidding = |host: &String| rollbacks.forbidding(installed.get(host)?, standing.get(host)?);
@@ -108,18 +114,17 @@ pub fn plan_after_rollbacks(
     for &version in peers.filter_map(|(host, _)| installed.get(*host)) {
         // The newer version came from a patch, so hosts get it from their repositories and not from the artifact.
         if is_newer(wanted.kind, version, &wanted.version) && matches!(wanted.kind, Kind::Apt | Kind::Dnf) {
-            (wanted.version, wanted.artifact) = (version.clone(), None);
+            wanted.version.clone_from(version);
+            wanted.artifact = None;
         }
     }
 
-    let is_origin = |it: &&SavedUpdate| it.update.id == origin(latest) && it.update.state == State::Successful;
+    let is_origin = |saved: &&SavedUpdate| saved.update.id == origin(latest) && saved.update.state == State::Successful;
     let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
-    let version = wanted.version.clone();
-    let patched = wanted.version != source.release.version;
     let mut plan = Plan {
         source: source.id,
-        version,
-        patched,
+        version: wanted.version.clone(),
+        patched: wanted.version != source.release.version,
         lagging: Vec::new(),
         current: Vec::new(),
         ahead: BTreeMap::new(),
@@ -128,11 +133,12 @@ pub fn plan_after_rollbacks(
     };
 
     for host in hosts {
-        let own = standing
+        let host_release = standing
             .get(host)
             .map(|saved| &saved.update.release)
-            .filter(|own| own.version == wanted.version);
-        let is_other_build = own.is_some_and(|own| (&own.artifact, &own.image) != (&wanted.artifact, &wanted.image));
+            .filter(|release| release.version == wanted.version);
+        let is_other_build = host_release
+            .is_some_and(|release| (&release.artifact, &release.image) != (&wanted.artifact, &wanted.image));
         // A host keeps a rolled-back version, even where versions have no order, because going back is the job of a
         // rollback. Only a later release replaces that version.
         let keeps_rolled_back = forbidden.contains_key(host) && origin(standing[host]) > origin(latest);
@@ -217,8 +223,8 @@ fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) 
 
 /// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason.
 fn failing_among(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
-    let own = components.iter().filter(|row| hosts.contains(&row.host));
-    let failing = own.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
+    let selected = components.iter().filter(|row| hosts.contains(&row.host));
+    let failing = selected.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
     failing
         .map(|row| (row.host.clone(), row.component.reason.clone().unwrap_or_default()))
         .collect()

@@ -13,12 +13,11 @@ const NOW: Now = Now { wall: Time(1000), steady: Duration::ZERO };
 /// not been drained yet.
 fn with_a_job() -> Fleet {
     let mut fleet = Fleet::resume(NOW, Engine::default(), Saved::default());
-    let [host, cluster, machine, key_hash] = ["h1", "web", "machine", "key"].map(str::to_owned);
     let enrolment = Enrolment {
-        host,
-        cluster,
-        machine,
-        key_hash,
+        host: "h1".to_owned(),
+        cluster: "web".to_owned(),
+        machine: "machine".to_owned(),
+        key_hash: "key".to_owned(),
         last_order: 0,
         used_order: 0,
         replaces: false,

@@ -104,13 +104,11 @@ impl<S: System> Host<S> {
     /// Opens the orders in the agent's data folder. They all count as running until `work` has examined them.
     pub fn open(system: S, data: &Path) -> io::Result<Self> {
         let (orders, open) = Orders::open(system, data)?;
-        let task = |number| {
-            (
-                number,
-                Task::new(State::Running(None), orders.folder(number).read_order().ok().as_ref()),
-            )
+        let load_task = |number| {
+            let order = orders.folder(number).read_order().ok();
+            (number, Task::new(State::Running(None), order.as_ref()))
         };
-        let tasks = open.into_iter().map(task).collect();
+        let tasks = open.into_iter().map(load_task).collect();
         Ok(Self {
             orders,
             tasks,
@@ -301,8 +299,8 @@ impl<S: System> Host<S> {
             warn!(order = number, "{reason}");
             // Missing or damaged files stay that way, so the order fails. Any other error may be temporary, as when too
             // many files are open.
-            let is_final = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData);
-            is_final.then(|| without_code(number, Outcome::Failed, &reason, 0))
+            let is_permanent = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData);
+            is_permanent.then(|| without_code(number, Outcome::Failed, &reason, 0))
         })?;
 
         if let Some(runner) = runner {
@@ -357,14 +355,14 @@ impl<S: System> Host<S> {
         let Some(Session { window: Some(window), .. }) = self.session else {
             return;
         };
-        let on_their_way = |tasks: &BTreeMap<u64, Task<S>>| -> u64 {
+        let bytes_in_flight = |tasks: &BTreeMap<u64, Task<S>>| -> u64 {
             tasks.values().map(|task| task.sent.saturating_sub(task.saved)).sum()
         };
 
         // `idle` counts the consecutive orders that had nothing to send.
         let mut idle = 0;
         while idle < self.tasks.len() {
-            let room = window.saturating_sub(on_their_way(&self.tasks)).min(CHUNK);
+            let room = window.saturating_sub(bytes_in_flight(&self.tasks)).min(CHUNK);
             let next = self.tasks.range(self.last_log + 1..).chain(&self.tasks).next();
             let Some(number) = next.map(|(&number, _)| number).filter(|_| room > 0) else {
                 return;
@@ -456,11 +454,9 @@ fn next_part<S: System>(system: &S, folder: &Path, order: u64, task: &Task<S>, m
     let end = match &task.state {
         State::Waiting(_) => return None,
         State::Running(_) => None,
-        State::Ended(result) => Some(result.log_bytes).filter(|&end| end > task.sent),
+        State::Ended(result) if result.log_bytes <= task.sent => return None,
+        State::Ended(result) => Some(result.log_bytes),
     };
-    if matches!(task.state, State::Ended(_)) && end.is_none() {
-        return None;
-    }
 
     match system.read_log(folder, task.sent, max) {
         Ok(Some((offset, data))) => Some(Log { order, offset, data }),

@@ -96,21 +96,21 @@ impl<S: System> Orders<S> {
 
     /// Saves a new order, and returns its locked file. After an error this host does not have the order.
     pub(super) fn accept(&mut self, order: &Order) -> io::Result<S::File> {
-        let new = self.path.join("new");
+        let temporary = self.path.join("new");
         let folder = self.folder(order.number).path;
-        let saved = self.save(order, &new, &folder);
+        let saved = self.save(order, &temporary, &folder);
         if saved.is_err() {
             // Errors are ignored, because whatever cannot be removed now is found at the next start. Such an order
             // never runs, since nothing holds its lock.
-            let _ = self.system.remove_folder(&new);
+            let _ = self.system.remove_folder(&temporary);
             let _ = self.system.remove_folder(&folder);
             return saved;
         }
 
         // If the previous order is forgotten, its folder was only kept to record the highest number.
-        let former = std::mem::replace(&mut self.last, order.number);
-        if former > 0 && !self.folder(former).has_order() {
-            let _ = self.sweep(former);
+        let previous = std::mem::replace(&mut self.last, order.number);
+        if previous > 0 && !self.folder(previous).has_order() {
+            let _ = self.sweep(previous);
         }
         saved
     }

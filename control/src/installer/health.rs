@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::{Record, Side, Surroundings};
 
-/// The interval between two health checks. While a version is starting, the interval begins at `FIRST_INTERVAL` and
-/// doubles up to this value.
+/// The interval between two health checks. While a version is starting, the interval begins at
+/// `FIRST_INTERVAL` and doubles up to this value.
 const INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,16 +37,16 @@ pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Res
 /// Requires the old or the new version to pass its health check once within the release's `ready` time.
 pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, side: Side) -> Result<(), String> {
     // The old version gets at least as much time as it had when it was installed.
-    let end = host.now() + record.release.ready.max(record.release_of(side).ready);
+    let deadline = host.now() + record.release.ready.max(record.release_of(side).ready);
 
     let mut interval = FIRST_INTERVAL;
     loop {
         let health = host.check(record, side).await;
-        if health.is_ok() || host.now() >= end || side == Side::New && is_abandoned(host, record) {
+        if health.is_ok() || host.now() >= deadline || side == Side::New && is_abandoned(host, record) {
             return health;
         }
 
-        host.sleep(interval.min(end.saturating_sub(host.now()))).await;
+        host.sleep(interval.min(deadline.saturating_sub(host.now()))).await;
         interval = INTERVAL.min(interval * 2);
     }
 }

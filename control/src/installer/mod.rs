@@ -98,10 +98,8 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
             |()| "is healthy".into(),
         );
         let installed = format!("{} {previous} is installed, and", release.name);
-        host.say(&format!(
-            "{} {health}",
-            if release.is_patch() { "this host" } else { &installed }
-        ));
+        let subject = if release.is_patch() { "this host" } else { &installed };
+        host.say(&format!("{subject} {health}"));
     }
 
     host.write(&record).await?;
@@ -117,11 +115,15 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
 /// `others` holds the earlier records, the newest first.
 async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
     // The record before the last change is kept too, because undoing that change makes it current again.
-    let change = others
+    let last_change = others
         .iter()
         .find(|record| record.stands() && !record.findings.is_identical);
-    let before = change.and_then(|change| others.iter().find(|it| it.stands() && it.number < change.number));
-    let standing: Vec<&Record> = [current(others), change, before].into_iter().flatten().collect();
+    let before = last_change.and_then(|last_change| {
+        others
+            .iter()
+            .find(|record| record.stands() && record.number < last_change.number)
+    });
+    let standing: Vec<&Record> = [current(others), last_change, before].into_iter().flatten().collect();
 
     for record in others.iter().skip(RECORDS_KEPT) {
         if !record.is_unfinished() && !standing.contains(&record) {
@@ -129,7 +131,7 @@ async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) ->
         }
     }
 
-    let kept: Vec<&Record> = [Some(new), current(others), change, unfinished(others)]
+    let kept: Vec<&Record> = [Some(new), current(others), last_change, unfinished(others)]
         .into_iter()
         .flatten()
         .collect();
@@ -141,9 +143,9 @@ async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) ->
 /// # Errors
 /// The new version is not installed, or not healthy.
 pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let patience = host.now() + find(&host.records().await?, ticket)?.release.timeout;
+    let lock_deadline = host.now() + find(&host.records().await?, ticket)?.release.timeout;
     while !host.lock().await? {
-        if host.is_cancelled() || host.now() >= patience {
+        if host.is_cancelled() || host.now() >= lock_deadline {
             return Err("another update is changing this host: nothing was installed"
                 .to_owned()
                 .into());
@@ -257,8 +259,9 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     let mut record = find(&records, ticket)?;
     let later = records
         .iter()
-        .filter(|it| it.number > record.number && (it.stands() || it.is_unfinished()));
-    let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) = later.partition(|it| it.findings.is_identical);
+        .filter(|other| other.number > record.number && (other.stands() || other.is_unfinished()));
+    let (repetitions, replacements): (Vec<&Record>, Vec<&Record>) =
+        later.partition(|other| other.findings.is_identical);
     // A later update that changed nothing is a repetition, and normally does not block the restore. If this update is
     // already restored, however, the later one has found the old version and confirmed it, so it does block.
     let newer = replacements

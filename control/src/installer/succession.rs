@@ -11,9 +11,8 @@ use crate::model::version::is_newer;
 ///
 /// Fails if the new release has another kind or another installation folder than the old one.
 pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &Release) -> Result<Release, String> {
-    let (mut new, Some(old)) = (new.clone(), old) else {
-        return Ok(new.clone());
-    };
+    let mut new = new.clone();
+    let Some(old) = old else { return Ok(new) };
 
     let name = &old.name;
     if old.kind != new.kind {

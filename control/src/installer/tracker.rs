@@ -87,7 +87,7 @@ impl Verdict {
 /// `is_changing` is true if the step that began the component's unfinished record is still running.
 #[must_use]
 pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Option<Component> {
-    let entry = |record: &Record, state, reason| {
+    let component_of = |record: &Record, state, reason| {
         Component::new(
             record.release.name.clone(),
             record.release.version.clone(),
@@ -103,19 +103,20 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
             } else {
                 "rollback"
             };
-            return Some(entry(
+            return Some(component_of(
                 record,
                 Health::Inconsistent,
                 Some(format!("its {work} did not finish")),
             ));
         }
-        Some(_) => verdict.valid_for(
-            &records
+        Some(_) => {
+            let finished: Vec<Record> = records
                 .iter()
-                .filter(|it| !it.is_unfinished())
+                .filter(|record| !record.is_unfinished())
                 .cloned()
-                .collect::<Vec<_>>(),
-        ),
+                .collect();
+            verdict.valid_for(&finished)
+        }
         None => verdict.valid_for(records),
     };
 
@@ -126,7 +127,7 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
     };
     current(records)
         .filter(|record| !record.release.is_patch())
-        .map(|record| entry(record, state, reason))
+        .map(|record| component_of(record, state, reason))
 }
 
 /// Work that an agent does for a component by itself.
@@ -277,7 +278,8 @@ mod tests {
 
         records.push(record(2, Phase::Installing));
         let mut state = |phase, was_healthy, is_changing| {
-            (records[1].phase, records[1].was_healthy) = (phase, was_healthy);
+            records[1].phase = phase;
+            records[1].was_healthy = was_healthy;
             describe(&records, &verdict, is_changing)
                 .map(|component| (component.version, component.state))
                 .unwrap()
@@ -304,14 +306,15 @@ mod tests {
         assert_eq!(tracker.due(), None);
 
         let observe = |tracker: &mut Tracker, name, now| tracker.observe(name, &[record(1, Phase::Installed)], now);
-        ["a", "b", "c", "d", "e"]
-            .into_iter()
-            .for_each(|name| observe(&mut tracker, name, at(0)));
+        for name in ["a", "b", "c", "d", "e"] {
+            observe(&mut tracker, name, at(0));
+        }
 
         assert_eq!((tracker.next(at(1)), tracker.due()), (None, Some(FIRST_CHECK)));
         assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), CHECKS_MAX);
 
-        ["a", "b"].into_iter().for_each(|name| tracker.end(name, at(3)));
+        tracker.end("a", at(3));
+        tracker.end("b", at(3));
         observe(&mut tracker, "a", at(3));
         assert_eq!(
             (tracker.next(at(3)), tracker.due()),
@@ -329,7 +332,8 @@ mod tests {
         while let Some(now) = tracker.due() {
             assert_eq!(tracker.next(now), Some(("web".to_owned(), Duty::Recover)));
             times.push(now);
-            (records[0].phase, records[0].recoveries) = (Phase::Restoring, records[0].recoveries + 1);
+            records[0].phase = Phase::Restoring;
+            records[0].recoveries += 1;
             tracker.end("web", now);
             tracker.observe("web", &records, now);
         }

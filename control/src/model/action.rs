@@ -87,7 +87,7 @@ impl Action {
     pub fn view(&self) -> ActionView<'_> {
         match self {
             Self::Exec(exec) => {
-                Step::of_command(exec).map_or(ActionView::Command(exec), |it| ActionView::Step(it, exec))
+                Step::of_command(exec).map_or(ActionView::Command(exec), |step| ActionView::Step(step, exec))
             }
             Self::File(file) => ActionView::File(file),
             Self::Reboot(_) => ActionView::Reboot,

@@ -138,10 +138,11 @@ impl Fleet {
     ///
     /// An item returns to a host on which it has failed only if it has failed on all hosts that serve the batch.
     fn offer(&self, now: Now, run: &Run, host: &str) -> Option<Choice> {
-        let has_tried = |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|it| it == host);
+        let has_tried =
+            |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|earlier| earlier == host);
         let mut serving = None;
-        let fits = |item: &Item| {
-            let find = || {
+        let may_run_here = |item: &Item| {
+            let find_serving = || {
                 run.row
                     .hosts
                     .keys()
@@ -150,14 +151,14 @@ impl Fleet {
             };
             !has_tried(item, host)
                 || serving
-                    .get_or_insert_with(find)
+                    .get_or_insert_with(find_serving)
                     .iter()
                     .all(|other| has_tried(item, other))
         };
 
         let has_next = !run.ahead.is_empty() || run.is_dry() && run.counts();
         let next = (has_next && run.again.len() < AGAIN_MAX).then_some(Choice::Next);
-        run.again.iter().position(fits).map(Choice::Again).or(next)
+        run.again.iter().position(may_run_here).map(Choice::Again).or(next)
     }
 
     /// Starts the chosen item on a host. Returns true if this takes the batch below `AGAIN_MAX`, so that it may start
@@ -174,8 +175,10 @@ impl Fleet {
 
         let progress = &mut run.progress;
         let row = &run.row;
-        (progress.pending, progress.running) = (progress.pending - 1, progress.running + 1);
-        (progress.state, progress.reason) = (State::Running, None);
+        progress.pending -= 1;
+        progress.running += 1;
+        progress.state = State::Running;
+        progress.reason = None;
 
         let stage = job::Stage {
             job: 0,
@@ -187,13 +190,8 @@ impl Fleet {
             wait: None,
             timeout: row.timeout,
         };
-        let job = self.engine.submit_item(
-            now,
-            &row.author,
-            format!("batch {id} item {number}"),
-            (stage, options),
-            host,
-        );
+        let name = format!("batch {id} item {number}");
+        let job = self.engine.submit_item(now, &row.author, name, (stage, options), host);
 
         let item = Item {
             number,
@@ -217,13 +215,14 @@ impl Run {
     fn free_slot(&self) -> u32 {
         let count = self.slots.len() as u32;
         let has_gap = self.slots.last().is_some_and(|&last| last > count);
-        let gap = || {
-            (1..)
-                .zip(&self.slots)
-                .find(|(free, taken)| free != *taken)
-                .map(|(free, _)| free)
-        };
-        has_gap.then(gap).flatten().unwrap_or(count + 1)
+        if !has_gap {
+            return count + 1;
+        }
+
+        (1..)
+            .zip(&self.slots)
+            .find(|(free, taken)| free != *taken)
+            .map_or(count + 1, |(free, _)| free)
     }
 
     /// Takes the chosen item. Returns its number, its text, and the hosts of its attempts so far.
@@ -241,7 +240,8 @@ impl Run {
             .pop_front()
             .unwrap_or_else(|| (self.read, self.read.to_string()));
         let next = number + 1;
-        (self.read, self.progress.next) = (self.read.max(next), next);
+        self.read = self.read.max(next);
+        self.progress.next = next;
         self.progress.fresh = self.progress.fresh.max(next);
         (number, item, Vec::new())
     }

@@ -39,35 +39,32 @@ impl Fleet {
         let Some((id, mut item)) = batches.running.remove(&task.job) else {
             return;
         };
-        if batches
-            .busy
-            .get_mut(&task.host)
-            .is_some_and(|jobs| jobs.remove(&task.job) && jobs.is_empty())
+        if let Some(jobs) = batches.busy.get_mut(&task.host)
+            && jobs.remove(&task.job)
+            && jobs.is_empty()
         {
             batches.busy.remove(&task.host);
         }
         batches.freed.insert(task.host.clone());
 
         let Some(run) = batches.change(id) else { return };
-        let is_repeated = task.state == State::Failed && run.may_repeat(&item);
-        (item.state, item.reason) = (
-            if is_repeated { State::Pending } else { task.state },
-            task.reason.clone(),
-        );
+        let is_retried = task.state == State::Failed && run.may_repeat(&item);
+        item.state = if is_retried { State::Pending } else { task.state };
+        item.reason.clone_from(&task.reason);
 
         run.progress.running -= 1;
         if let Some(slot) = &item.slot {
             run.slots.remove(slot);
         }
-        *match item.state {
-            State::Successful => &mut run.progress.successful,
-            State::Failed => &mut run.progress.failed,
-            State::Canceled => &mut run.progress.canceled,
-            State::Pending | State::Running => &mut run.progress.pending,
-        } += 1;
+        match item.state {
+            State::Successful => run.progress.successful += 1,
+            State::Failed => run.progress.failed += 1,
+            State::Canceled => run.progress.canceled += 1,
+            State::Pending | State::Running => run.progress.pending += 1,
+        }
 
         let failures = (run.has_failed_enough() && run.progress.pending > 0).then_some(run.progress.failed);
-        if is_repeated {
+        if is_retried {
             run.again.push_back(item.clone());
             batches.is_stirred = true;
         }
@@ -95,17 +92,24 @@ impl Fleet {
             return;
         }
 
-        (record.is_sound, record.failures) = (has_succeeded, if has_succeeded { 0 } else { record.failures + 1 });
+        record.is_sound = has_succeeded;
+        record.failures = if has_succeeded { 0 } else { record.failures + 1 };
         let failures = record.failures;
         let is_connected = |other: &str| self.engine.absent_since(other).is_none();
-        if failures < FAILURES_MAX || !run.records.iter().any(|(other, it)| it.is_sound && is_connected(other)) {
+        if failures < FAILURES_MAX
+            || !run
+                .records
+                .iter()
+                .any(|(other, results)| results.is_sound && is_connected(other))
+        {
             return;
         }
 
         let until = now.steady + REST;
-        run.records
-            .entry(host.to_owned())
-            .and_modify(|record| (record.failures, record.rests_until) = (0, until));
+        if let Some(record) = run.records.get_mut(host) {
+            record.failures = 0;
+            record.rests_until = until;
+        }
         self.batches.alarms.insert((until, host.to_owned()));
         self.batches.is_stirred = true;
 
@@ -133,7 +137,7 @@ impl Fleet {
             return;
         }
 
-        let may_repeat = |job: &JobId| {
+        let may_retry = |job: &JobId| {
             let (id, item) = &self.batches.running[job];
             self.batches.open.get(id).is_some_and(|run| run.may_repeat(item))
         };
@@ -144,14 +148,11 @@ impl Fleet {
             .into_iter()
             .flatten()
             .copied()
-            .filter(may_repeat)
+            .filter(may_retry)
             .collect();
         for job in jobs {
-            self.engine.abandon(
-                now,
-                job,
-                &format!("{host} has not been connected for {} s", ABSENCE.as_secs()),
-            );
+            let reason = format!("{host} has not been connected for {} s", ABSENCE.as_secs());
+            self.engine.abandon(now, job, &reason);
         }
     }
 
@@ -178,7 +179,7 @@ impl Fleet {
         let progress = &run.progress;
         if progress.pending > 0 {
             let mut hosts = run.row.hosts.keys().filter(|host| self.belongs(run, host)).peekable();
-            let obstacle = if progress.running > 0 || run.is_dry() && !run.counts() {
+            let waiting_reason = if progress.running > 0 || run.is_dry() && !run.counts() {
                 None
             } else if hosts.peek().is_none() {
                 return self.drop_pending(id, "all its hosts were removed");
@@ -188,10 +189,10 @@ impl Fleet {
                 Some("waits for one of its hosts to connect")
             };
 
-            if progress.reason.as_deref() != obstacle
+            if progress.reason.as_deref() != waiting_reason
                 && let Some(run) = self.batches.change(id)
             {
-                run.progress.reason = obstacle.map(str::to_owned);
+                run.progress.reason = waiting_reason.map(str::to_owned);
             }
         } else if progress.running == 0 {
             self.end_batch(now, id);

@@ -60,7 +60,7 @@ struct Run {
     progress: Progress,
     /// The numbers and texts of the next items that have not had their turn.
     ahead: VecDeque<(u32, String)>,
-    /// The item number from which to read on when `ahead` is used up.
+    /// The item number from which to read on when the items in memory are used up.
     read: u32,
     /// The items that wait for another attempt.
     again: VecDeque<Item>,
@@ -114,19 +114,16 @@ impl Batches {
     }
 
     fn add(&mut self, row: Batch, progress: Progress) {
-        let (ahead, again, records, slots) = Default::default();
-        self.open.insert(
-            row.id,
-            Run {
-                read: progress.next,
-                row,
-                progress,
-                ahead,
-                again,
-                records,
-                slots,
-            },
-        );
+        let run = Run {
+            read: progress.next,
+            row,
+            progress,
+            ahead: VecDeque::new(),
+            again: VecDeque::new(),
+            records: BTreeMap::new(),
+            slots: BTreeSet::new(),
+        };
+        self.open.insert(run.row.id, run);
         self.is_stirred = true;
     }
 
@@ -155,7 +152,7 @@ impl Run {
 impl Fleet {
     /// Resumes the open batches that were saved. It must be called before the driver has taken any effect.
     pub(super) fn add_batches(&mut self, batches: Vec<SavedBatch>, last: BatchId) {
-        // Loading the engine may have ended tasks of items, so `seen` is reset and the engine's effects are read again.
+        // Loading the engine may have ended tasks of items, so the engine's effects are read again from the start.
         self.batches = Batches { last, ..Batches::default() };
 
         for SavedBatch { batch, progress, open_items } in batches {

@@ -35,9 +35,9 @@ impl Fleet {
 
         if let Some((key, hash)) = &key {
             text::check("the key of the request", key, TEXT_MAX).map_err(invalid)?;
-            if let Some((id, known)) = former {
+            if let Some((id, known_hash)) = former {
                 let detail = format!("the key {key:?} belongs to batch {id}, which is another one: use a new key");
-                return if known == *hash {
+                return if known_hash == *hash {
                     Ok(id)
                 } else {
                     Err(refuse(Problem::Conflict, detail))
@@ -93,10 +93,8 @@ impl Fleet {
         };
 
         let progress = round(count, 0, 0);
-        self.save_batch(Change::Add(
-            Box::new(SavedBatch::new(row.clone(), progress.clone())),
-            key,
-        ));
+        let saved = SavedBatch::new(row.clone(), progress.clone());
+        self.save_batch(Change::Add(Box::new(saved), key));
         self.batches.add(row, progress);
         Ok(id)
     }
@@ -151,22 +149,22 @@ impl Fleet {
     fn retry_batch(&mut self, now: Now, who: &str, saved: SavedBatch) -> Result<BatchId, Refusal> {
         let SavedBatch { batch: row, progress: old, .. } = saved;
         let id = row.id;
-        let left = row.count - old.successful;
+        let remaining = row.count - old.successful;
 
         self.check_ended(id)?;
-        if left == 0 {
+        if remaining == 0 {
             return Err(refuse(
                 Problem::Conflict,
                 format!("batch {id} has nothing to retry: all its items succeeded"),
             ));
         }
 
-        let is_there = |(host, cluster)| self.engine.host_row(host).is_some_and(|row| row.cluster == cluster);
+        let is_still_enrolled = |(host, cluster)| self.engine.host_row(host).is_some_and(|row| row.cluster == cluster);
         if !row
             .hosts
             .iter()
             .map(|(host, cluster)| (host.as_str(), cluster.as_str()))
-            .any(is_there)
+            .any(is_still_enrolled)
         {
             return Err(refuse(
                 Problem::Conflict,
@@ -175,15 +173,9 @@ impl Fleet {
         }
         self.check_batch_room()?;
 
-        self.record_batch(
-            now,
-            who,
-            "batch.retried",
-            id,
-            None,
-            &format!("{left} of {} items", row.count),
-        );
-        self.batches.add(row, round(left, old.successful, old.fresh));
+        let detail = format!("{remaining} of {} items", row.count);
+        self.record_batch(now, who, "batch.retried", id, None, &detail);
+        self.batches.add(row, round(remaining, old.successful, old.fresh));
         self.batches.unsaved.insert(id);
         Ok(id)
     }

@@ -18,13 +18,13 @@ impl Services {
     /// The fleet calls this for every service step that succeeds, whichever job it belongs to.
     pub(super) fn on_caught_up(&mut self, cluster: &str, host: &str, step: &ServiceStep) {
         let key = (cluster.to_owned(), step.service.clone());
-        let is_it = |member: &Member| member.host == host && member.folder() == step.folder(host);
+        let is_target = |member: &Member| member.host == host && member.folder() == step.folder(host);
         let Some(service) = self.rows.get(&key) else { return };
 
         if step.verb == Verb::Follow {
-            self.change_member(&key, is_it, |member| member.behind = false);
-        } else if step.verb == Verb::Dismiss && service.departed.iter().any(is_it) {
-            self.change_service(&key, |service| service.departed.retain(|member| !is_it(member)));
+            self.change_member(&key, is_target, |member| member.behind = false);
+        } else if step.verb == Verb::Dismiss && service.departed.iter().any(is_target) {
+            self.change_service(&key, |service| service.departed.retain(|member| !is_target(member)));
         }
     }
 }
@@ -37,20 +37,21 @@ impl Fleet {
             .services
             .rows
             .get(key)
-            .filter(|it| !self.services.open.contains_key(&it.operation))
+            .filter(|service| !self.services.open.contains_key(&service.operation))
         else {
             return;
         };
 
-        let late = service
+        let lagging = service
             .members
             .iter()
             .filter(|member| member.behind)
             .chain(&service.departed);
-        let hosts: Vec<String> = late.map(|member| member.host.clone()).collect();
+        let hosts: Vec<String> = lagging.map(|member| member.host.clone()).collect();
         for host in hosts {
             let service = &self.services.rows[key];
-            let stages = self.catch_up_stages(service, |it, _| it.host == host, service.wanted == Wanted::Running);
+            let also_start = service.wanted == Wanted::Running;
+            let stages = self.catch_up_stages(service, |member, _| member.host == host, also_start);
             if !stages.is_empty() && self.services.caught_up.insert((host, key.clone())) {
                 self.engine
                     .submit_steps(now, "server", format!("service catch up {}", key.1), None, true, stages);
@@ -65,30 +66,27 @@ impl Fleet {
             return Vec::new();
         };
 
-        let fits = |member: &Member, has_departed: bool| match row.kind {
+        let is_selected = |member: &Member, has_departed: bool| match row.kind {
             Kind::Remove => has_departed,
             // A promotion that moves a role redirects the members itself, and must not wait for them to catch up.
             Kind::Promote => super::plan::deposed(draft).is_none() && !has_departed,
-            _ => super::plan::chosen(draft).any(|it| it.host == member.host),
+            _ => super::plan::chosen(draft).any(|chosen_member| chosen_member.host == member.host),
         };
 
-        self.catch_up_stages(
-            service,
-            fits,
-            service.wanted == Wanted::Running && row.kind.is_rolling(),
-        )
+        let also_start = service.wanted == Wanted::Running && row.kind.is_rolling();
+        self.catch_up_stages(service, is_selected, also_start)
     }
 
     /// Returns the stages that remove departed members and redirect the members that are behind. Members are left out
     /// if their host is absent, or if its agent cannot change membership.
     ///
-    /// `fits` selects the members, and its second argument is true for a departed one. If `starts` is true, the
+    /// `is_selected` selects the members, and its second argument is true for a departed one. With `also_start`, the
     /// redirected members are also started.
     fn catch_up_stages(
         &self,
         service: &Service,
-        fits: impl Fn(&Member, bool) -> bool,
-        starts: bool,
+        is_selected: impl Fn(&Member, bool) -> bool,
+        also_start: bool,
     ) -> Vec<StageHosts> {
         let is_ready = |member: &&Member| {
             let host = self.host_in(&service.cluster, &member.host);
@@ -97,12 +95,12 @@ impl Fleet {
         let behind = service
             .members
             .iter()
-            .filter(|member| member.behind && fits(member, false));
+            .filter(|member| member.behind && is_selected(member, false));
         let members: Vec<&Member> = behind.filter(is_ready).collect();
         let departed: Vec<&Member> = service
             .departed
             .iter()
-            .filter(|it| fits(it, true))
+            .filter(|member| is_selected(member, true))
             .filter(is_ready)
             .collect();
 
@@ -114,13 +112,12 @@ impl Fleet {
         let dismiss = |member: &&Member| work(&row, Verb::Dismiss, &member.role, [&member.host].into_iter());
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
 
-        let cast = Cast { operation: &row, members, others: Vec::new() };
-        stages.extend([vec![cast.prepare()], cast.each(Verb::Follow, &cast.members)].concat());
-        stages.extend(if starts {
-            cast.each(Verb::Start, &cast.members)
-        } else {
-            Vec::new()
-        });
+        let participants = Cast { operation: &row, members, others: Vec::new() };
+        stages.push(participants.prepare());
+        stages.extend(participants.each(Verb::Follow, &participants.members));
+        if also_start {
+            stages.extend(participants.each(Verb::Start, &participants.members));
+        }
 
         stages.retain(|(_, hosts)| !hosts.is_empty());
         stages

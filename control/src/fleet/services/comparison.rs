@@ -32,52 +32,51 @@ impl Fleet {
             return;
         }
 
-        let host = |member: &Member| self.host_in(&draft.cluster, &member.host);
+        let host_row = |member: &Member| self.host_in(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
-        let compares = |member: &Member| is_present(member) && host(member).is_some_and(|it| Facts::of(it).compares);
+        let can_compare =
+            |member: &Member| is_present(member) && host_row(member).is_some_and(|host| Facts::of(host).compares);
         let primary = draft
             .members
             .iter()
-            .find(|member| member.role == "primary" && compares(member));
+            .find(|member| member.role == "primary" && can_compare(member));
         let replicas = members.iter().filter(|member| member.role == "replica");
 
         // An unasked member can neither compare its data nor set it aside, because its host is absent or its agent is
         // too old.
-        let is_unasked = |it: &&Member| host(it).is_some() && !compares(it) && !(is_present(it) && row.manner.force);
+        let is_unasked = |member: &&Member| {
+            host_row(member).is_some() && !can_compare(member) && !(is_present(member) && row.manner.force)
+        };
         // After a refused `add`, a member that was never initialised may hold the storage of a removed service.
-        let may_have_data = |it: &&Member| it.initialised || row.kind != Kind::Add && !is_present(it);
+        let may_have_data = |member: &&Member| member.initialised || row.kind != Kind::Add && !is_present(member);
         let mut survey = row.step(Verb::Survey, "primary");
         survey.unasked = draft
             .members
             .iter()
             .filter(may_have_data)
             .filter(is_unasked)
-            .map(|it| it.host.clone())
+            .map(|member| member.host.clone())
             .collect();
 
         let primary_host = || primary.into_iter().map(|member| &member.host);
-        let compare = work(
-            row,
-            Verb::Compare,
-            "replica",
-            replicas.filter(|it| compares(it)).map(|it| &it.host),
-        );
+        let replica_hosts = replicas.filter(|member| can_compare(member)).map(|member| &member.host);
+        let compare = work(row, Verb::Compare, "replica", replica_hosts);
 
         // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
         // has such an agent, all replicas run the script.
         let is_primary_old = members
             .iter()
-            .any(|member| member.role == "primary" && !compares(member));
+            .any(|member| member.role == "primary" && !can_compare(member));
         let [old_primary, old_replicas] = ["primary", "replica"].map(|role| {
             let old = members
                 .iter()
-                .filter(|it| it.role == role && (is_primary_old || !compares(it)));
+                .filter(|member| member.role == role && (is_primary_old || !can_compare(member)));
             script(
                 row,
                 include_str!("compat.sh"),
                 role,
                 &[&row.manner.force.to_string()],
-                old.map(|it| &it.host),
+                old.map(|member| &member.host),
             )
         });
 

@@ -33,18 +33,23 @@ impl Services {
         );
     }
 
-    /// Applies `change` to the first member for which `is_it` returns true, and saves the service if that made a
+    /// Applies `change` to the first member for which `predicate` holds, and saves the service if that made a
     /// difference.
-    pub(super) fn change_member(&mut self, key: &super::Key, is_it: impl Fn(&Member) -> bool, change: fn(&mut Member)) {
+    pub(super) fn change_member(
+        &mut self,
+        key: &super::Key,
+        predicate: impl Fn(&Member) -> bool,
+        change: fn(&mut Member),
+    ) {
         let members = self.rows.get(key).map_or(&[][..], |service| &service.members);
-        let Some((at, before)) = members.iter().enumerate().find(|(_, member)| is_it(member)) else {
+        let Some((index, before)) = members.iter().enumerate().find(|(_, member)| predicate(member)) else {
             return;
         };
 
         let mut after = before.clone();
         change(&mut after);
         if after != *before {
-            self.change_service(key, |service| service.members[at] = after);
+            self.change_service(key, |service| service.members[index] = after);
         }
     }
 
@@ -59,10 +64,10 @@ impl Services {
             // The highest id is remembered before any member leaves, so that ids are never reused.
             service.last_member = service.last_member.max(service.members.last().map(|member| member.id));
 
-            let left = service
+            let leaving = service
                 .members
                 .extract_if(.., |member| switch.leaving.contains(&member.id));
-            for member in left.filter(|member| row.skipped.contains(&member.host)) {
+            for member in leaving.filter(|member| row.skipped.contains(&member.host)) {
                 let Member { host, role, .. } = &member;
                 notes.push(format!(
                     "the {role} on {host} may still run: it is stopped when that host connects"
@@ -78,7 +83,7 @@ impl Services {
             let successor = switch
                 .moved
                 .iter()
-                .find_map(|it| manifest.role(&it.role).ok()?.successor.as_ref());
+                .find_map(|moved_member| manifest.role(&moved_member.role).ok()?.successor.as_ref());
             for member in &mut service.members {
                 if let Some(moved) = switch.moved.iter().find(|moved| moved.id == member.id) {
                     member.set_role(&moved.role);
@@ -88,12 +93,14 @@ impl Services {
             }
 
             if service.deployment != row.target {
-                (service.deployment, service.revision) = (row.target.clone(), id);
+                service.deployment = row.target.clone();
+                service.revision = id;
             }
         });
 
         self.change_operation(id, |row| {
-            (row.switch, row.debts) = (None, Vec::new());
+            row.switch = None;
+            row.debts = Vec::new();
             row.notes.extend(notes);
         });
     }

@@ -164,13 +164,13 @@ impl Services {
         let id = task.job;
         let host = &task.host;
 
-        let is_new = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
+        let has_no_debt = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
         let row = &self.open[&id].row;
         let needs_undo = match verb {
             Verb::Repair | Verb::Change | Verb::Rotate => row.kind.is_rolling(),
             _ => matches!(verb, Verb::Hold | Verb::Promote) && row.switch.is_some(),
         };
-        if needs_undo && task.order_number.is_some() && is_new(row) {
+        if needs_undo && task.order_number.is_some() && has_no_debt(row) {
             let debt = Debt {
                 host: host.clone(),
                 role: role.to_owned(),
@@ -191,14 +191,12 @@ impl Services {
         if task.state == job::State::Failed {
             let reason = task.reason.as_deref().unwrap_or_default();
             let names_host = reason.starts_with(&format!("{host} "));
-            self.fail(
-                id,
-                if names_host {
-                    reason.to_owned()
-                } else {
-                    format!("{host}: {reason}")
-                },
-            );
+            let reason = if names_host {
+                reason.to_owned()
+            } else {
+                format!("{host}: {reason}")
+            };
+            self.fail(id, reason);
         }
     }
 }
@@ -220,7 +218,7 @@ impl Fleet {
             let reports = Facts::of(host).services.into_iter();
             self.services
                 .told
-                .extend(reports.map(|it| ((host.name.clone(), it.service, it.role), it.state)));
+                .extend(reports.map(|report| ((host.name.clone(), report.service, report.role), report.state)));
         }
 
         for row in operations {
@@ -323,8 +321,12 @@ impl Fleet {
     /// Ends an operation. Its settings version becomes current in the same transaction.
     fn end_operation(&mut self, now: Now, id: JobId, state: State) {
         self.services.change_operation(id, |row| {
-            (row.state, row.ended_at, row.deferred) = (state, Some(now.wall), false);
-            row.debts.retain(|_| state != State::Successful);
+            row.state = state;
+            row.ended_at = Some(now.wall);
+            row.deferred = false;
+            if state == State::Successful {
+                row.debts.clear();
+            }
         });
         let Some(Open { row, .. }) = self.services.open.remove(&id) else {
             return;
@@ -348,7 +350,8 @@ impl Fleet {
         self.services.change_service(&key, |service| {
             let has_grown = members::drop_unused(service, &row);
             if (is_done || has_grown) && service.deployment != row.target {
-                (service.deployment, service.revision) = (row.target, id);
+                service.deployment = row.target;
+                service.revision = id;
             }
             service.established |= is_done && matches!(row.kind, Kind::Add | Kind::Start) && row.skipped.is_empty();
         });
@@ -381,7 +384,7 @@ impl Fleet {
 
         for Report { service, role, state, detail, .. } in Facts::of(row).services {
             let key = (cluster.clone(), service.clone());
-            let is_it = |it: &Member| it.host == host && it.folder() == role;
+            let is_reported = |member: &Member| member.host == host && member.folder() == role;
             let Some(known) = self
                 .services
                 .rows
@@ -390,11 +393,11 @@ impl Fleet {
             else {
                 continue;
             };
-            let Some(member) = known.members.iter().find(|member| is_it(member)) else {
+            let Some(member) = known.members.iter().find(|member| is_reported(member)) else {
                 continue;
             };
 
-            let text = format!("{service} {}: {detail}", member.role)
+            let description = format!("{service} {}: {detail}", member.role)
                 .trim_end_matches([':', ' '])
                 .to_owned();
             let has_admission = known
@@ -407,29 +410,35 @@ impl Fleet {
             if state == services::State::Healthy && !has_admission && !self.services.open.contains_key(&known.operation)
             {
                 self.services
-                    .change_member(&key, is_it, |member| member.joining = false);
+                    .change_member(&key, is_reported, |member| member.joining = false);
             }
 
-            let before = self.services.told.insert((host.to_owned(), service, role), state);
-            if before.unwrap_or(services::State::Stopped) != state {
-                self.record(now, host, &format!("service.{}", state.name()), None, Some(host), text);
+            let previous_state = self.services.told.insert((host.to_owned(), service, role), state);
+            if previous_state.unwrap_or(services::State::Stopped) != state {
+                self.record(
+                    now,
+                    host,
+                    &format!("service.{}", state.name()),
+                    None,
+                    Some(host),
+                    description,
+                );
             }
         }
 
-        let is_late = |it: &Service| {
-            it.members
-                .iter()
-                .filter(|it| it.behind)
-                .chain(&it.departed)
-                .any(|it| it.host == host)
+        let needs_catch_up = |service: &Service| {
+            let behind = service.members.iter().filter(|member| member.behind);
+            behind.chain(&service.departed).any(|member| member.host == host)
         };
-        let late: Vec<Key> = self
+        let lagging: Vec<Key> = self
             .services
             .rows
             .iter()
-            .filter(|(_, it)| is_late(it))
+            .filter(|(_, service)| needs_catch_up(service))
             .map(|(key, _)| key.clone())
             .collect();
-        late.iter().for_each(|key| self.catch_up(now, key));
+        for key in &lagging {
+            self.catch_up(now, key);
+        }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn chosen(draft: &Draft) -> impl Iterator<Item = &Member> {
 /// connected.
 pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
     let manifest = &draft.version.recipe.stack.manifest;
-    let listens = move |member: &Member| {
+    let has_script = move |member: &Member| {
         let scripts = match draft.kind {
             Kind::Restart if !draft.named.is_empty() => &[Script::Rotate][..],
             kind if kind.resizes() => &[Script::Rotate, Script::Reload, Script::Leave],
@@ -38,7 +38,7 @@ pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
     draft
         .members
         .iter()
-        .filter(move |it| !draft.named.contains(&it.id) && is_in(draft, it) && listens(it))
+        .filter(move |member| !draft.named.contains(&member.id) && is_in(draft, member) && has_script(member))
 }
 
 /// Returns whether a member is a full part of the service. Returns false for a member that a failed `grow` has left
@@ -83,11 +83,8 @@ fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>
         offset: offset.unwrap_or_default(),
         is_present: !row.skipped.contains(host),
     });
-    stage_of(
-        row,
-        ServiceStep { subject, ..row.step(verb, &member.role) },
-        [&member.host].into_iter(),
-    )
+    let step = ServiceStep { subject, ..row.step(verb, &member.role) };
+    stage_of(row, step, [&member.host].into_iter())
 }
 
 impl Fleet {
@@ -95,7 +92,7 @@ impl Fleet {
     pub(super) fn plan(&self, draft: &Draft, row: &Operation) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
         let others = informed(draft).filter(is_present).collect();
-        let cast = Cast {
+        let participants = Cast {
             operation: row,
             members: chosen(draft).filter(is_present).collect(),
             others,
@@ -105,39 +102,47 @@ impl Fleet {
             .as_ref()
             .is_some_and(|service| service.wanted == Wanted::Stopped);
 
-        // `stages` run before the switch, and `rest` after it.
-        let mut stages = vec![cast.prepare()];
-        let mut rest = Vec::new();
+        // `stages` run before the switch, and `after_switch` after it.
+        let mut stages = vec![participants.prepare()];
+        let mut after_switch = Vec::new();
         stages.retain(|(_, hosts)| !hosts.is_empty());
 
         match row.kind {
-            Kind::Stop => stages = cast.each(Verb::Stop, &cast.members).into_iter().rev().collect(),
-            Kind::Remove => stages = cast.each(Verb::Remove, &cast.members).into_iter().rev().collect(),
+            Kind::Stop => {
+                stages = participants.each(Verb::Stop, &participants.members);
+                stages.reverse();
+            }
+            Kind::Remove => {
+                stages = participants.each(Verb::Remove, &participants.members);
+                stages.reverse();
+            }
             Kind::Add | Kind::Start => {
-                stages.extend(if is_stopped || row.kind == Kind::Add {
-                    Vec::new()
-                } else {
-                    cast.rotate()
-                });
-                stages.extend(if draft.has_moved { cast.reload() } else { Vec::new() });
-                stages.extend(cast.start(&cast.members));
+                if !is_stopped && row.kind != Kind::Add {
+                    stages.extend(participants.rotate());
+                }
+                if draft.has_moved {
+                    stages.extend(participants.reload());
+                }
+                stages.extend(participants.start(&participants.members));
             }
             Kind::Grow | Kind::Shrink | Kind::Replace => {
-                stages.extend(self.resize(draft, &cast)?);
-                rest = if is_stopped { Vec::new() } else { cast.reload() };
+                stages.extend(self.resize(draft, &participants)?);
+                if !is_stopped {
+                    after_switch = participants.reload();
+                }
             }
             Kind::Promote => {
-                let [before, after] = promote(draft, &cast);
+                let [before, after] = promote(draft, &participants);
                 stages.extend(before);
-                rest = after;
+                after_switch = after;
             }
             _ if is_stopped => {}
-            _ => stages.extend(cast.roll()),
+            _ => stages.extend(participants.roll()),
         }
 
         // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
         // are put in front.
-        self.add_comparison(&mut stages, draft, row, &cast.members);
+        self.add_comparison(&mut stages, draft, row, &participants.members);
         self.add_voters(&mut stages, draft, row);
         stages.splice(..0, self.catch_up_before(draft, row));
 
@@ -146,11 +151,9 @@ impl Fleet {
             leaving: draft.leaving.iter().map(|member| member.id).collect(),
             moved: moved(draft).cloned().collect(),
         };
-        stages.extend(rest);
-        Ok((
-            stages,
-            Some(switch).filter(|_| row.kind.resizes() || row.kind == Kind::Promote),
-        ))
+        stages.extend(after_switch);
+        let has_switch = row.kind.resizes() || row.kind == Kind::Promote;
+        Ok((stages, has_switch.then_some(switch)))
     }
 
     fn is_healthy(&self, draft: &Draft, member: &Member) -> bool {
@@ -164,23 +167,25 @@ impl Fleet {
     ///
     /// Unhealthy members whose role has `leave.sh` leave first, because they burden a quorum. The others leave after
     /// the new members have joined.
-    fn resize(&self, draft: &Draft, cast: &Cast<'_>) -> Result<Vec<StageHosts>, String> {
-        let row = cast.operation;
+    fn resize(&self, draft: &Draft, participants: &Cast<'_>) -> Result<Vec<StageHosts>, String> {
+        let row = participants.operation;
         let manifest = &draft.version.recipe.stack.manifest;
-        let has_admission = |it: &&Member| it.joining && manifest.role(&it.role).is_ok_and(Role::has_admission);
-        let (admitted, plain): (Vec<&Member>, Vec<&Member>) = cast.members.iter().copied().partition(has_admission);
-        let (late, early): (Vec<&Member>, Vec<&Member>) = draft
+        let has_admission =
+            |member: &&Member| member.joining && manifest.role(&member.role).is_ok_and(Role::has_admission);
+        let (admitted, plain): (Vec<&Member>, Vec<&Member>) =
+            participants.members.iter().copied().partition(has_admission);
+        let (leaving_last, leaving_first): (Vec<&Member>, Vec<&Member>) = draft
             .leaving
             .iter()
-            .partition(|it| self.is_healthy(draft, it) || !manifest.has(&it.role, Script::Leave));
+            .partition(|member| self.is_healthy(draft, member) || !manifest.has(&member.role, Script::Leave));
 
-        let mut stages = if cast.members.is_empty() {
+        let mut stages = if participants.members.is_empty() {
             Vec::new()
         } else {
-            cast.rotate()
+            participants.rotate()
         };
-        for member in early {
-            stages.extend(self.take_out(draft, row, member, &cast.others)?);
+        for member in leaving_first {
+            stages.extend(self.take_out(draft, row, member, &participants.others)?);
         }
 
         // Members that must be made known to the others join one at a time. The remaining new members start together.
@@ -188,10 +193,11 @@ impl Fleet {
             let verbs = [Verb::Join, Verb::Replace, Verb::Admit, Verb::Await];
             stages.extend(verbs.map(|verb| single(row, verb, member, None)));
         }
-        stages.extend(cast.start(&plain));
+        stages.extend(participants.start(&plain));
 
-        for member in late {
-            stages.extend(self.take_out(draft, row, member, &[&cast.others[..], &cast.members].concat())?);
+        for member in leaving_last {
+            let staying = [&participants.others[..], &participants.members].concat();
+            stages.extend(self.take_out(draft, row, member, &staying)?);
         }
 
         Ok(stages)
@@ -207,8 +213,8 @@ impl Fleet {
         staying: &[&Member],
     ) -> Result<Vec<StageHosts>, String> {
         let Member { host, role, .. } = member;
-        let own = |verb| (!row.skipped.contains(host)).then(|| single(row, verb, member, None));
-        let mut stages = Vec::from_iter(own(Verb::Spare).filter(|_| !member.joining));
+        let on_member = |verb| (!row.skipped.contains(host)).then(|| single(row, verb, member, None));
+        let mut stages = Vec::from_iter(on_member(Verb::Spare).filter(|_| !member.joining));
 
         if draft.version.recipe.stack.manifest.has(role, Script::Leave) {
             let peers = staying.iter().filter(|peer| peer.role == *role);
@@ -217,36 +223,48 @@ impl Fleet {
             stages.push(single(row, Verb::Leave, peer, Some(member)));
         }
 
-        stages.extend(own(Verb::Dismiss));
+        stages.extend(on_member(Verb::Dismiss));
         Ok(stages)
     }
 }
 
 /// Returns the stages of a promotion as two lists: those up to the change of roles, and those after it.
-fn promote(draft: &Draft, cast: &Cast<'_>) -> [Vec<StageHosts>; 2] {
-    let row = cast.operation;
-    let Some(new) = cast.members.iter().find(|member| draft.named.contains(&member.id)) else {
+fn promote(draft: &Draft, participants: &Cast<'_>) -> [Vec<StageHosts>; 2] {
+    let row = participants.operation;
+    let Some(promoted) = participants
+        .members
+        .iter()
+        .find(|member| draft.named.contains(&member.id))
+    else {
         return Default::default();
     };
 
     let manifest = &draft.version.recipe.stack.manifest;
-    let successor = manifest.role(&new.role).ok().and_then(|role| role.successor.as_ref());
-    let followers: Vec<&Member> = cast
+    let successor = manifest
+        .role(&promoted.role)
+        .ok()
+        .and_then(|role| role.successor.as_ref());
+    let followers: Vec<&Member> = participants
         .members
         .iter()
         .copied()
-        .filter(|it| Some(&it.role) == successor)
+        .filter(|member| Some(&member.role) == successor)
         .collect();
 
     let mut before = Vec::new();
     let mut after = Vec::new();
-    if let Some(old) = deposed(draft) {
-        before.extend((!row.skipped.contains(&old.host)).then(|| single(row, Verb::Hold, old, None)));
-        before.push(single(row, Verb::Promote, new, Some(old)));
-        after = cast.each(Verb::Follow, &followers);
+    if let Some(demoted) = deposed(draft) {
+        if !row.skipped.contains(&demoted.host) {
+            before.push(single(row, Verb::Hold, demoted, None));
+        }
+        before.push(single(row, Verb::Promote, promoted, Some(demoted)));
+        after = participants.each(Verb::Follow, &followers);
     }
 
-    after.extend([cast.rotate(), cast.each(Verb::Start, &followers), cast.reload()].concat());
-    after.extend([cast.each(Verb::Await, &followers), cast.each(Verb::Await, &[new])].concat());
+    after.extend(participants.rotate());
+    after.extend(participants.each(Verb::Start, &followers));
+    after.extend(participants.reload());
+    after.extend(participants.each(Verb::Await, &followers));
+    after.extend(participants.each(Verb::Await, &[promoted]));
     [before, after]
 }

@@ -46,9 +46,13 @@ impl Fleet {
         }
 
         let (superseded, skipped) = self.admit(&draft)?;
-        let concerned = || draft.members.iter().chain(&draft.leaving);
-        let hosts: BTreeSet<&String> = concerned().map(|member| &member.host).collect();
-        let is_outdated = |host: &&String| self.engine.host_row(host).is_some_and(|it| !Facts::of(it).membership);
+        let all_members = || draft.members.iter().chain(&draft.leaving);
+        let hosts: BTreeSet<&String> = all_members().map(|member| &member.host).collect();
+        let is_outdated = |host: &&String| {
+            self.engine
+                .host_row(host)
+                .is_some_and(|host_row| !Facts::of(host_row).membership)
+        };
         let mut row = Operation {
             cluster: draft.cluster.clone(),
             service: draft.name.clone(),
@@ -57,7 +61,7 @@ impl Fleet {
             changes: draft.changes(),
             skipped,
             created_at: now.wall,
-            folders: folders(concerned()),
+            folders: folders(all_members()),
             outdated: hosts.into_iter().filter(is_outdated).cloned().collect(),
             ..operation(draft.kind, deployment, ticket)
         };
@@ -69,9 +73,9 @@ impl Fleet {
             .check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
         // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned.
-        superseded
-            .into_iter()
-            .for_each(|id| self.end_operation(now, id, update::State::Inconsistent));
+        if let Some(id) = superseded {
+            self.end_operation(now, id, update::State::Inconsistent);
+        }
 
         let name = format!("service {} {}", draft.kind.name(), draft.name);
         row.id = self
@@ -122,10 +126,9 @@ impl Fleet {
         members.extend(leaving);
         members.sort_by_key(|member| member.id);
         if let Some(before) = based_on.filter(|_| kind == Kind::Promote) {
-            members
-                .iter_mut()
-                .zip(&before.members)
-                .for_each(|(member, old)| member.set_role(&old.role));
+            for (member, old) in members.iter_mut().zip(&before.members) {
+                member.set_role(&old.role);
+            }
         }
 
         let key = key(operation);
@@ -144,16 +147,19 @@ impl Fleet {
             last_member: None,
             departed: Vec::new(),
         };
-        let is_new_version = version.number > self.services.rows.entry(key.clone()).or_insert(new).last_version;
+        let saved = self.services.rows.entry(key.clone()).or_insert(new);
+        let is_new_version = version.number > saved.last_version;
 
         self.services.change_service(&key, |service| {
-            (service.members, service.operation) = (members, operation.id);
+            service.members = members;
+            service.operation = operation.id;
             service.uses = uses.into_iter().map(|(stack, used)| (stack, used.name)).collect();
             service.last_version = service.last_version.max(version.number);
             match kind {
                 Kind::Add | Kind::Start => {
                     if service.deployment != operation.target {
-                        (service.deployment, service.revision) = (operation.target.clone(), operation.id);
+                        service.deployment = operation.target.clone();
+                        service.revision = operation.id;
                     }
                     service.wanted = Wanted::Running;
                 }
@@ -172,9 +178,9 @@ impl Fleet {
     /// Checks that the operation of a draft may begin. Returns the number of the operation whose waiting rollback it
     /// replaces, if any, and the hosts that it leaves out.
     fn admit(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
-        let own: Key = (draft.cluster.clone(), draft.name.clone());
+        let draft_key: Key = (draft.cluster.clone(), draft.name.clone());
         let name = &draft.name;
-        let open = self.services.open.values().find(|open| key(&open.row) == own);
+        let open = self.services.open.values().find(|open| key(&open.row) == draft_key);
         if let Some(Open { row: Operation { id, kind, state, .. }, job, .. }) = open {
             let kind = kind.name();
             let may_replace = matches!(draft.kind, Kind::Stop | Kind::Remove);
@@ -189,7 +195,7 @@ impl Fleet {
             }
         }
 
-        if self.services.rows.get(&own) != draft.based_on.as_ref() {
+        if self.services.rows.get(&draft_key) != draft.based_on.as_ref() {
             return Err(conflict(&format!(
                 "{name} has just been changed by another request: look at it, and retry"
             )));
@@ -203,8 +209,12 @@ impl Fleet {
     /// are stopped or unhealthy.
     fn check_dependencies(&self, draft: &Draft) -> Result<(), Refusal> {
         let name = &draft.name;
-        let neighbours = self.services.rows.values().filter(|it| it.cluster == draft.cluster);
-        let mut users = neighbours.filter(|service| service.uses.values().any(|used| used == name));
+        let in_cluster = self
+            .services
+            .rows
+            .values()
+            .filter(|service| service.cluster == draft.cluster);
+        let mut users = in_cluster.filter(|service| service.uses.values().any(|used| used == name));
         let is_busy = |service: &Service| self.services.open.contains_key(&service.operation);
         let (user, verb) = match draft.kind {
             Kind::Stop => (
@@ -234,9 +244,9 @@ impl Fleet {
             let present = service
                 .members
                 .iter()
-                .filter(|it| self.host_in(&draft.cluster, &it.host).is_some());
-            let ill = present.filter(|member| self.member_report(service, member).state != State::Healthy);
-            if let Some(hosts) = list_hosts(ill.map(|member| &member.host)).filter(|_| !draft.manner.force) {
+                .filter(|member| self.host_in(&draft.cluster, &member.host).is_some());
+            let unhealthy = present.filter(|member| self.member_report(service, member).state != State::Healthy);
+            if let Some(hosts) = list_hosts(unhealthy.map(|member| &member.host)).filter(|_| !draft.manner.force) {
                 let remedy = format!("see `hearsay service status {other}`, or use --force");
                 return Err(conflict(&format!(
                     "{name} needs {other}, which is not healthy on {hosts}: {remedy}"
@@ -251,13 +261,16 @@ impl Fleet {
     /// hosts that the operation leaves out.
     fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
         // A promotion does not need the host of the former primary, which may be dead.
-        let is_deposed = |member: &&Member| deposed(draft).is_some_and(|old| old.id == member.id);
-        let needed: BTreeSet<&String> = chosen(draft).filter(|it| !is_deposed(it)).map(|it| &it.host).collect();
-        let all = chosen(draft).chain(informed(draft)).chain(&draft.leaving);
-        let hosts: BTreeSet<&String> = all.map(|member| &member.host).collect();
+        let is_demoted = |member: &&Member| deposed(draft).is_some_and(|old| old.id == member.id);
+        let needed: BTreeSet<&String> = chosen(draft)
+            .filter(|member| !is_demoted(member))
+            .map(|member| &member.host)
+            .collect();
+        let involved = chosen(draft).chain(informed(draft)).chain(&draft.leaving);
+        let hosts: BTreeSet<&String> = involved.map(|member| &member.host).collect();
         let is_removed = |host: &String| self.host_in(&draft.cluster, host).is_none();
-        let is_away = |host: &&String| is_removed(host) || self.engine.absent_since(host).is_some();
-        let (skipped, present): (Vec<&String>, Vec<&String>) = hosts.into_iter().partition(is_away);
+        let is_unavailable = |host: &&String| is_removed(host) || self.engine.absent_since(host).is_some();
+        let (skipped, present): (Vec<&String>, Vec<&String>) = hosts.into_iter().partition(is_unavailable);
 
         let refuse_any = |hosts: Vec<&String>, problem: &str, remedy: &str| match list_hosts(hosts.into_iter()) {
             Some(hosts) => Err(conflict(&format!("{problem} {hosts}: {remedy}"))),
@@ -269,11 +282,11 @@ impl Fleet {
         let named = draft
             .members
             .iter()
-            .filter(|it| draft.kind == Kind::Add || draft.named.contains(&it.id));
+            .filter(|member| draft.kind == Kind::Add || draft.named.contains(&member.id));
         let named: BTreeSet<&String> = named.map(|member| &member.host).collect();
         let absent = || skipped.iter().copied().filter(|host| needed.contains(host));
         refuse_any(
-            absent().filter(|it| named.contains(it)).collect(),
+            absent().filter(|host| named.contains(host)).collect(),
             "no connection to",
             "start the agent there",
         )?;
@@ -292,9 +305,9 @@ impl Fleet {
         }
 
         let rows = present.iter().filter_map(|host| self.engine.host_row(host));
-        let new = rows.clone().filter(|host| host.facts.is_empty());
+        let without_facts = rows.clone().filter(|host| host.facts.is_empty());
         refuse_any(
-            new.map(|host| &host.name).collect(),
+            without_facts.map(|host| &host.name).collect(),
             "no facts yet from",
             "try again in a moment",
         )?;
@@ -312,12 +325,13 @@ impl Fleet {
             .services
             .rows
             .values()
-            .filter(|it| it.cluster == draft.cluster && it.name != draft.name);
-        let all: Vec<&Member> = others
+            .filter(|service| service.cluster == draft.cluster && service.name != draft.name);
+        let all_members: Vec<&Member> = others
             .flat_map(|service| &service.members)
             .chain(&draft.members)
             .collect();
-        let is_full = |host: &&String| all.iter().filter(|it| it.host == **host).count() > MEMBERS_PER_HOST_MAX;
+        let is_full =
+            |host: &&String| all_members.iter().filter(|member| member.host == **host).count() > MEMBERS_PER_HOST_MAX;
         let full = present.into_iter().filter(is_full).collect();
         refuse_any(
             full,
@@ -332,21 +346,21 @@ impl Fleet {
 /// Refuses the operation if an agent is too old for its part in a change of membership.
 fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     let manifest = &draft.version.recipe.stack.manifest;
-    let needs_new = |member: &&Member| {
+    let needs_new_agent = |member: &&Member| {
         let is_admitted = row.kind.resizes() && manifest.role(&member.role).is_ok_and(Role::has_admission);
         is_admitted || row.kind == Kind::Promote || member.folder() != member.role
     };
     let runs_leave = |member: &&Member| !draft.leaving.is_empty() && manifest.has(&member.role, Script::Leave);
 
     let needed = chosen(draft)
-        .filter(needs_new)
+        .filter(needs_new_agent)
         .chain(informed(draft).filter(runs_leave))
         .chain(&draft.leaving);
-    let old = needed
-        .map(|it| &it.host)
+    let old_hosts = needed
+        .map(|member| &member.host)
         .filter(|host| row.outdated.contains(host) && !row.skipped.contains(host));
     let refusal = |hosts| conflict(&format!("the agent on {hosts} is too old for this: upgrade it"));
-    list_hosts(old.collect::<BTreeSet<_>>().into_iter()).map_or(Ok(()), |hosts| Err(refusal(hosts)))
+    list_hosts(old_hosts.collect::<BTreeSet<_>>().into_iter()).map_or(Ok(()), |hosts| Err(refusal(hosts)))
 }
 
 /// Returns an operation that has not begun. Its number, cluster, service and author are left for the caller to fill in.

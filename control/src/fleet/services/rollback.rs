@@ -30,7 +30,7 @@ impl Services {
     /// Records the outcome of a member's restore in operation `id`. A success clears the member's debt.
     pub(super) fn on_undo_ended(&mut self, id: JobId, task: &Task, role: &str) {
         self.change_operation(id, |row| {
-            let Some(at) = row
+            let Some(index) = row
                 .debts
                 .iter()
                 .position(|debt| debt.host == task.host && debt.role == role)
@@ -38,11 +38,12 @@ impl Services {
                 return;
             };
 
-            let debt = &mut row.debts[at];
+            let debt = &mut row.debts[index];
             if task.state == job::State::Successful {
-                row.debts.remove(at);
+                row.debts.remove(index);
             } else if task.exit_code == Some(LATER.into()) {
-                (debt.reason, row.deferred) = (Some("not safe to stop yet".to_owned()), true);
+                debt.reason = Some("not safe to stop yet".to_owned());
+                row.deferred = true;
             } else {
                 // Only a failure that the host itself has reported counts towards `FAILURES_MAX`.
                 debt.failures += u32::from(task.state == job::State::Failed && task.reported_at.is_some());
@@ -83,11 +84,9 @@ impl Services {
                 .get(&super::key(&open.row))
                 .map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
-                open.retry_at = if event.what == What::HostConnected {
-                    Duration::ZERO
-                } else {
-                    open.retry_at
-                };
+                if event.what == What::HostConnected {
+                    open.retry_at = Duration::ZERO;
+                }
                 self.touched.insert(id);
             }
         }
@@ -108,8 +107,10 @@ impl Fleet {
         if row.state == State::Running {
             self.record(now, "server", "service.rolling_back", Some(id), None, reason);
         }
-        self.services
-            .change_operation(id, |row| (row.state, row.debts) = (State::RollingBack, debts));
+        self.services.change_operation(id, |row| {
+            row.state = State::RollingBack;
+            row.debts = debts;
+        });
 
         let open = &self.services.open[&id];
         let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILURES_MAX);
@@ -118,8 +119,8 @@ impl Fleet {
             .filter(|debt| self.engine.absent_since(&debt.host).is_none())
             .collect();
 
-        // The value matched is the time of the latest disconnection among the hosts that owe a restore.
-        let wake_at = match owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max() {
+        let last_disconnection = owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max();
+        let wake_at = match last_disconnection {
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
                 let author = open.row.author.clone();
                 let stages = stages::backward(&open.row, &connected);
@@ -139,8 +140,9 @@ impl Fleet {
 
             Some(_) => {
                 return self.services.change_operation(id, |row| {
-                    let absent = row.debts.iter_mut().filter(|debt| debt.failures < FAILURES_MAX);
-                    absent.for_each(|debt| debt.reason = Some("not connected".to_owned()));
+                    for debt in row.debts.iter_mut().filter(|debt| debt.failures < FAILURES_MAX) {
+                        debt.reason = Some("not connected".to_owned());
+                    }
                     row.deferred = true;
                 });
             }

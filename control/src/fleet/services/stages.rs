@@ -54,19 +54,16 @@ impl<'a> Cast<'a> {
 
     /// Like `each`, but `pass` restricts the step to some of the members, such as the slow ones.
     fn in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
-        let of = |role| {
+        let role_stage = |role| {
             let hosts = members
                 .iter()
                 .filter(|member| member.role == role)
                 .map(|member| &member.host);
-            stage_of(
-                self.operation,
-                ServiceStep { pass, ..self.operation.step(verb, role) },
-                hosts,
-            )
+            let step = ServiceStep { pass, ..self.operation.step(verb, role) };
+            stage_of(self.operation, step, hosts)
         };
         roles(self.operation)
-            .map(of)
+            .map(role_stage)
             .filter(|(_, hosts)| !hosts.is_empty())
             .collect()
     }
@@ -76,7 +73,7 @@ impl<'a> Cast<'a> {
         members
             .iter()
             .copied()
-            .filter(|it| runs(self.operation, script, &it.host, &it.role))
+            .filter(|member| runs(self.operation, script, &member.host, &member.role))
             .collect()
     }
 
@@ -94,20 +91,20 @@ impl<'a> Cast<'a> {
     /// them is checked, because a quorum can only form that way.
     pub(super) fn start(&self, members: &[&Member]) -> Vec<StageHosts> {
         let Operation { kind, manner, .. } = self.operation;
-        let of = |role| {
-            let own: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
-            let is_new = |it: &&Member| !it.initialised || *kind == Kind::Start && manner.force;
-            let new: Vec<&Member> = own.iter().copied().filter(is_new).collect();
+        let role_stages = |role| {
+            let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
+            let is_new = |member: &&Member| !member.initialised || *kind == Kind::Start && manner.force;
+            let to_initialise: Vec<&Member> = in_role.iter().copied().filter(is_new).collect();
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
             [
-                self.each(Verb::Init, &new),
-                self.each(start, &own),
-                self.each(Verb::Await, &own),
+                self.each(Verb::Init, &to_initialise),
+                self.each(start, &in_role),
+                self.each(Verb::Await, &in_role),
             ]
             .concat()
         };
 
-        roles(self.operation).flat_map(of).collect()
+        roles(self.operation).flat_map(role_stages).collect()
     }
 
     /// Returns the stages of a rolling change, which restarts the members in turn.
@@ -119,25 +116,27 @@ impl<'a> Cast<'a> {
         let leaders = self.with(Script::Leader, &self.members);
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
             .iter()
-            .partition(|member| leaders.iter().any(|it| it.id == member.id));
-        let is_current = |member: &&Member| !self.operation.outdated.contains(&member.host);
-        let current: Vec<&Member> = members
+            .partition(|member| leaders.iter().any(|leader| leader.id == member.id));
+        let is_up_to_date = |member: &&Member| !self.operation.outdated.contains(&member.host);
+        let up_to_date: Vec<&Member> = members
             .iter()
             .copied()
-            .filter(|it| is_current(it) && members.len() > 1)
+            .filter(|member| is_up_to_date(member) && members.len() > 1)
             .collect();
 
-        let mut stages = [self.rotate(), self.each(Verb::Repair, members)].concat();
-        stages.extend(self.in_pass(Verb::Repair, Pass::Slow, &current));
+        let mut stages = self.rotate();
+        stages.extend(self.each(Verb::Repair, members));
+        stages.extend(self.in_pass(Verb::Repair, Pass::Slow, &up_to_date));
 
         for role in roles(self.operation) {
             for (pass, members) in [(Pass::All, &rest), (Pass::Followers, &may_lead)] {
-                let own: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
-                stages.extend(self.in_pass(Verb::Change, pass, &own));
+                let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
+                stages.extend(self.in_pass(Verb::Change, pass, &in_role));
             }
         }
 
-        stages.extend([self.each(Verb::Change, &may_lead), self.each(Verb::Verify, members)].concat());
+        stages.extend(self.each(Verb::Change, &may_lead));
+        stages.extend(self.each(Verb::Verify, members));
         // The old secrets must stay valid if some members were left out of the restart.
         if self.others.is_empty() {
             stages.extend(self.each(Verb::Settle, &self.with(Script::Rotate, members)));
@@ -155,7 +154,7 @@ fn runs(operation: &Operation, script: Script, host: &String, role: &str) -> boo
 /// Returns the stages of a rollback job for the members in `debts`. A failure on one member does not keep the others
 /// from being restored.
 pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts> {
-    let of = |verb: Verb, role: &str| {
+    let role_stage = |verb: Verb, role: &str| {
         let rotates = |debt: &Debt| operation.kind.is_rolling() && runs(operation, Script::Rotate, &debt.host, role);
         let is_needed = |debt: &Debt| matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates(debt);
         let hosts = debts
@@ -171,7 +170,7 @@ pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts
     let verbs = [Verb::Rotate, Verb::UndoFailed, Verb::Undo, Verb::Settle];
     let stages = verbs
         .into_iter()
-        .flat_map(|verb| roles(operation).map(move |it| of(verb, it)));
+        .flat_map(|verb| roles(operation).map(move |role| role_stage(verb, role)));
     stages.filter(|(_, hosts)| !hosts.is_empty()).collect()
 }
 
@@ -224,7 +223,7 @@ pub(super) fn stage_of<'a>(
 ) -> StageHosts {
     let Manner { ready, soak, timeout, .. } = step.manner;
     // A parallelism of 0 lets all hosts run at once.
-    let (parallel, time) = match step.verb {
+    let (parallel, time_limit) = match step.verb {
         Verb::Prepare => (PREPARING_MAX, timeout * 2),
         Verb::Init => (0, timeout),
         Verb::Join | Verb::Admit | Verb::Leave | Verb::Promote | Verb::Follow => (0, timeout * 3 + ready),
@@ -234,13 +233,14 @@ pub(super) fn stage_of<'a>(
     };
 
     let role = operation.target.version.recipe.stack.manifest.role(&step.role);
-    let checks = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * LATE_CHECKS;
+    let check_time = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * LATE_CHECKS;
 
     let step = Step::Service(Box::new(step));
+    let unique_hosts: BTreeSet<String> = hosts.cloned().collect();
     stage(
         &step,
         parallel,
-        time + checks + MARGIN,
-        hosts.cloned().collect::<BTreeSet<_>>().into_iter().collect(),
+        time_limit + check_time + MARGIN,
+        unique_hosts.into_iter().collect(),
     )
 }

@@ -22,15 +22,15 @@ impl Fleet {
         let voters = draft
             .members
             .iter()
-            .filter(|it| it.role == role && self.host_in(&row.cluster, &it.host).is_some());
+            .filter(|member| member.role == role && self.host_in(&row.cluster, &member.host).is_some());
         let initialises = row.manner.force || voters.clone().any(|voter| !voter.initialised);
-        let (absent, present): (Vec<_>, Vec<_>) = voters.map(|it| &it.host).partition(|it| row.skipped.contains(it));
+        let (absent, present): (Vec<_>, Vec<_>) = voters
+            .map(|voter| &voter.host)
+            .partition(|host| row.skipped.contains(host));
 
         if matches!(row.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
-            stages.insert(
-                1,
-                script(row, include_str!("voters.sh"), role, &absent, present.into_iter()),
-            );
+            let backup = script(row, include_str!("voters.sh"), role, &absent, present.into_iter());
+            stages.insert(1, backup);
         }
     }
 }
