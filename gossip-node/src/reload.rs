@@ -48,20 +48,18 @@ impl Agent {
         // A change of Serf's settings needs a restart. Until then, the old `keyring` setting stays in use too.
         let postponed = config.serf.differences(&old.serf);
         if !postponed.is_empty() {
-            (config.serf, config.keyring) = (old.serf, old.keyring);
+            config.serf = old.serf;
+            config.keyring = old.keyring;
         }
 
         if config.name != old.name || config.tags != old.tags {
-            let own = self.with(|driver| driver.own_metadata()).await?;
-            self.check_tags(
-                config.name.clone(),
-                if config.tags == old.tags {
-                    &own.tags
-                } else {
-                    &config.tags
-                },
-            )
-            .await?;
+            let current = self.with(|driver| driver.own_metadata()).await?;
+            let tags = if config.tags == old.tags {
+                &current.tags
+            } else {
+                &config.tags
+            };
+            self.check_tags(config.name.clone(), tags).await?;
         }
 
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);

@@ -101,8 +101,10 @@ impl MemberWatch {
     /// ones. Departures come before the changes of live members.
     fn catch_up(&mut self) {
         let records = self.events.skip_to_members();
-        let present = |(&address, record): (&SocketAddr, &Record)| (address, (record.member(address), record.life));
-        let present: BTreeMap<_, _> = records.iter().map(present).collect();
+        let present: BTreeMap<_, _> = records
+            .iter()
+            .map(|(&address, record)| (address, (record.member(address), record.life)))
+            .collect();
 
         // A member is gone if its address is no longer listed, or now has another name.
         let is_listed = |old: &Member| present.get(&old.address).is_some_and(|(new, _)| new.name == old.name);
@@ -135,9 +137,9 @@ impl MemberWatch {
         }
 
         changes.sort_by_key(|(_, member, _)| member.state == State::Alive);
-        changes
-            .into_iter()
-            .for_each(|(change, member, generation)| self.queue(change, member, generation));
+        for (change, member, generation) in changes {
+            self.queue(change, member, generation);
+        }
     }
 
     /// Queues the change of membership that an entry of the history reports, if any.
@@ -169,10 +171,11 @@ impl MemberWatch {
     fn queue(&mut self, change: Change, member: Member, generation: u32) {
         let change = MemberChange { change, member, generation };
 
-        let _ = match change.change {
-            Change::Forgotten => self.seen.remove(&change.member.address),
-            _ => self.seen.insert(change.member.address, change.clone()),
-        };
+        if change.change == Change::Forgotten {
+            self.seen.remove(&change.member.address);
+        } else {
+            self.seen.insert(change.member.address, change.clone());
+        }
         self.changes.push_back(change);
     }
 }
@@ -183,10 +186,10 @@ impl Stream for MemberWatch {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<MemberChange>> {
         let this = self.get_mut();
         while this.changes.is_empty() {
-            let Some(line) = ready!(Pin::new(&mut this.events).poll_next(context)) else {
+            let Some(event) = ready!(Pin::new(&mut this.events).poll_next(context)) else {
                 return Poll::Ready(None);
             };
-            this.on_line(line);
+            this.on_line(event);
         }
 
         Poll::Ready(this.changes.pop_front())

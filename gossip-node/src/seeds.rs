@@ -78,16 +78,16 @@ impl Agent {
     /// the seeds were added: only responses from then on count.
     pub(crate) async fn join_within(&self, seeds: &[String], limit: Duration) -> Result<gossip_core::Instant, Error> {
         let added = seeds.to_vec();
-        let since = self.with(|driver| driver.add_seeds(added)).await??;
+        let added_at = self.with(|driver| driver.add_seeds(added)).await??;
 
-        let until = Instant::now() + limit;
+        let deadline = Instant::now() + limit;
         loop {
             let asked = seeds.to_vec();
-            let progress = self.with(move |driver| driver.progress(&asked, Some(since))).await?;
-            let Err(causes) = progress else { return Ok(since) };
+            let progress = self.with(move |driver| driver.progress(&asked, Some(added_at))).await?;
+            let Err(causes) = progress else { return Ok(added_at) };
 
             let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
-            if is_hopeless || Instant::now() >= until {
+            if is_hopeless || Instant::now() >= deadline {
                 return Err(match &causes[..] {
                     [] if !seeds.is_empty() => Error::NotJoined("the seeds lead only to this agent itself".to_owned()),
                     all if all.iter().all(|cause| matches!(cause, Trouble::NoAnswer(_))) => Error::NoAnswer,
@@ -103,13 +103,13 @@ impl Agent {
     /// still not responded as a member when the wait ends.
     #[cfg(feature = "http")]
     pub(crate) async fn join_all(&self, seeds: &[String]) -> Result<Vec<String>, Error> {
-        let until = Instant::now() + PATIENCE;
-        let since = self.join_within(seeds, PATIENCE).await?;
+        let deadline = Instant::now() + PATIENCE;
+        let added_at = self.join_within(seeds, PATIENCE).await?;
 
         loop {
             let asked = seeds.to_vec();
-            let causes = self.with(move |driver| driver.causes(&asked, Some(since))).await?;
-            if causes.iter().all(has_no_address) || Instant::now() >= until {
+            let causes = self.with(move |driver| driver.causes(&asked, Some(added_at))).await?;
+            if causes.iter().all(has_no_address) || Instant::now() >= deadline {
                 return Ok(causes.iter().map(Trouble::to_string).collect());
             }
             sleep(LOOK).await;
@@ -277,11 +277,9 @@ impl Driver {
         let now = self.now();
         let configured = self.config.join.clone();
         let (network, view) = self.network_at(now);
-        network
-            .book
-            .warnings(view, &network.paths)
-            .into_iter()
-            .for_each(|cause| network.warnings.note(cause));
+        for cause in network.book.warnings(view, &network.paths) {
+            network.warnings.note(cause);
+        }
 
         let obsolete = network.book.obsolete(view, &network.paths, &configured);
         self.seeds.retain(|seed| !obsolete.contains(seed));

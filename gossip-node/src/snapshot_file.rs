@@ -72,15 +72,17 @@ impl SnapshotFile {
             Err(error) => return Err(error),
         };
 
-        let about = file.metadata()?;
+        let metadata = file.metadata()?;
         let mut bytes = Vec::new();
         file.take(LEN_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > LEN_MAX {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "too large for a snapshot"));
         }
 
-        let ago = SystemTime::now().duration_since(about.modified()?).unwrap_or_default();
-        Ok(Some((bytes, ago)))
+        let age = SystemTime::now()
+            .duration_since(metadata.modified()?)
+            .unwrap_or_default();
+        Ok(Some((bytes, age)))
     }
 
     /// Replaces the file, without blocking the runtime. A failure is only logged.
@@ -104,7 +106,7 @@ impl SnapshotFile {
         let mut pause = PAUSE_MIN;
         let mut waited = Duration::ZERO;
         let mut saved_events = 0;
-        let count =
+        let count_events =
             |driver: &mut Driver| driver.node.counters().events_received + driver.node.counters().events_started;
 
         loop {
@@ -112,12 +114,16 @@ impl SnapshotFile {
             tokio::time::sleep(step).await;
             waited += step;
 
-            let Ok(events) = agent.with(count).await else { return };
+            let Ok(events) = agent.with(count_events).await else {
+                return;
+            };
             if waited < pause && events == saved_events {
                 continue;
             }
 
-            (pause, waited, saved_events) = ((pause * 2).min(self.interval), Duration::ZERO, events);
+            pause = (pause * 2).min(self.interval);
+            waited = Duration::ZERO;
+            saved_events = events;
             let Ok(bytes) = agent.with(Driver::snapshot).await else {
                 return;
             };

@@ -58,15 +58,15 @@ impl Extras {
 
 /// Starts an agent on a new thread with a runtime of its own. The thread ends with the agent.
 pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
-    let failed = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
-    let (result, started) = oneshot::channel();
+    let thread_error = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
+    let (result_sender, started) = oneshot::channel();
 
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Err(error) => drop(result.send(Err(failed(error)))),
+        Err(error) => drop(result_sender.send(Err(thread_error(error)))),
         Ok(runtime) => runtime.block_on(async {
             let started = start(config, extras).await;
             let ended = started.as_ref().ok().map(|(agent, _)| agent.ended.clone());
-            drop(result.send(started));
+            drop(result_sender.send(started));
             // The runtime must keep running until the agent has stopped.
             if let Some(mut ended) = ended {
                 let _ = ended.changed().await;
@@ -77,7 +77,7 @@ pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(A
     std::thread::Builder::new()
         .name("gossip".to_owned())
         .spawn(run)
-        .map_err(failed)?;
+        .map_err(thread_error)?;
     started.await.map_err(|_| Error::Ended)?
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         mut hook,
         transport,
         keys,
-        state: initial,
+        state: initial_state,
         overrides,
     } = extras;
     let core = config.core()?;
@@ -99,22 +99,27 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     let has_own_keys = keys.is_some();
     let keyring = first_keyring(&config, keys).await?;
 
-    let memory = transport.as_ref().and_then(|transport| transport.memory_network());
-    let wall = memory.as_ref().map_or(Wall::System, MemoryNetwork::wall);
-    let mut random = random_numbers(memory.as_ref(), config.seed);
+    let memory_network = transport.as_ref().and_then(|transport| transport.memory_network());
+    let wall = memory_network.as_ref().map_or(Wall::System, MemoryNetwork::wall);
+    let mut random = random_numbers(memory_network.as_ref(), config.seed);
     let state = Replication::new(&config, wall.now_ms(), random()?)?;
-    let initial = state.check_initial(&config, initial)?;
+    let initial_state = state.check_initial(&config, initial_state)?;
 
-    let ((socket, own), time) = match transport {
+    let ((socket, own_addresses), time) = match transport {
         Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
     };
     let (handle, calls) = Handle::new();
     let mut tasks = JoinSet::new();
-    let local = own.advertised;
+    let local = own_addresses.advertised;
     let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
     #[cfg(feature = "long-messages")]
-    let long = crate::long::LongMessages::new(&config, (own.bound, memory.clone()), handle.downgrade(), &mut tasks)?;
+    let long = crate::long::LongMessages::new(
+        &config,
+        (own_addresses.bound, memory_network.clone()),
+        handle.downgrade(),
+        &mut tasks,
+    )?;
 
     let setup = Setup {
         seed: config.seed.map_or_else(&mut random, Ok)?,
@@ -127,18 +132,22 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     let node = make_node((&mut *hook, time), core, &setup, &mut file, socket.receive_buffer()).await?;
 
     let warnings = spawn_tasks(&mut tasks, &handle, file.clone());
-    if keyring.is_none() && memory.is_none() {
+    if keyring.is_none() && memory_network.is_none() {
         warnings.on_unprotected(local);
     }
-    if own.is_guess && config.advertise.is_none() && !config.join.is_empty() {
+    if own_addresses.is_guess && config.advertise.is_none() && !config.join.is_empty() {
         warnings.note(Trouble::GuessedAddress(local));
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
 
     let network = Network {
         socket,
-        paths: Paths::new([random()?, random()?], own.is_mapped(), node.config().members_max),
-        book: seeds::Book::new(own, node.seeds()),
+        paths: Paths::new(
+            [random()?, random()?],
+            own_addresses.is_mapped(),
+            node.config().members_max,
+        ),
+        book: seeds::Book::new(own_addresses, node.seeds()),
         warnings,
         lookups: JoinSet::new(),
         agent: handle.downgrade(),
@@ -157,7 +166,7 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
 
     let mut driver = Driver::new(node, network, parts);
     driver.has_own_keys = has_own_keys;
-    driver.change_state(initial)?;
+    driver.change_state(initial_state)?;
     launch(driver, timer, (handle, calls), file)
 }
 
@@ -174,10 +183,8 @@ fn launch(
 
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
-    Ok((
-        Agent::new(handle, reader, local, run(driver, timer, calls, file)),
-        events,
-    ))
+    let ended = run(driver, timer, calls, file);
+    Ok((Agent::new(handle, reader, local, ended), events))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a
@@ -237,9 +244,9 @@ async fn make_node(
     let now = hook.clock(time.now());
     let problem = match &saved {
         Ok(None) => None,
-        Ok(Some((bytes, ago))) => match restore(now, &config, setup, bytes, *ago) {
+        Ok(Some((bytes, age))) => match restore(now, &config, setup, bytes, *age) {
             Ok(node) => {
-                let snapshot = Some((&bytes[..], *ago));
+                let snapshot = Some((&bytes[..], *age));
                 hook.observe(now, Step::Start { config: &config, setup, snapshot, receive_buffer });
                 return Ok(node);
             }
@@ -267,15 +274,19 @@ async fn make_node(
     Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
 }
 
-/// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `named` is an explicit path with
-/// the interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
-async fn snapshot_file(named: Option<(PathBuf, Duration)>, data: Option<&Path>) -> Result<Option<SnapshotFile>, Error> {
-    let (None, Some(folder)) = (&named, data) else {
-        return Ok(named.map(|(path, interval)| SnapshotFile::at(path, interval)));
-    };
+/// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `explicit` is a path with the
+/// interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
+async fn snapshot_file(
+    explicit: Option<(PathBuf, Duration)>,
+    data: Option<&Path>,
+) -> Result<Option<SnapshotFile>, Error> {
+    if let Some((path, interval)) = explicit {
+        return Ok(Some(SnapshotFile::at(path, interval)));
+    }
+    let Some(folder) = data else { return Ok(None) };
 
-    let place = folder.to_owned();
-    let created = spawn_blocking(move || std::fs::create_dir_all(&place))
+    let owned_folder = folder.to_owned();
+    let created = spawn_blocking(move || std::fs::create_dir_all(&owned_folder))
         .await
         .map_err(|_| Error::Ended)?;
     created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;

@@ -182,18 +182,19 @@ impl WeakHandle {
             }
 
             let present_size = self.with(|driver| driver.node.live_members()).await?;
-            let has_grown = std::mem::replace(&mut size, present_size) != present_size;
-            if !has_grown && recall_left.is_zero() {
+            let has_size_changed = present_size != size;
+            size = present_size;
+            if !has_size_changed && recall_left.is_zero() {
                 break sources;
             }
 
             "the other members have only just started or joined, and may not know the whole cluster".clone_into(cause);
-            sleep(if has_grown {
+            let pause = if has_size_changed {
                 GROWTH_INTERVAL
             } else {
                 GROWTH_INTERVAL.min(recall_left)
-            })
-            .await;
+            };
+            sleep(pause).await;
         };
 
         self.with(move |driver| {
@@ -212,7 +213,8 @@ impl WeakHandle {
         let mut lacking: Option<(Items, Sources)> = None;
         loop {
             let latest = self.with(|driver| driver.sync.began).await?;
-            if std::mem::replace(began, latest) != latest {
+            if *began != latest {
+                *began = latest;
                 lacking = None;
             }
 
@@ -230,10 +232,10 @@ impl WeakHandle {
             let (mut items, sources) = lacking.take().unwrap_or_else(|| listed.clone());
             items.retain(|address, _| listed.0.contains_key(address));
 
-            let until = Instant::now() + INVENTORY_INTERVAL;
-            while Instant::now() < until {
-                let first;
-                (items, first) = self.with(move |driver| driver.lacking(items, scope)).await??;
+            let reread_at = Instant::now() + INVENTORY_INTERVAL;
+            while Instant::now() < reread_at {
+                let (still_lacking, first) = self.with(move |driver| driver.lacking(items, scope)).await??;
+                items = still_lacking;
                 let Some(first) = first else { return Ok(sources) };
                 *cause = format!("it lacks {first} (members that are not fully known: {})", items.len());
                 sleep(CHECK_INTERVAL).await;
@@ -245,13 +247,13 @@ impl WeakHandle {
     /// Returns the inventory of a settled member or, if none is found, the merged inventories of several members.
     async fn inventory(&self) -> Result<(Items, Sources), Error> {
         let mut items = Items::new();
-        let mut sources = 0;
+        let mut source_count = 0;
         let mut failure = None;
         for (member, name) in self.with(Driver::candidates).await?? {
             match self.read_inventory(member, &mut items).await {
                 Ok(Some(true)) => return Ok((items, Sources::Settled)),
-                Ok(Some(false)) if sources + 1 == SOURCES_MAX => return Ok((items, Sources::Unsettled)),
-                Ok(Some(false)) => sources += 1,
+                Ok(Some(false)) if source_count + 1 == SOURCES_MAX => return Ok((items, Sources::Unsettled)),
+                Ok(Some(false)) => source_count += 1,
                 Ok(None) => failure = failure.or(Some(Error::OldMember(name))),
                 Err(Error::Ended) => return Err(Error::Ended),
                 Err(_) => failure = Some(Error::NoResponse(name)),
@@ -259,7 +261,7 @@ impl WeakHandle {
         }
 
         match failure {
-            _ if sources > 0 => Ok((items, Sources::Unsettled)),
+            _ if source_count > 0 => Ok((items, Sources::Unsettled)),
             Some(failure) => Err(failure),
             None => Ok((items, Sources::None)),
         }
@@ -306,14 +308,14 @@ impl Driver {
         let seeds = network.book.members(view, &network.paths);
         let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
         let others = others.filter(|member| !seeds.contains(member));
-        let all = seeds
+        let chosen = seeds
             .iter()
             .copied()
             .take(SOURCES_MAX)
             .chain(others)
             .take(CANDIDATES_MAX);
 
-        Ok(all.map(|member| (member, self.who(member))).collect())
+        Ok(chosen.map(|member| (member, self.who(member))).collect())
     }
 
     /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
@@ -340,17 +342,15 @@ impl Driver {
         let Some(member) = self
             .node
             .member(&address)
-            .filter(|it| item.is_departed || it.incarnation >= item.incarnation)
+            .filter(|known| item.is_departed || known.incarnation >= item.incarnation)
         else {
             return Ok(Some("the member"));
         };
 
         let is_live = member.state.is_live() && !item.is_departed;
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
-        if is_live
-            && ((is_same_life && member.metadata_version < item.metadata_version)
-                || self.missing_tags(address).is_some())
-        {
+        let has_older_metadata = is_same_life && member.metadata_version < item.metadata_version;
+        if is_live && (has_older_metadata || self.missing_tags(address).is_some()) {
             return Ok(Some("the name or tags of"));
         }
 
@@ -465,7 +465,9 @@ impl Driver {
                 writer.varint(member.metadata_version.into())
             });
             item.push((u8::from(head.is_some()) * HAS_HEAD) | (u8::from(is_departed) * DEPARTED));
-            head.inspect(|head| put_head(&mut item, head));
+            if let Some(head) = &head {
+                put_head(&mut item, head);
+            }
 
             if page.len() + item.len() > self.call_room() {
                 page[0] |= MORE;
@@ -478,10 +480,10 @@ impl Driver {
     }
 }
 
-fn write(function: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
+fn write(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
     let mut buffer = [0; 48];
     let mut writer = Writer::new(&mut buffer);
-    function(&mut writer).expect("an address and two numbers are shorter");
+    encode(&mut writer).expect("an address and two numbers are shorter");
     writer.written().to_vec()
 }
 

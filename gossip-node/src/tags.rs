@@ -102,7 +102,7 @@ impl Agent {
     ///
     /// `change` is applied twice, once for the check and once for real, so that concurrent changes are not lost.
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
-        let _turn = self
+        let _guard = self
             .with(|driver| Arc::clone(&driver.long_tags.changing))
             .await?
             .lock_owned()
@@ -132,11 +132,11 @@ impl Agent {
     /// Checks that this name and these tags are within the limits, and that all live members can read them. A member
     /// that does not respond is judged by what was last known about it.
     pub(crate) async fn check_tags(&self, name: Option<String>, tags: &Tags) -> Result<(), Error> {
-        let (own, max) = self
+        let (current, max) = self
             .with(|driver| (driver.own_metadata(), driver.node.config().metadata_max))
             .await?;
         let new = Metadata { name, tags: tags.clone() };
-        if new == own || frame::marker(&new.write(max)?).is_none() {
+        if new == current || frame::marker(&new.write(max)?).is_none() {
             return Ok(());
         }
 
@@ -194,12 +194,8 @@ impl Driver {
 
     /// Returns the marker of a live member's long tags, if they still have to be fetched.
     pub(crate) fn missing_tags(&self, address: SocketAddr) -> Option<String> {
-        let marker = frame::marker(
-            self.node
-                .member(&address)
-                .filter(|member| member.state.is_live())?
-                .metadata,
-        )?;
+        let member = self.node.member(&address).filter(|member| member.state.is_live())?;
+        let marker = frame::marker(member.metadata)?;
         self.long_tags
             .known
             .get(&address)
@@ -210,11 +206,11 @@ impl Driver {
     /// Updates the long tags after a member's metadata have changed. Returns true if the tags have to be fetched first,
     /// and schedules that fetch.
     pub(crate) fn refresh_tags(&mut self, address: SocketAddr) -> bool {
-        if self
+        let has_long_tags = self
             .node
             .member(&address)
-            .is_none_or(|member| frame::marker(member.metadata).is_none())
-        {
+            .is_some_and(|member| frame::marker(member.metadata).is_some());
+        if !has_long_tags {
             self.long_tags.known.remove(&address);
             return false;
         }
@@ -246,10 +242,9 @@ impl Driver {
     pub(crate) fn serve_tags(&self, request: &[u8]) -> Bytes {
         match (request.split_first(), self.long_tags.known.get(&self.node.local())) {
             (Some((&part, asked)), Some((marker, tags))) if asked == marker.as_bytes() => {
-                let all = frame::write_tags(tags);
-                [&[1], all.chunks(PART_LEN).nth(part.into()).unwrap_or_default()]
-                    .concat()
-                    .into()
+                let encoded = frame::write_tags(tags);
+                let chunk = encoded.chunks(PART_LEN).nth(part.into()).unwrap_or_default();
+                [&[1], chunk].concat().into()
             }
             _ => Bytes::new(),
         }

@@ -65,11 +65,6 @@ fn read(path: &Path) -> Option<Tags> {
         Value::Null => (key, String::new()),
         other => (key, other.to_string()),
     };
-    Some(
-        serde_json::from_str::<Map<String, Value>>(&text)
-            .ok()?
-            .into_iter()
-            .map(tag)
-            .collect(),
-    )
+    let object: Map<String, Value> = serde_json::from_str(&text).ok()?;
+    Some(object.into_iter().map(tag).collect())
 }

@@ -81,9 +81,10 @@ pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
             .with(|driver| (driver.network.socket.bound(), driver.node.counters().syncs_shortened))
             .await;
         let Ok((bound, shortened)) = counts else { return };
-        losses
-            .look(bound.map_or(0, receive_buffer_overflows), shortened)
-            .for_each(|trouble| warnings.note(trouble));
+        let overflows = bound.map_or(0, receive_buffer_overflows);
+        for trouble in losses.look(overflows, shortened) {
+            warnings.note(trouble);
+        }
     }
 }
 
@@ -101,18 +102,18 @@ struct Losses {
 impl Losses {
     /// Takes the present counts, and returns a trouble for each kind of loss that has grown enough.
     fn look(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Trouble> + use<> {
-        let is_full = overflows > self.overflows;
-        let is_long_lost = shortened >= self.shortened + SHORTENED_MIN;
+        let has_overflowed = overflows > self.overflows;
+        let loses_long_datagrams = shortened >= self.shortened + SHORTENED_MIN;
 
         self.overflows = overflows;
         self.looks += 1;
-        if is_long_lost || self.looks.is_multiple_of(SHORTENED_LOOKS) {
+        if loses_long_datagrams || self.looks.is_multiple_of(SHORTENED_LOOKS) {
             self.shortened = shortened;
         }
 
         let troubles = [
-            is_full.then_some(Trouble::FullBuffer),
-            is_long_lost.then_some(Trouble::LongLost),
+            has_overflowed.then_some(Trouble::FullBuffer),
+            loses_long_datagrams.then_some(Trouble::LongLost),
         ];
         troubles.into_iter().flatten()
     }
@@ -147,16 +148,16 @@ struct Written {
 impl Schedule {
     /// Records that a trouble was noticed at `now`, and returns true if it should be logged.
     fn is_due(&mut self, cause: &str, now: Instant) -> bool {
-        self.0.retain(|_, written| now - written.noticed < OVER_AFTER);
+        self.0.retain(|_, logged| now - logged.noticed < OVER_AFTER);
 
-        if let Some(written) = self.0.get_mut(cause) {
-            written.noticed = now;
-            let pause = PAUSES[written.times.min(PAUSES.len()) - 1];
-            if now - written.last < pause {
+        if let Some(logged) = self.0.get_mut(cause) {
+            logged.noticed = now;
+            let pause = PAUSES[logged.times.min(PAUSES.len()) - 1];
+            if now - logged.last < pause {
                 return false;
             }
-            written.times += 1;
-            written.last = now;
+            logged.times += 1;
+            logged.last = now;
             return true;
         }
 
@@ -189,17 +190,17 @@ mod tests {
     #[test]
     fn losses_are_told_when_they_grow() {
         let mut losses = Losses::default();
-        let mut told = |overflows, shortened| format!("{:?}", losses.look(overflows, shortened).collect::<Vec<_>>());
+        let mut reported = |overflows, shortened| losses.look(overflows, shortened).collect::<Vec<_>>();
 
-        assert_eq!(told(0, 1), "[]");
-        assert_eq!(told(7, 2), "[FullBuffer]");
-        assert_eq!(told(7, 3), "[LongLost]");
-        assert_eq!(told(8, 6), "[FullBuffer, LongLost]");
+        assert!(reported(0, 1).is_empty());
+        assert_eq!(reported(7, 2), [Trouble::FullBuffer]);
+        assert_eq!(reported(7, 3), [Trouble::LongLost]);
+        assert_eq!(reported(8, 6), [Trouble::FullBuffer, Trouble::LongLost]);
         assert!(
             (7..40)
                 .step_by(2)
                 .flat_map(|count| [count; 10])
-                .all(|count| told(8, count) == "[]"),
+                .all(|count| reported(8, count).is_empty()),
             "rare losses"
         );
     }

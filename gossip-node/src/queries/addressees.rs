@@ -15,22 +15,22 @@ pub(super) const REQUEST: &str = "\x01";
 /// Appends the addresses to the labels if the whole list fits into `room` bytes. Otherwise returns only the labels.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
     let addresses = addresses.iter().map(SocketAddr::to_string);
-    let all: Vec<String> = labels.iter().cloned().chain([String::new()]).chain(addresses).collect();
-    let fits = all.len() <= u8::MAX.into() && all.iter().map(|text| 1 + text.len()).sum::<usize>() <= room;
-    if fits { all } else { labels }
+    let full_list: Vec<String> = labels.iter().cloned().chain([String::new()]).chain(addresses).collect();
+    let fits = full_list.len() <= u8::MAX.into() && full_list.iter().map(|text| 1 + text.len()).sum::<usize>() <= room;
+    if fits { full_list } else { labels }
 }
 
 /// Returns true if a query is for the member with this name and address.
 pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
     // Only the IP address and the port are compared, because the scope of an IPv6 address differs between machines.
-    let is_own = |text: &String| {
+    let is_own_address = |text: &String| {
         text.parse()
-            .is_ok_and(|it: SocketAddr| (it.ip(), it.port()) == (address.ip(), address.port()))
+            .is_ok_and(|listed: SocketAddr| (listed.ip(), listed.port()) == (address.ip(), address.port()))
     };
 
     let (labels, addresses) = to.split_at(to.iter().position(String::is_empty).unwrap_or(to.len()));
-    let is_labelled = to.is_empty() || labels.iter().any(|label| label == name || is_own(label));
-    is_labelled && (addresses.is_empty() || addresses.iter().any(is_own))
+    let is_labelled = to.is_empty() || labels.iter().any(|label| label == name || is_own_address(label));
+    is_labelled && (addresses.is_empty() || addresses.iter().any(is_own_address))
 }
 
 #[cfg(test)]

@@ -63,8 +63,8 @@ impl Agent {
         let member = to.to_owned();
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let mut events = self.events(None);
-        let wanted = member.clone();
-        let address = self.with(move |driver| driver.find(&wanted, true)).await??;
+        let name_or_address = member.clone();
+        let address = self.with(move |driver| driver.find(&name_or_address, true)).await??;
 
         let query = Query {
             name: name.to_owned(),
@@ -75,7 +75,7 @@ impl Agent {
         let mut replies = self.ask(query, None, Wanted::Response).await?;
         let mut is_received = false;
 
-        let mut ended = std::pin::pin!(async {
+        let mut member_ended = std::pin::pin!(async {
             while events.next().await.is_some_and(|event| !ends(&event, address)) {}
             sleep(LATE_MAX).await;
         });
@@ -84,7 +84,7 @@ impl Agent {
             let reply = tokio::select! {
                 biased;
                 reply = replies.next_reply() => reply,
-                () = &mut ended => Some(Reply::Failure(ENDED.to_owned())),
+                () = &mut member_ended => Some(Reply::Failure(ENDED.to_owned())),
             };
             match reply {
                 Some(Reply::Receipt(_)) => is_received = true,
@@ -123,9 +123,9 @@ impl Agent {
 
     /// Sends an answer, in parts if it is an error or does not fit into one datagram.
     async fn respond(&self, line: u64, result: Outcome) -> Result<(), Error> {
-        let first = result.clone();
+        let result_copy = result.clone();
         let accept = move |driver: &mut Driver| -> Result<_, Error> {
-            let id = driver.answer(line, first)?;
+            let id = driver.answer(line, result_copy)?;
             Ok(id.map(|id| (id, driver.call_room(), driver.queries.begin_sending(id.origin))))
         };
         // A leaving agent waits, up to its timeout, for as long as `_sending` exists.
@@ -134,31 +134,26 @@ impl Agent {
         };
 
         let is_error = result.is_err();
-        let whole = result.unwrap_or_else(Bytes::from);
-        let mut offsets = (0..whole.len().max(1)).step_by(room - HEAD_LEN);
+        let response_bytes = result.unwrap_or_else(Bytes::from);
+        let mut offsets = (0..response_bytes.len().max(1)).step_by(room - HEAD_LEN);
         let mut calls = JoinSet::new();
         let mut failure = None;
         loop {
-            for offset in offsets
-                .by_ref()
-                .take(if failure.is_none() { WINDOW - calls.len() } else { 0 })
-            {
+            let free_slots = if failure.is_none() { WINDOW - calls.len() } else { 0 };
+            for offset in offsets.by_ref().take(free_slots) {
                 let mut part = sequence.to_be_bytes().to_vec();
                 part.put_u8(is_error.into());
-                part.put_u32(whole.len() as u32);
+                part.put_u32(response_bytes.len() as u32);
                 part.put_u32(offset as u32);
-                part.put_slice(&whole[offset..whole.len().min(offset + room - HEAD_LEN)]);
+                part.put_slice(&response_bytes[offset..response_bytes.len().min(offset + room - HEAD_LEN)]);
                 let agent = self.clone();
                 calls.spawn(async move { agent.call(origin, Service::Response, part.into()).await });
             }
 
             // A failure stops new parts, but the calls in flight are awaited: a repeated part may find the request
             // ended only because another part has completed it.
-            match calls
-                .join_next()
-                .await
-                .map(|result| result.unwrap_or(Err(Error::Ended)))
-            {
+            let finished = calls.join_next().await;
+            match finished.map(|result| result.unwrap_or(Err(Error::Ended))) {
                 Some(Ok(response)) if response == COMPLETE => return Ok(()),
                 Some(Ok(response)) if response == TAKEN => {}
                 Some(result) => failure = failure.or(Some(result.err().unwrap_or(CommandError::NoSuchQuery.into()))),
@@ -227,12 +222,14 @@ impl Assembly {
     /// Stores a part. Returns `None` if it is malformed, exceeds a limit, or contradicts or overlaps the other parts.
     /// An exact duplicate is accepted without effect.
     fn add(&mut self, mut part: Bytes) -> Option<()> {
-        let shape @ (_, len) = (part.try_get_u8().ok()? == 1, part.try_get_u32().ok()? as usize);
+        let is_error = part.try_get_u8().ok()? == 1;
+        let len = part.try_get_u32().ok()? as usize;
         let offset = part.try_get_u32().ok()? as usize;
         let end = offset
             .checked_add(part.len())
             .filter(|&end| end <= len && len <= RESPONSE_MAX)?;
 
+        let shape = (is_error, len);
         if *self.shape.get_or_insert(shape) != shape || self.parts.len() >= PARTS_MAX {
             return None;
         }
@@ -240,12 +237,9 @@ impl Assembly {
         if self.parts.get(&offset) == Some(&part) {
             return Some(());
         }
-        if self
-            .parts
-            .range(..end.max(offset + 1))
-            .next_back()
-            .is_some_and(|(at, other)| at + other.len() > offset)
-        {
+        let last_before_end = self.parts.range(..end.max(offset + 1)).next_back();
+        let overlaps = last_before_end.is_some_and(|(start, other)| start + other.len() > offset);
+        if overlaps {
             return None;
         }
 
@@ -286,11 +280,10 @@ mod tests {
                 assembly.add([&[0, 0, 0, 0, 8, 0, 0, 0, offset as u8], bytes].concat().into());
             }
 
-            complete += assembly
-                .finish()
-                .inspect(|result| assert_eq!(*result, Ok(whole[..].into())))
-                .iter()
-                .count();
+            if let Some(result) = assembly.finish() {
+                assert_eq!(result, Ok(whole[..].into()));
+                complete += 1;
+            }
         }
 
         assert!(complete > 100, "{complete}");

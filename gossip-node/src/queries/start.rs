@@ -125,7 +125,7 @@ impl Agent {
 
     /// Returns the live members that a filter accepts, once all tags are known.
     async fn matching(&self, filter: &Filter) -> Result<BTreeSet<SocketAddr>, Error> {
-        let incomplete = |driver: &mut Driver| {
+        let member_with_missing_tags = |driver: &mut Driver| {
             let member = driver
                 .node
                 .members()
@@ -134,7 +134,7 @@ impl Agent {
         };
 
         let deadline = Instant::now() + TAGS_TIMEOUT;
-        while let Some(name) = self.with(incomplete).await? {
+        while let Some(name) = self.with(member_with_missing_tags).await? {
             if Instant::now() >= deadline {
                 return Err(Error::NoResponse(name));
             }
@@ -264,9 +264,9 @@ impl Driver {
         by_address: &BTreeSet<SocketAddr>,
         wanted: Wanted,
     ) -> Result<Vec<Part>, Error> {
-        let mark = Vec::from_iter((wanted == Wanted::Response).then(|| addressees::REQUEST.to_owned()));
-        let write = |to: &[String]| frame::write_query(&query.name, &[&mark, to].concat(), &query.payload);
-        let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(write(&[])?.len());
+        let request_label = Vec::from_iter((wanted == Wanted::Response).then(|| addressees::REQUEST.to_owned()));
+        let encode = |to: &[String]| frame::write_query(&query.name, &[&request_label, to].concat(), &query.payload);
+        let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(encode(&[])?.len());
 
         let label = |member: SocketAddr| {
             if by_address.contains(&member) {
@@ -276,7 +276,7 @@ impl Driver {
             }
         };
         let groups = divide(asked.into_iter().map(|member| (label(member), member)).collect(), room);
-        let part = |(labels, asked)| Ok((write(&addressees::with_addresses(labels, &asked, room))?, asked));
+        let part = |(labels, asked)| Ok((encode(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
     }
 }

@@ -56,12 +56,11 @@ pub(crate) struct Book {
 
 impl Book {
     pub(crate) fn new(own: Own, restored: &[SocketAddr]) -> Self {
-        let (restored, called) = (restored.to_vec(), restored.to_vec());
         Self {
             own,
             seeds: Vec::new(),
-            restored,
-            called,
+            restored: restored.to_vec(),
+            called: restored.to_vec(),
             is_call_due: false,
             called_at: Instant::ZERO,
             heard: BTreeMap::new(),
@@ -146,9 +145,9 @@ impl Book {
             .rev()
             .map(|seed| seed.addresses(view, paths))
             .chain([self.restored.clone()]);
-        let mut all: Vec<_> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
-        all.sort_by_key(|&(turn, _)| turn);
-        all.into_iter().map(|(_, address)| address).collect()
+        let mut ranked: Vec<_> = lists.flat_map(|list| list.into_iter().enumerate()).collect();
+        ranked.sort_by_key(|&(rank, _)| rank);
+        ranked.into_iter().map(|(_, address)| address).collect()
     }
 
     /// Returns the live members among the seeds, the newest first.
@@ -179,8 +178,8 @@ impl Book {
             self.restored.retain(is_kept);
         }
 
-        let all = self.addresses(view, paths);
-        let mut calls: Vec<_> = all
+        let seed_addresses = self.addresses(view, paths);
+        let mut calls: Vec<_> = seed_addresses
             .iter()
             .take(SEEDS_MAX)
             .map(|&address| paths.target(view, address))
@@ -189,16 +188,16 @@ impl Book {
         calls.sort_unstable();
         calls.dedup();
 
-        let is_outside = |address: &&SocketAddr| !view.is_live(**address);
+        let is_not_live = |address: &&SocketAddr| !view.is_live(**address);
         let is_same = calls
             .iter()
-            .filter(is_outside)
-            .eq(self.called.iter().filter(is_outside));
+            .filter(is_not_live)
+            .eq(self.called.iter().filter(is_not_live));
         if !std::mem::take(&mut self.is_call_due) && is_same {
             return None;
         }
 
-        self.dropped += all.len().saturating_sub(SEEDS_MAX) as u64;
+        self.dropped += seed_addresses.len().saturating_sub(SEEDS_MAX) as u64;
         self.called.clone_from(&calls);
         self.called_at = view.now;
         Some(calls)
@@ -211,34 +210,38 @@ impl Book {
         addresses.retain(|&address| !view.is_live(address));
         self.greeted.retain(|address, _| addresses.contains(address));
 
-        let later = if view.node.live_members() > 1 {
+        let later_interval = if view.node.live_members() > 1 {
             GREET_LATER
         } else {
             GREET_ALONE
         };
         for address in addresses {
-            let (last, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
-            if view.now.since(*last) < if *attempts < ATTEMPTS_FIRST { GREET_FIRST } else { later } {
+            let (last_attempt_at, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
+            let interval = if *attempts < ATTEMPTS_FIRST {
+                GREET_FIRST
+            } else {
+                later_interval
+            };
+            if view.now.since(*last_attempt_at) < interval {
                 continue;
             }
-            (*last, *attempts) = (view.now, attempts.saturating_add(1));
+            *last_attempt_at = view.now;
+            *attempts = attempts.saturating_add(1);
 
             let target = paths.target(view, address);
             if !view.is_live(target) {
-                paths.greet(
-                    view,
-                    target,
-                    if *attempts % 2 == 1 {
-                        Route::Advertised
-                    } else {
-                        Route::Routed
-                    },
-                );
+                let route = if *attempts % 2 == 1 {
+                    Route::Advertised
+                } else {
+                    Route::Routed
+                };
+                paths.greet(view, target, route);
             }
 
             // A load balancer sends a whole flow to one member, which may be this agent or a dead one. Two new flows in
             // a row reach different members, even if all agents take turns.
-            for _ in 0..if target == address { 1 } else { 2 } {
+            let new_flows = if target == address { 1 } else { 2 };
+            for _ in 0..new_flows {
                 paths.greet(view, address, Route::NewPort);
             }
         }
@@ -259,7 +262,7 @@ impl Book {
 
     /// Returns the causes that are worth a warning. A silent seed is not worth one while the agent has other members.
     pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
-        let of = |seed: &Seed| {
+        let warnings_of_seed = |seed: &Seed| {
             let is_late = view.now.since(seed.changed.max(self.joined_at)) >= PATIENCE;
             let is_settled = view.now.since(seed.added) >= PATIENCE;
             let is_due = move |cause: &Trouble| match cause {
@@ -269,6 +272,6 @@ impl Book {
             seed.causes(view, paths).into_iter().filter(is_due)
         };
 
-        self.seeds.iter().flat_map(of).collect()
+        self.seeds.iter().flat_map(warnings_of_seed).collect()
     }
 }

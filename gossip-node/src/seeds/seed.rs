@@ -62,10 +62,10 @@ impl Seed {
         let surplus = hosts.len().saturating_sub(SEEDS_MAX);
         hosts.truncate(SEEDS_MAX);
 
-        if hosts
+        let has_new_host = hosts
             .iter()
-            .any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host)))
-        {
+            .any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host)));
+        if has_new_host {
             self.changed = now;
         }
 
@@ -81,13 +81,13 @@ impl Seed {
     /// longer called.
     pub(super) fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let local = view.node.local();
-        let is_met = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
+        let leads_to_member = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
         let hosts = self.hosts.iter().flatten();
-        let all = hosts.flat_map(|host| {
+        let wanted = hosts.flat_map(|host| {
             host.iter()
-                .filter(|address| is_met(address) || !host.iter().any(is_met))
+                .filter(|address| leads_to_member(address) || !host.iter().any(leads_to_member))
         });
-        all.copied().filter(|&address| address != local).collect()
+        wanted.copied().filter(|&address| address != local).collect()
     }
 
     /// Returns the live members, other than this agent, that the seed leads to.
@@ -156,8 +156,8 @@ fn causes(view: View<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),
     });
-    known.map_or_else(
-        || host.iter().copied().map(Trouble::NoAnswer).collect(),
-        |known| vec![known],
-    )
+    match known {
+        Some(cause) => vec![cause],
+        None => host.iter().copied().map(Trouble::NoAnswer).collect(),
+    }
 }

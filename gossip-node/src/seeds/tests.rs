@@ -16,20 +16,17 @@ fn at(host: u8, port: u16) -> SocketAddr {
 /// Returns a book with these configured seeds, and with the seeds `restored` from a snapshot.
 fn book(seeds: &[&str], restored: &[SocketAddr]) -> Book {
     let bound = at(1, 7946);
-    let mut book = Book::new(
-        Own {
-            bound,
-            advertised: bound,
-            source: Some(bound.ip()),
-            seed_port: 7946,
-            is_guess: false,
-        },
-        restored,
-    );
-    book.set(
-        Instant::ZERO,
-        &seeds.iter().map(ToString::to_string).collect::<Vec<_>>(),
-    );
+    let own = Own {
+        bound,
+        advertised: bound,
+        source: Some(bound.ip()),
+        seed_port: 7946,
+        is_guess: false,
+    };
+    let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
+
+    let mut book = Book::new(own, restored);
+    book.set(Instant::ZERO, &seeds);
     book
 }
 
@@ -71,11 +68,8 @@ fn an_agent_with_members_follows_the_addresses_of_a_name() {
     for second in 0..300 {
         let now = Instant::from_millis(second * 1_000);
         for name in book.take_lookups(now) {
-            book.on_resolved(
-                now,
-                &name,
-                Ok(found(if (100..200).contains(&second) { 1..4 } else { 1..3 })),
-            );
+            let hosts = if (100..200).contains(&second) { 1..4 } else { 1..3 };
+            book.on_resolved(now, &name, Ok(found(hosts)));
         }
         changes.extend(calls(&mut book).map(|calls| (second, calls)));
     }

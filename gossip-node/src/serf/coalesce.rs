@@ -43,12 +43,13 @@ impl<T> Coalescer<T> {
         }
         self.ends_ms = (at_ms + QUIET_MS).min(self.began_ms + BURST_MS_MAX);
 
-        self.held.retain(|(other, older, _)| *other != name || *older >= time);
-        if !self
+        self.held
+            .retain(|(held_name, held_time, _)| *held_name != name || *held_time >= time);
+        let is_superseded = self
             .held
             .iter()
-            .any(|(other, newer, _)| *other == name && *newer > time)
-        {
+            .any(|(held_name, held_time, _)| *held_name == name && *held_time > time);
+        if !is_superseded {
             self.held.push((name, time, event));
         }
     }
@@ -74,13 +75,13 @@ mod tests {
     /// that are delivered.
     fn remaining(events: &[(u64, &str, u64)]) -> Vec<u64> {
         let mut coalescer = Coalescer::default();
-        let mut told = Vec::new();
+        let mut delivered = Vec::new();
         for &(at, name, time) in events {
-            told.extend(coalescer.advance(at));
+            delivered.extend(coalescer.advance(at));
             coalescer.hold(at, name.to_owned(), time, at);
             assert!(coalescer.held.len() <= HELD_MAX);
         }
-        [told, coalescer.flush()].concat()
+        [delivered, coalescer.flush()].concat()
     }
 
     #[test]

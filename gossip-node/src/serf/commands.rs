@@ -70,14 +70,17 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
     let Node { node, prune } = request;
     let members = agent.members().await?;
     let is_name = members.iter().any(|member| member.name == node);
-    let is_meant = |it: &&crate::Member| {
+    let is_meant = |member: &&crate::Member| {
         if is_name {
-            it.name == node
+            member.name == node
         } else {
-            parse_address(&node) == Some(it.address)
+            parse_address(&node) == Some(member.address)
         }
     };
-    let (live, gone): (Vec<_>, Vec<_>) = members.iter().filter(is_meant).partition(|it| it.state == State::Alive);
+    let (live, gone): (Vec<_>, Vec<_>) = members
+        .iter()
+        .filter(is_meant)
+        .partition(|member| member.state == State::Alive);
 
     if gone.iter().all(|member| member.state == State::Left) && !live.is_empty() {
         return Err(CommandError::NotDead.into());
@@ -90,7 +93,12 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
         if member.state == State::Dead {
             agent.remove(&member.address.to_string()).await?;
         }
-        if prune && let failed @ [first, ..] = &agent.prune(member.address).await?[..] {
+        if !prune {
+            continue;
+        }
+
+        let failed = agent.prune(member.address).await?;
+        if let Some(first) = failed.first() {
             let count = failed.len();
             return Err(
                 format!("{count} members, such as {first}, still list it: they are older or unreachable").into(),
@@ -100,12 +108,11 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
     Ok(())
 }
 
-/// Keeps the members for which the field that `part` selects matches the anchored expression. An empty expression keeps
-/// all members.
-fn retain(members: &mut Vec<Member>, expression: &str, part: impl Fn(&Member) -> &str) -> Result<(), Refusal> {
+/// Keeps the members whose `field` matches the anchored expression. An empty expression keeps all members.
+fn retain(members: &mut Vec<Member>, expression: &str, field: impl Fn(&Member) -> &str) -> Result<(), Refusal> {
     if !expression.is_empty() {
         let expression = compile(&anchored(expression))?;
-        members.retain(|member| expression.is_match(part(member)));
+        members.retain(|member| expression.is_match(field(member)));
     }
     Ok(())
 }
@@ -165,23 +172,17 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
     let began = Instant::now();
     let results = seeds.into_iter().map(join).collect::<JoinSet<_>>().join_all().await;
 
-    match results.iter().filter(|result| result.is_ok()).count() {
-        0 => Err(results
-            .into_iter()
-            .find_map(Result::err)
-            .unwrap_or(Error::NoAnswer)
-            .into()),
-        num => {
-            // The result is ignored: the join has succeeded even if the members run a release that is too old for this
-            // sync, or respond too slowly.
-            let _ = agent
-                .handle
-                .downgrade()
-                .sync(MEMBERS_TIMEOUT.saturating_sub(began.elapsed()), Scope::Members)
-                .await;
-            Ok(Joined { num })
-        }
+    let reached = results.iter().filter(|result| result.is_ok()).count();
+    if reached == 0 {
+        let error = results.into_iter().find_map(Result::err).unwrap_or(Error::NoAnswer);
+        return Err(error.into());
     }
+
+    // The result is ignored: the join has succeeded even if the members run a release that is too old for this sync, or
+    // respond too slowly.
+    let time_left = MEMBERS_TIMEOUT.saturating_sub(began.elapsed());
+    let _ = agent.handle.downgrade().sync(time_left, Scope::Members).await;
+    Ok(Joined { num: reached })
 }
 
 /// Returns the agent's description and statistics, in the sections that Serf's `stats` request expects.
@@ -229,7 +230,7 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
             counters
                 .iter()
                 .filter(|(_, count)| **count > 0)
-                .map(|(k, v)| ((*k).to_owned(), v.to_string()))
+                .map(|(counter, total)| ((*counter).to_owned(), total.to_string()))
                 .collect(),
         ),
     ]))
@@ -243,12 +244,12 @@ pub(super) async fn coordinate(agent: &Agent, Node { node, .. }: Node) -> Result
     };
 
     let seconds = |nanos: i64| nanos as f64 / 1e9;
-    let answer = agent.with(find).await?.map(|place| CoordinateOf {
+    let answer = agent.with(find).await?.map(|estimate| CoordinateOf {
         coord: Coordinate {
-            vec: place.position.map(seconds).to_vec(),
-            error: place.error().into(),
-            adjustment: seconds(place.adjustment),
-            height: seconds(place.height),
+            vec: estimate.position.map(seconds).to_vec(),
+            error: estimate.error().into(),
+            adjustment: seconds(estimate.adjustment),
+            height: seconds(estimate.height),
         },
         ok: true,
     });

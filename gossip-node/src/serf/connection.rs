@@ -67,7 +67,7 @@ impl Connection {
         let _ = stream.set_nodelay(true);
         let (input, output) = stream.into_split();
         let mut input = Input { input, bytes: BytesMut::new() };
-        let (answers, answered) = mpsc::channel(1);
+        let (answers, record_receiver) = mpsc::channel(1);
         let mut client = Self {
             agent,
             is_greeted: false,
@@ -80,7 +80,7 @@ impl Connection {
             answers,
         };
 
-        let _ = client.serve(&mut input, answered, stopped).await;
+        let _ = client.serve(&mut input, record_receiver, stopped).await;
 
         // The pending request is completed, because a key change must not stop halfway, and because a client that asked
         // the agent to leave should get the result.
@@ -95,25 +95,25 @@ impl Connection {
     async fn serve(
         &mut self,
         input: &mut Input,
-        mut answered: mpsc::Receiver<Vec<u8>>,
+        mut record_receiver: mpsc::Receiver<Vec<u8>>,
         mut stopped: watch::Receiver<()>,
     ) -> io::Result<()> {
-        let greeting_until = Instant::now() + GREETING_TIME_MAX;
+        let handshake_deadline = Instant::now() + GREETING_TIME_MAX;
         loop {
             let len_max = if self.is_trusted { REQUEST_MAX } else { GREETING_MAX };
             tokio::select! {
                 _ = stopped.changed() => {
-                    let last = self.subscriptions.finish();
-                    return self.write(&last).await;
+                    let last_records = self.subscriptions.finish();
+                    return self.write(&last_records).await;
                 }
-                () = sleep_until(greeting_until), if !(self.is_greeted && self.is_trusted) => return Ok(()),
+                () = sleep_until(handshake_deadline), if !(self.is_greeted && self.is_trusted) => return Ok(()),
                 request = input.next(len_max), if self.pending.is_none() => match request {
                     Ok(Some((seq, request))) => self.on_request(seq, request).await?,
                     Ok(None) => return Ok(()),
                     Err(Malformed { seq, reason }) => return self.write(&head(seq, &reason)).await,
                 },
                 outcome = finish(&mut self.pending) => self.on_outcome(outcome).await?,
-                Some(bytes) = answered.recv() => self.write_records(&bytes).await?,
+                Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
                 bytes = self.subscriptions.next() => match bytes {
                     Some(bytes) => self.write_records(&bytes).await?,
                     None => return Ok(()),
@@ -144,11 +144,8 @@ impl Connection {
                 self.write(&confirm(seq, result)).await
             }
             Request::Auth(auth) => {
-                self.is_trusted |= self
-                    .access
-                    .token
-                    .as_ref()
-                    .is_some_and(|token| is_same(token, &auth.auth_key));
+                let token = self.access.token.as_ref();
+                self.is_trusted |= token.is_some_and(|token| is_same(token, &auth.auth_key));
                 if self.is_trusted {
                     return self.write(&head(seq, "")).await;
                 }
@@ -169,13 +166,13 @@ impl Connection {
             Request::Monitor(monitor) => {
                 let log = self.access.log.as_ref().map(|log| log.monitor(&monitor.log_level));
                 self.subscriptions.start_monitor(&self.agent, seq, log);
-                let log = "this program does not share its log".to_owned();
-                let notice = self
-                    .access
-                    .log
-                    .is_none()
-                    .then(|| message(seq, "", &Record::Log { log }));
-                [head(seq, ""), notice.unwrap_or_default()].concat()
+
+                let mut response = head(seq, "");
+                if self.access.log.is_none() {
+                    let log = "this program does not share its log".to_owned();
+                    response.extend(message(seq, "", &Record::Log { log }));
+                }
+                response
             }
             Request::Stop(stop) => {
                 self.subscriptions.stop(stop.stop);
@@ -185,12 +182,8 @@ impl Connection {
                 head(seq, &format!("{QUERIES_MAX} queries are open: wait for the end of one"))
             }
             request => {
-                self.pending = Some(Box::pin(execute(
-                    self.agent.clone(),
-                    seq,
-                    request,
-                    Arc::clone(&self.access),
-                )));
+                let execution = execute(self.agent.clone(), seq, request, Arc::clone(&self.access));
+                self.pending = Some(Box::pin(execution));
                 return Ok(());
             }
         };
@@ -235,12 +228,10 @@ async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) 
             Ok(started) => return (head(seq, ""), Some(started)),
             Err(error) => head(seq, &error.to_string()),
         },
-        Request::Event(event) => confirm(
-            seq,
-            agent
-                .offer_event(&event.name, event.payload.unwrap_or_default(), event.coalesce)
-                .await,
-        ),
+        Request::Event(event) => {
+            let payload = event.payload.unwrap_or_default();
+            confirm(seq, agent.offer_event(&event.name, payload, event.coalesce).await)
+        }
         Request::Respond(reply) => confirm(seq, agent.answer(reply.id, reply.payload.unwrap_or_default()).await),
         Request::Members(filter) => answer(seq, commands::members(&agent, filter).await),
         Request::Tags(change) => confirm(seq, commands::change_tags(&agent, change).await),

@@ -75,21 +75,19 @@ impl Monitor {
 
         let lines = self.log.lock();
         let count = *lines.count.borrow();
-        let new = (count - std::mem::replace(&mut self.next, count)) as usize;
-        let missed = new.saturating_sub(lines.kept.len());
+        let unread = (count - self.next) as usize;
+        self.next = count;
+        let missed = unread.saturating_sub(lines.kept.len());
 
         let level = |line: &str| {
             line.split(' ')
                 .find_map(|word| LEVELS.iter().position(|name| *name == word))
         };
-        let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(new));
+        let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(unread));
         let wanted = wanted
             .filter(|line| level(line).is_none_or(|level| level >= self.least))
             .cloned();
-        (missed > 0)
-            .then(|| format!("{missed} lines of the log are missing here"))
-            .into_iter()
-            .chain(wanted)
-            .collect()
+        let notice = (missed > 0).then(|| format!("{missed} lines of the log are missing here"));
+        notice.into_iter().chain(wanted).collect()
     }
 }

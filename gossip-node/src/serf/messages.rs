@@ -206,26 +206,18 @@ impl Member {
             IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
             IpAddr::V6(ip) => Bytes::copy_from_slice(&ip.octets()),
         };
-        let port = address.port();
-        let protocol_min = 0;
-        let protocol_max = 0;
-        let protocol_cur = 0;
-        let delegate_min = 0;
-        let delegate_max = 0;
-        let delegate_cur = 0;
-
         Self {
             name,
             addr,
-            port,
+            port: address.port(),
             tags,
             status,
-            protocol_min,
-            protocol_max,
-            protocol_cur,
-            delegate_min,
-            delegate_max,
-            delegate_cur,
+            protocol_min: 0,
+            protocol_max: 0,
+            protocol_cur: 0,
+            delegate_min: 0,
+            delegate_max: 0,
+            delegate_cur: 0,
         }
     }
 }

@@ -38,8 +38,11 @@ pub use log::Log;
 /// The maximum number of connections. A further client gets an error.
 const CONNECTIONS_MAX: usize = 64;
 
-/// The time that a stopping server has to write its last answers. It is also the pause after a failed `accept`.
+/// The time that a stopping server has to write its last answers.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The pause after a failure to accept a connection.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A running RPC server. It stops when it is dropped, and keeps its agent running until then.
 #[derive(Debug)]
@@ -83,15 +86,11 @@ pub struct Access {
 /// # Errors
 /// [`Error::Config`] if the address cannot be used, or if other machines reach it and there is no token.
 pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> Result<Server, Error> {
-    serve_with(
-        agent,
-        address,
-        Access {
-            token: token.map(str::to_owned),
-            ..Access::default()
-        },
-    )
-    .await
+    let access = Access {
+        token: token.map(str::to_owned),
+        ..Access::default()
+    };
+    serve_with(agent, address, access).await
 }
 
 /// Serves the RPC like [`serve`], with more control over what clients may do.
@@ -100,23 +99,23 @@ pub async fn serve(agent: &Agent, address: SocketAddr, token: Option<&str>) -> R
 /// Fails in the same cases as [`serve`].
 pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> Result<Server, Error> {
     let token = access.token.as_deref();
-    let wrong = |reason: String| Error::config("serf_rpc", reason);
+    let config_error = |reason: String| Error::config("serf_rpc", reason);
     if token == Some("") {
         return Err(Error::config("token", "it is empty: set one that nobody can guess"));
     }
     if token.is_none() && !address.ip().is_loopback() {
-        return Err(wrong(format!(
+        return Err(config_error(format!(
             "other machines reach {address}: set a token, or listen at 127.0.0.1"
         )));
     }
 
-    let failed = |error| {
-        wrong(format!(
+    let listen_error = |error| {
+        config_error(format!(
             "cannot listen at {address}: {error}. Another agent may run there"
         ))
     };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
-    let address = listener.local_addr().map_err(failed)?;
+    let listener = TcpListener::bind(address).await.map_err(listen_error)?;
+    let address = listener.local_addr().map_err(listen_error)?;
 
     let (stop, stopped) = watch::channel(());
     let mut task = JoinSet::new();
@@ -154,7 +153,7 @@ async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut st
                 Ok((stream, _)) => refuse(&stream),
                 Err(error) => {
                     warn!(%error, "Serf's clients cannot connect");
-                    sleep(PATIENCE).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }

@@ -125,10 +125,13 @@ pub(super) fn check(bytes: &[u8]) -> bool {
         return false;
     };
 
-    let (again, same, _) = read(&bytes[..len], REQUEST_MAX)
+    let (reread_seq, reread_request, _) = read(&bytes[..len], REQUEST_MAX)
         .unwrap()
         .expect("the bytes behind it do not matter");
-    assert_eq!((again, format!("{same:?}")), (seq, format!("{request:?}")));
+    assert_eq!(
+        (reread_seq, format!("{reread_request:?}")),
+        (seq, format!("{request:?}"))
+    );
     assert!(
         matches!(read(&bytes[..len - 1], REQUEST_MAX), Ok(None)),
         "{bytes:?} needs its last byte"
@@ -232,8 +235,8 @@ mod tests {
     fn the_corpus_breaks_no_property() {
         let corpus = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fuzz/corpus/serf");
         let files = std::fs::read_dir(corpus).unwrap().map(|file| file.unwrap().path());
-        let well_read = files.filter(|path| check(&std::fs::read(path).unwrap())).count();
-        assert!(well_read >= 18, "{well_read} could be read");
+        let parsed = files.filter(|path| check(&std::fs::read(path).unwrap())).count();
+        assert!(parsed >= 18, "{parsed} could be read");
     }
 
     /// Parses damaged requests and random bytes. The generator has a fixed seed, so every run uses the same inputs.
@@ -248,7 +251,7 @@ mod tests {
         };
 
         let requests = requests();
-        let mut read_well = 0;
+        let mut parsed = 0;
         for round in 0..200_000 {
             let mut bytes = if round % 4 == 0 {
                 (0..random(64)).map(|_| random(256) as u8).collect()
@@ -261,17 +264,17 @@ mod tests {
                 match random(3) {
                     0 => bytes.insert(at, random(256) as u8),
                     1 => bytes.truncate(at.max(1)),
-                    _ => bytes
-                        .iter_mut()
-                        .skip(at)
-                        .take(1)
-                        .for_each(|byte| *byte = random(256) as u8),
+                    _ => {
+                        if let Some(byte) = bytes.get_mut(at) {
+                            *byte = random(256) as u8;
+                        }
+                    }
                 }
             }
 
-            read_well += usize::from(check(&bytes));
+            parsed += usize::from(check(&bytes));
         }
 
-        assert!((20_000..180_000).contains(&read_well), "{read_well} could be read");
+        assert!((20_000..180_000).contains(&parsed), "{parsed} could be read");
     }
 }

@@ -48,7 +48,8 @@ impl Subscriptions {
 
     pub(super) fn start_monitor(&mut self, agent: &Agent, seq: u64, log: Option<Monitor>) {
         self.follow(agent);
-        (self.monitor, self.log) = (Some(seq), log);
+        self.monitor = Some(seq);
+        self.log = log;
     }
 
     /// Starts to read the history, unless a reader exists already.
@@ -70,7 +71,8 @@ impl Subscriptions {
     pub(super) fn stop(&mut self, seq: u64) {
         self.streams.remove(&seq);
         if self.monitor == Some(seq) {
-            (self.monitor, self.log) = (None, None);
+            self.monitor = None;
+            self.log = None;
         }
 
         if self.streams.is_empty() && self.monitor.is_none() {
@@ -92,7 +94,9 @@ impl Subscriptions {
             () = sleep(flush_after.unwrap_or_default()), if flush_after.is_some() => None,
             Some(lines) = async { Some(self.log.as_mut()?.next().await) } => {
                 let mut bytes = Vec::new();
-                lines.into_iter().for_each(|log| self.write(&mut bytes, &Record::Log { log }));
+                for log in lines {
+                    self.write(&mut bytes, &Record::Log { log });
+                }
                 return Some(bytes);
             }
         };
@@ -128,10 +132,9 @@ impl Subscriptions {
 
     fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event, stamp: Stamp) {
         let at = event.at;
-        self.coalescer
-            .advance(at)
-            .iter()
-            .for_each(|record| self.write(bytes, record));
+        for released in self.coalescer.advance(at) {
+            self.write(bytes, &released);
+        }
 
         let Some(record) = record(event, stamp) else { return };
         match &record {
@@ -142,10 +145,9 @@ impl Subscriptions {
 
     fn flush(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        self.coalescer
-            .flush()
-            .iter()
-            .for_each(|record| self.write(&mut bytes, record));
+        for released in self.coalescer.flush() {
+            self.write(&mut bytes, &released);
+        }
         bytes
     }
 
@@ -156,7 +158,8 @@ impl Subscriptions {
             .iter()
             .filter(|(_, filter)| filter.matches(record))
             .map(|(&seq, _)| seq);
-        for seq in streams.chain(self.monitor.filter(|_| matches!(record, Record::Log { .. }))) {
+        let monitor = self.monitor.filter(|_| matches!(record, Record::Log { .. }));
+        for seq in streams.chain(monitor) {
             append(bytes, seq, record);
         }
     }

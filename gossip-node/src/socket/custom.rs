@@ -45,7 +45,10 @@ impl Custom {
         consume_budget().await;
 
         let result = poll_fn(|context| self.transport.poll_receive(context, &mut self.buffer)).await;
-        self.received = Some(result.inspect_err(|_| self.resumes = Some(Instant::now() + ERROR_PAUSE))?);
+        if result.is_err() {
+            self.resumes = Some(Instant::now() + ERROR_PAUSE);
+        }
+        self.received = Some(result?);
         Ok(())
     }
 

@@ -16,14 +16,14 @@ const RECEIVE_BUFFER: usize = 4 << 20;
 /// A socket that is registered with the runtime. On Linux the runtime watches it only for readability, which saves a
 /// wakeup for each datagram that is sent.
 #[cfg(target_os = "linux")]
-type Watched = tokio::io::unix::AsyncFd<UdpSocket>;
+type RegisteredSocket = tokio::io::unix::AsyncFd<UdpSocket>;
 #[cfg(not(target_os = "linux"))]
-type Watched = tokio::net::UdpSocket;
+type RegisteredSocket = tokio::net::UdpSocket;
 
 /// A bound UDP socket. Sending never waits, because the kernel takes a datagram at once or not at all.
 #[derive(Debug)]
 pub(super) struct Udp {
-    socket: Watched,
+    socket: RegisteredSocket,
     pub(super) address: SocketAddr,
     /// The socket for [`Route::SecondPort`], which is opened at its first use. It is never read.
     second: Option<UdpSocket>,
@@ -43,9 +43,9 @@ impl Udp {
             deprecated,
             reason = "its successor is unsafe, since a type could close its descriptor. A socket of std does not"
         )]
-        let socket = Watched::with_interest(socket, Interest::READABLE)?;
+        let socket = RegisteredSocket::with_interest(socket, Interest::READABLE)?;
         #[cfg(not(target_os = "linux"))]
-        let socket = Watched::from_std(socket)?;
+        let socket = RegisteredSocket::from_std(socket)?;
 
         let source = source.filter(|_| ip.is_unspecified() && cfg!(target_os = "linux"));
         Ok(Self {
@@ -107,7 +107,7 @@ impl Udp {
             (Route::NewPort, _) => return open(SocketAddr::new(ip, 0), 0)?.send_to(bytes, to),
             (Route::Advertised, _) => main,
             (Route::SecondPort, Some(second)) => SockRef::from(&*second),
-            (Route::SecondPort, none) => SockRef::from(&*none.insert(open(SocketAddr::new(ip, 0), 0)?)),
+            (Route::SecondPort, vacant) => SockRef::from(&*vacant.insert(open(SocketAddr::new(ip, 0), 0)?)),
         };
 
         let to = to.into();
@@ -115,10 +115,8 @@ impl Udp {
         let Some(source) = &self.source else {
             return socket.send_to(bytes, &to);
         };
-        socket.sendmsg(
-            &MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source),
-            0,
-        )
+        let header = MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source);
+        socket.sendmsg(&header, 0)
     }
 }
 

@@ -64,7 +64,7 @@ struct Open {
     value: Vec<u8>,
 }
 
-/// Entries that turn the state at version `base` into that of `head`.
+/// Entries that turn the state at the base version into that of `head`.
 #[derive(Debug)]
 pub(super) struct Patch {
     pub(super) head: Head,
@@ -74,20 +74,18 @@ pub(super) struct Patch {
 
 impl Fetch {
     pub(super) fn new(offer: Offer, base: u64, due: Instant) -> Self {
-        let (log, early) = Default::default();
-        let (next, gap, newest, open) = Default::default();
         Self {
             offer,
-            next,
+            next: None,
             due,
             failures: 0,
             base,
             position: base,
-            gap,
-            newest,
-            log,
-            open,
-            early,
+            gap: None,
+            newest: None,
+            log: Log::default(),
+            open: None,
+            early: BTreeMap::new(),
         }
     }
 
@@ -102,10 +100,9 @@ impl Fetch {
     /// Estimates the number of datagrams in the response to the next request, from 1 to `BURST`.
     pub(super) fn weight(&self) -> usize {
         let Head { version, size, .. } = self.offer.head;
-        (version.saturating_sub(self.position) / 4)
-            .min(u64::from(size) / 1024)
-            .min(BURST as u64 - 1) as usize
-            + 1
+        let by_records = version.saturating_sub(self.position) / 4;
+        let by_size = u64::from(size) / 1024;
+        1 + by_records.min(by_size).min(BURST as u64 - 1) as usize
     }
 
     /// Returns true if this segment would complete the transfer.
@@ -184,13 +181,8 @@ impl Fetch {
     /// Moves the open value, if there is one, into the log.
     fn close(&mut self) {
         if let Some(Open { key, first, value, .. }) = self.open.take() {
-            self.log.put(
-                key,
-                Entry {
-                    version: first,
-                    value: Some(value.into_boxed_slice().into()),
-                },
-            );
+            let value = Some(value.into_boxed_slice().into());
+            self.log.put(key, Entry { version: first, value });
         }
     }
 

@@ -77,17 +77,13 @@ impl Log {
         if let Some(old) = Arc::make_mut(&mut self.entries).remove(&key) {
             Arc::make_mut(&mut self.order).remove(&old.version);
             let usage = self.usage_of(&old);
-            *usage = Usage {
-                keys: usage.keys - 1,
-                bytes: usage.bytes - len(&key, &old),
-            };
+            usage.keys -= 1;
+            usage.bytes -= len(&key, &old);
         }
 
         let usage = self.usage_of(&entry);
-        *usage = Usage {
-            keys: usage.keys + 1,
-            bytes: usage.bytes + len(&key, &entry),
-        };
+        usage.keys += 1;
+        usage.bytes += len(&key, &entry);
 
         let last = last_version(&key, &entry);
         Arc::make_mut(&mut self.order).insert(entry.version, Arc::clone(&key));

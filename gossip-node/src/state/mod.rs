@@ -153,16 +153,16 @@ impl Replication {
 
     /// Merges the initial state from the configuration with the one from the program, and checks it against the limits.
     /// The program's value wins if both set a key.
-    pub(crate) fn check_initial(&self, config: &Config, of_program: Changes) -> Result<Changes, Error> {
+    pub(crate) fn check_initial(&self, config: &Config, from_program: Changes) -> Result<Changes, Error> {
         let configured = config
             .initial_state
             .iter()
             .map(|(key, value)| (key.clone(), Some(value.clone().into())));
-        let changes: Changes = configured.chain(of_program).collect();
-        let checked = self.replicator.check_first(changes.clone());
-        checked
-            .map(|()| changes)
-            .map_err(|error| Error::config("initial_state", error.to_string()))
+        let changes: Changes = configured.chain(from_program).collect();
+        self.replicator
+            .check_first(changes.clone())
+            .map_err(|error| Error::config("initial_state", error.to_string()))?;
+        Ok(changes)
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 4] {
@@ -243,16 +243,15 @@ impl Agent {
         snapshots.sort_by(|a, b| (&a.who, a.address).cmp(&(&b.who, b.address)));
 
         for snapshot @ Snapshot { who, address, departed, entries } in &snapshots {
-            list.missing.extend(entries.is_none().then(|| who.clone()));
+            if entries.is_none() {
+                list.missing.push(who.clone());
+            }
             for (key, value) in snapshot.with_prefix(prefix) {
-                let who = who.clone();
-                let key = key.into();
-                let value = value.clone();
                 list.entries.push(StateEntry {
-                    who,
+                    who: who.clone(),
                     address: *address,
-                    key,
-                    value,
+                    key: key.into(),
+                    value: value.clone(),
                     departed: *departed,
                 });
             }
@@ -353,12 +352,8 @@ impl Driver {
     }
 
     pub(crate) fn warn_of_lag(&mut self) {
-        if let Some(owner) = self
-            .state_lag()
-            .into_iter()
-            .next()
-            .filter(|owner| owner.lag >= LAG_WARNING)
-        {
+        let longest = self.state_lag().into_iter().next();
+        if let Some(owner) = longest.filter(|owner| owner.lag >= LAG_WARNING) {
             self.warnings.note(Trouble::StateLags(owner.who));
         }
     }

@@ -58,9 +58,9 @@ impl Own {
 
         changes.retain(|key, value| self.log.get(key) != value.as_ref());
         let count = changes.len();
-        changes
-            .into_iter()
-            .for_each(|(key, value)| self.append(key.into(), value));
+        for (key, value) in changes {
+            self.append(key.into(), value);
+        }
         Ok(count)
     }
 

@@ -61,8 +61,10 @@ impl Pins {
         (head, log): (Head, Log),
         version: u64,
     ) -> Option<&mut Pin> {
-        self.0
-            .retain_mut(|pin| pin.head.owner != head.owner || !pin.readers.remove(&reader) || !pin.readers.is_empty());
+        self.0.retain_mut(|pin| {
+            let is_released = pin.head.owner == head.owner && pin.readers.remove(&reader);
+            !is_released || !pin.readers.is_empty()
+        });
 
         if self.0.iter().all(|pin| pin.head != head) && self.make_room(head) {
             self.0.push(Pin {
@@ -98,10 +100,10 @@ impl Pins {
             .map(|head| head.size as usize)
             .sum();
         while self.0.len() == STATES_MAX || memory > MEMORY_MAX {
-            let Some(place) = self.0.iter().position(|pin| pin.is_sent) else {
+            let Some(index) = self.0.iter().position(|pin| pin.is_sent) else {
                 return false;
             };
-            memory -= self.0.remove(place).head.size as usize;
+            memory -= self.0.remove(index).head.size as usize;
         }
         true
     }

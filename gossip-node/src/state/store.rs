@@ -55,14 +55,13 @@ pub(super) struct Store {
 
 impl Store {
     pub(super) fn new(limit: usize, keeps_departed: bool) -> Self {
-        let (replicas, lags, changed) = Default::default();
         Self {
-            replicas,
+            replicas: BTreeMap::new(),
             used: 0,
             limit,
             keeps_departed,
-            lags,
-            changed,
+            lags: Lags::default(),
+            changed: BTreeSet::new(),
             refused: 0,
             damaged: 0,
         }
@@ -96,7 +95,7 @@ impl Store {
         let replica = self
             .replicas
             .get(&owner)
-            .filter(|it| is_visible(node, &it.head, self.keeps_departed))?;
+            .filter(|replica| is_visible(node, &replica.head, self.keeps_departed))?;
         Some((replica.head, replica.log.as_ref().map(Log::entries)))
     }
 
@@ -106,7 +105,7 @@ impl Store {
             && self
                 .replicas
                 .get(&head.owner)
-                .is_none_or(|it| it.head.rank() < head.rank())
+                .is_none_or(|replica| replica.head.rank() < head.rank())
     }
 
     /// Returns the members that are dead or have left, each with the rank of its stored state. The list is empty unless
@@ -160,7 +159,9 @@ impl Store {
         }
 
         // A state of the same rank as the stored one is wanted only if the stored one has no entries.
-        let is_known = |known: &Replica| (known.head.rank(), known.log.is_some()) > (head.rank(), false);
+        let is_known = |known: &Replica| {
+            known.head.rank() > head.rank() || (known.head.rank() == head.rank() && known.log.is_some())
+        };
         if self.replicas.get(&head.owner).is_some_and(is_known) {
             return None;
         }
@@ -180,20 +181,17 @@ impl Store {
         if node.member(&head.owner).is_some() {
             self.lags.on_lacking(now, head);
         }
-        Some(
-            self.get(head.owner)
-                .filter(|(known, _)| known.epoch == head.epoch)
-                .map_or(0, |(known, _)| known.version),
-        )
+        let same_epoch = self.get(head.owner).filter(|(known, _)| known.epoch == head.epoch);
+        Some(same_epoch.map_or(0, |(known, _)| known.version))
     }
 
     /// Applies the result of a transfer. Returns false if it no longer matches the replica, does not fit into memory,
     /// or yields a state of the wrong size.
     pub(super) fn apply(&mut self, now: Instant, node: &Members, Patch { head, base, mut log }: Patch) -> bool {
-        if self
-            .admit(now, node, head)
-            .is_none_or(|version| base != 0 && base != version)
-        {
+        let Some(held_version) = self.admit(now, node, head) else {
+            return false;
+        };
+        if base != 0 && base != held_version {
             return false;
         }
 
@@ -204,13 +202,13 @@ impl Store {
             log = old;
         }
 
-        let is_whole = log.size() == head.size as usize;
-        if is_whole {
+        let has_announced_size = log.size() == head.size as usize;
+        if has_announced_size {
             self.insert(Replica { head, log: Some(log), stored: now });
         } else {
             self.damaged += 1;
         }
-        is_whole
+        has_announced_size
     }
 
     pub(super) fn forget(&mut self, owner: SocketAddr) {
@@ -230,7 +228,9 @@ impl Store {
             .filter(is_obsolete)
             .map(|replica| replica.head.owner)
             .collect();
-        obsolete.into_iter().for_each(|owner| self.forget(owner));
+        for owner in obsolete {
+            self.forget(owner);
+        }
 
         self.lags.retain(|head| is_visible(node, head, false));
         if self.visible(node).any(|(_, entries)| entries.is_none()) {
@@ -281,10 +281,10 @@ pub(super) fn is_current(node: &Members, head: &Head) -> bool {
 }
 
 /// Returns true if the state's owner is a known member and its life is not over. The owner must also be live, unless
-/// `if_departed` is set.
-fn is_visible(node: &Members, head: &Head, if_departed: bool) -> bool {
+/// `includes_departed` is set.
+fn is_visible(node: &Members, head: &Head, includes_departed: bool) -> bool {
     let owner = node.member(&head.owner);
-    owner.is_some_and(|owner| (if_departed || owner.state.is_live()) && head.epoch.life >= owner.life())
+    owner.is_some_and(|owner| (includes_departed || owner.state.is_live()) && head.epoch.life >= owner.life())
 }
 
 /// Returns the number of the owner's bucket among 2^`bits` buckets, and the fingerprint of the head.

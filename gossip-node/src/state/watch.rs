@@ -88,7 +88,7 @@ impl Driver {
         for watcher in self.state.watchers.by_number.values_mut() {
             let matches = snapshot
                 .as_ref()
-                .is_some_and(|it| it.with_prefix(&watcher.prefix).next().is_some());
+                .is_some_and(|snapshot| snapshot.with_prefix(&watcher.prefix).next().is_some());
             if (matches || watcher.matching.contains(&owner)) && watcher.changed.insert(owner) {
                 watcher.signal.send_replace(());
             }
@@ -111,18 +111,18 @@ impl Driver {
     fn look(&mut self, number: u64) -> Option<Owners> {
         let mut watcher = self.state.watchers.by_number.remove(&number)?;
 
-        let look = |owner| {
+        let mut owners = Owners::new();
+        for owner in std::mem::take(&mut watcher.changed) {
             let snapshot = self
                 .snapshot_of(owner)
-                .filter(|it| it.with_prefix(&watcher.prefix).next().is_some());
-            let _ = if snapshot.is_some() {
-                watcher.matching.insert(owner)
+                .filter(|snapshot| snapshot.with_prefix(&watcher.prefix).next().is_some());
+            if snapshot.is_some() {
+                watcher.matching.insert(owner);
             } else {
-                watcher.matching.remove(&owner)
-            };
-            (owner, snapshot)
-        };
-        let owners = std::mem::take(&mut watcher.changed).into_iter().map(look).collect();
+                watcher.matching.remove(&owner);
+            }
+            owners.insert(owner, snapshot);
+        }
 
         self.state.watchers.by_number.insert(number, watcher);
         Some(owners)
@@ -135,14 +135,13 @@ impl Agent {
     /// may be skipped.
     #[must_use]
     pub fn watch_state(&self, prefix: impl Into<String>) -> StateWatch {
-        let (look, seen, changes) = Default::default();
         StateWatch {
             handle: self.handle.clone(),
             prefix: prefix.into(),
             place: None,
-            look,
-            seen,
-            changes,
+            look: Pending::default(),
+            seen: BTreeMap::new(),
+            changes: VecDeque::new(),
         }
     }
 }
@@ -168,22 +167,21 @@ impl StateWatch {
             for snapshot @ Snapshot { who, address, entries, .. } in from.values() {
                 let other = to.get(address).filter(|other| other.who == *who);
                 // Snapshots that share the same map cannot differ.
-                if other
-                    .is_some_and(|other| other.entries.as_ref().map(Arc::as_ptr) == entries.as_ref().map(Arc::as_ptr))
-                {
+                let is_same_map = other
+                    .is_some_and(|other| other.entries.as_ref().map(Arc::as_ptr) == entries.as_ref().map(Arc::as_ptr));
+                if is_same_map {
                     continue;
                 }
 
                 for (key, value) in snapshot.with_prefix(&self.prefix) {
-                    if other
-                        .and_then(|other| other.get(key))
-                        .is_none_or(|other| !is_removal && other != value)
-                    {
-                        let who = who.clone();
-                        let key = key.to_owned();
-                        let value = (!is_removal).then(|| value.clone());
-                        self.changes
-                            .push_back(StateChange { who, address: *address, key, value });
+                    let other_value = other.and_then(|other| other.get(key));
+                    if other_value.is_none_or(|other_value| !is_removal && other_value != value) {
+                        self.changes.push_back(StateChange {
+                            who: who.clone(),
+                            address: *address,
+                            key: key.to_owned(),
+                            value: (!is_removal).then(|| value.clone()),
+                        });
                     }
                 }
             }
@@ -200,10 +198,10 @@ impl Stream for StateWatch {
         let this = self.get_mut();
         while this.changes.is_empty() {
             let start = || look(this.handle.clone(), this.prefix.clone(), this.place.take());
-            let Some((place, owners)) = ready!(this.look.poll(context, start)) else {
+            let Some((registration, owners)) = ready!(this.look.poll(context, start)) else {
                 return Poll::Ready(None);
             };
-            this.place = Some(place);
+            this.place = Some(registration);
             this.compare(owners);
         }
 
@@ -211,16 +209,16 @@ impl Stream for StateWatch {
     }
 }
 
-/// Waits for a change, and then fetches the owners that have changed. The first call, without a `place`, registers the
-/// watch and does not wait. Returns `None` if the agent has stopped.
-async fn look(handle: Handle, prefix: String, mut place: Option<Place>) -> Option<(Place, Owners)> {
-    if let Some((_, signal)) = &mut place {
+/// Waits for a change, and then fetches the owners that have changed. The first call, without a `registration`,
+/// registers the watch and does not wait. Returns `None` if the agent has stopped.
+async fn look(handle: Handle, prefix: String, mut registration: Option<Place>) -> Option<(Place, Owners)> {
+    if let Some((_, signal)) = &mut registration {
         signal.changed().await.ok()?;
     }
 
-    let look = move |driver: &mut Driver| {
-        let place = place.unwrap_or_else(|| driver.add_watcher(prefix));
-        driver.look(place.0).map(|owners| (place, owners))
+    let take_changes = move |driver: &mut Driver| {
+        let registration = registration.unwrap_or_else(|| driver.add_watcher(prefix));
+        driver.look(registration.0).map(|owners| (registration, owners))
     };
-    handle.with(look).await.ok()?
+    handle.with(take_changes).await.ok()?
 }

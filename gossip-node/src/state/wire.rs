@@ -173,15 +173,15 @@ impl Message {
 impl Record {
     /// Returns the record's length on the wire, if its version is `distance` above the previous one.
     pub(super) fn len(&self, distance: u64) -> usize {
-        let varint = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
-        self.parts()
-            .1
+        let varint_len = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
+        let (_, parts) = self.parts();
+        let parts_len: usize = parts
             .into_iter()
             .flatten()
-            .map(|part| varint(part.len() as u64) + part.len())
-            .sum::<usize>()
-            + varint(distance)
-            + 1
+            .map(|part| varint_len(part.len() as u64) + part.len())
+            .sum();
+        // The record's kind takes one byte.
+        varint_len(distance) + 1 + parts_len
     }
 
     /// Returns the record's kind on the wire, its key if it has one, and its value if it has one.
@@ -219,10 +219,8 @@ pub(crate) fn put_head(out: &mut Vec<u8>, head: &Head) {
 }
 
 fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
-    out.extend([
-        6,
-        (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST),
-    ]);
+    let flags = (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST);
+    out.extend([6, flags]);
     put_head(out, &segment.head);
     for number in [segment.from, segment.to, segment.records.len() as u64] {
         put_varint(out, number);
@@ -230,7 +228,8 @@ fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
 
     let mut previous = segment.from;
     for (version, record) in &segment.records {
-        put_varint(out, version - std::mem::replace(&mut previous, *version));
+        put_varint(out, version - previous);
+        previous = *version;
         let (kind, parts) = record.parts();
         out.put_u8(kind);
         for part in parts.into_iter().flatten() {
@@ -245,10 +244,8 @@ fn read_version(reader: &mut Reader<'_>) -> Option<u64> {
 }
 
 fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
-    Some((
-        Epoch { life: reader.varint32()?, number: reader.u64()? },
-        read_version(reader)?,
-    ))
+    let epoch = Epoch { life: reader.varint32()?, number: reader.u64()? };
+    Some((epoch, read_version(reader)?))
 }
 
 pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
@@ -290,10 +287,8 @@ fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
     if kind == 1 {
         return Some(Record::Delete(key.into()));
     }
-    Some(Record::Set(
-        key.into(),
-        Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?),
-    ))
+    let value = Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?);
+    Some(Record::Set(key.into(), value))
 }
 
 /// Returns true if `text` is valid as a key.

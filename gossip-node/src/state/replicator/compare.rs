@@ -32,12 +32,13 @@ impl Replicator {
     pub(super) fn advance_digests(&mut self, view: View<'_>) -> Option<Instant> {
         let next = view.now + view.node.config().probe_interval;
         if self.is_unused() {
-            (self.next_digest, self.successor) = (None, None);
+            self.next_digest = None;
+            self.successor = None;
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
-            self.pins
-                .expire(view.now - view.node.config().gossip_interval * FAILURES_MAX.into());
+            let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
+            self.pins.expire(view.now - pin_lifetime);
 
             if let Some(peer) = self.peers(view).next() {
                 self.send_digest(view, peer);
@@ -63,12 +64,8 @@ impl Replicator {
         let departed = self.store.departed(view.node);
         if !departed.is_empty() {
             let first = self.rng.next_u32() as usize % departed.len();
-            for &(owner, after) in departed
-                .iter()
-                .cycle()
-                .skip(first)
-                .take(DEPARTED_MAX.min(departed.len()))
-            {
+            let count = DEPARTED_MAX.min(departed.len());
+            for &(owner, after) in departed.iter().cycle().skip(first).take(count) {
                 self.send(view, peer, &Message::Want { owner, after });
             }
         }
@@ -110,8 +107,8 @@ impl Replicator {
         let held = self
             .states(view.node)
             .filter(|(head, entries)| entries.is_some() || head.owner == to);
-        let sorted = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
-        let mut heads: Vec<_> = sorted.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
+        let with_buckets = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
+        let mut heads: Vec<_> = with_buckets.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
 
         if heads.len() > HEADS_MAX {
             // Whole buckets are sent, so that the next comparison finds fewer that differ.

@@ -83,15 +83,15 @@ impl Replicator {
             handover
                 .turns
                 .retain(|(_, member)| handover.unconfirmed.contains(member));
-            let due = handover
+            let due_count = handover
                 .turns
                 .iter()
                 .take(ROUND_MAX)
                 .take_while(|&&(at, _)| at <= view.now)
                 .count();
-            round.extend(handover.turns.drain(..due).map(|(_, member)| member));
-            let again = view.now + view.node.config().gossip_interval / 4;
-            handover.turns.extend(round.iter().map(|&member| (again, member)));
+            round.extend(handover.turns.drain(..due_count).map(|(_, member)| member));
+            let retry_at = view.now + view.node.config().gossip_interval / 4;
+            handover.turns.extend(round.iter().map(|&member| (retry_at, member)));
         }
         let due = (!handover.turns.is_empty()).then_some(handover.next_round);
 

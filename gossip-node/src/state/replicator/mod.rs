@@ -49,7 +49,7 @@ impl View<'_> {
 
     /// Returns true for a live member that is not known to ignore state.
     fn replicates(self, member: SocketAddr) -> bool {
-        self.node.member(&member).is_some_and(|it| it.state.is_live()) && !self.node.lacks_extensions(&member)
+        self.node.member(&member).is_some_and(|known| known.state.is_live()) && !self.node.lacks_extensions(&member)
     }
 
     fn own_life(self) -> u32 {
@@ -97,8 +97,10 @@ pub(super) struct Replicator {
     offers: Queue<Offer>,
     /// The transfers in progress, by owner.
     fetches: BTreeMap<SocketAddr, Fetch>,
-    /// The end of the current interval for limiting responses, and the number of datagrams sent as responses in it.
-    responses: (Instant, usize),
+    /// The end of the current interval for limiting responses.
+    response_interval_end: Instant,
+    /// The number of datagrams sent as responses in that interval.
+    responses_sent: usize,
     /// The `Want` requests that wait for the next interval, by requester and owner.
     wants: Queue<Rank, (SocketAddr, SocketAddr)>,
     /// The copies of states that other members are fetching from this agent.
@@ -130,7 +132,8 @@ impl Replicator {
             next_digest: None,
             offers: Queue::new(),
             fetches: BTreeMap::new(),
-            responses: (Instant::ZERO, 0),
+            response_interval_end: Instant::ZERO,
+            responses_sent: 0,
             wants: Queue::new(),
             pins: Pins::default(),
             outbox: VecDeque::new(),
@@ -142,7 +145,7 @@ impl Replicator {
 
     /// Changes this agent's keys. Returns the number of keys whose value has changed.
     pub(super) fn update(&mut self, view: View<'_>, changes: Changes) -> Result<usize, Error> {
-        let was_stated = self.own.is_some();
+        let had_state = self.own.is_some();
         let mut own = self
             .own
             .take()
@@ -151,7 +154,7 @@ impl Replicator {
         let result = own.update(changes, self.own_max);
         let has_changed = own.head != before;
         let needs_compaction = own.needs_compaction();
-        self.own = (was_stated || has_changed).then_some(own);
+        self.own = (had_state || has_changed).then_some(own);
 
         if has_changed {
             self.written = view.now;
@@ -228,26 +231,22 @@ impl Replicator {
     /// Does the work that is due, and returns the time at which it must be called again, if any. Call it after all
     /// other inputs, and then take the datagrams with `poll_transmit`.
     pub(super) fn advance(&mut self, view: View<'_>) -> Option<Instant> {
-        if self
+        let is_of_former_life = self
             .own
             .as_ref()
-            .is_some_and(|own| own.head.epoch.life < view.own_life())
-        {
+            .is_some_and(|own| own.head.epoch.life < view.own_life());
+        if is_of_former_life {
             self.restate(view);
         }
 
-        let steps = [
-            Self::advance_responses,
-            Self::advance_fetches,
-            Self::advance_news,
-            Self::advance_handover,
+        let deadlines = [
+            self.advance_responses(view),
+            self.advance_fetches(view),
+            self.advance_news(view),
+            self.advance_handover(view),
+            self.advance_digests(view),
         ];
-        steps
-            .map(|step| step(self, view))
-            .into_iter()
-            .chain([self.advance_digests(view)])
-            .flatten()
-            .min()
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the receiver and the payload of the next service message to send.
@@ -330,9 +329,9 @@ impl Replicator {
     /// Handles the news that another member holds a state of this agent's address. If that state is from a former life
     /// and outranks the present one, this agent outbids it by beginning a higher epoch.
     fn on_own_head(&mut self, view: View<'_>, head: Head) {
-        let wins = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
+        let outranks_own = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
         // The rate is limited, because two agents at one address would outbid each other for ever.
-        if wins && is_current(view.node, &head) && view.now >= self.next_outbid {
+        if outranks_own && is_current(view.node, &head) && view.now >= self.next_outbid {
             self.next_outbid = view.now + view.node.config().probe_interval;
             self.epoch = self.epoch.max(head.epoch);
             self.restate(view);

@@ -64,8 +64,9 @@ impl Replicator {
                 continue;
             };
 
-            let segment = (len < CHANGES_MAX * view.room())
-                .then(|| log.segment(head, if epoch == head.epoch { version } else { 0 }, view.room()));
+            let from = if epoch == head.epoch { version } else { 0 };
+            let has_room = len < CHANGES_MAX * view.room();
+            let segment = has_room.then(|| log.segment(head, from, view.room()));
             let message = match segment.filter(|segment| segment.to == head.version) {
                 Some(segment) => Message::Segment(Segment { is_news: true, ..segment }),
                 None => Message::Have { head, is_news: true },
@@ -77,9 +78,9 @@ impl Replicator {
         }
 
         let successor = self.successor(view);
-        let count = Fanout::Logarithmic.calls(&view.node.local(), view.node.live_members()) as usize;
+        let fanout = Fanout::Logarithmic.calls(&view.node.local(), view.node.live_members()) as usize;
         let others = self.peers(view).filter(|&peer| Some(peer) != successor);
-        for to in successor.into_iter().chain(others).take(count) {
+        for to in successor.into_iter().chain(others).take(fanout) {
             for (_, bytes) in messages.iter().filter(|(informed, _)| !informed.contains(&to)) {
                 self.send_bytes(view, to, bytes);
             }
@@ -94,8 +95,8 @@ impl Replicator {
                 .members()
                 .filter(|member| member.state == MemberState::Alive)
                 .map(|member| member.addr);
-            let able = alive.filter(|member| *member != node.local() && !node.lacks_extensions(member));
-            self.successor = able.min_by_key(|&member| (member < node.local(), member));
+            let replicating = alive.filter(|member| *member != node.local() && !node.lacks_extensions(member));
+            self.successor = replicating.min_by_key(|&member| (member < node.local(), member));
         }
         self.successor
     }

@@ -17,7 +17,7 @@ impl Replicator {
     /// request is dropped.
     pub(super) fn respond(&mut self, view: View<'_>, to: SocketAddr, request: Message) {
         self.advance_responses(view);
-        if self.responses.1 < RESPONSES_MAX {
+        if self.responses_sent < RESPONSES_MAX {
             return self.serve(view, to, request);
         }
 
@@ -31,21 +31,21 @@ impl Replicator {
     /// Serves the queued requests as far as the rate limit allows. Returns the start of the next interval if some still
     /// wait.
     pub(super) fn advance_responses(&mut self, view: View<'_>) -> Option<Instant> {
-        if view.now >= self.responses.0 {
-            self.responses.1 = 0;
+        if view.now >= self.response_interval_end {
+            self.responses_sent = 0;
         }
 
-        while self.responses.1 < RESPONSES_MAX {
+        while self.responses_sent < RESPONSES_MAX {
             let ((to, owner), after) = self.wants.pop()?;
             self.serve(view, to, Message::Want { owner, after });
         }
 
-        (!self.wants.is_empty()).then_some(self.responses.0)
+        (!self.wants.is_empty()).then_some(self.response_interval_end)
     }
 
     fn serve(&mut self, view: View<'_>, to: SocketAddr, request: Message) {
-        if view.now >= self.responses.0 {
-            self.responses.0 = view.now + view.node.config().gossip_interval;
+        if view.now >= self.response_interval_end {
+            self.response_interval_end = view.now + view.node.config().gossip_interval;
         }
 
         let before = self.outbox.len();
@@ -56,7 +56,7 @@ impl Replicator {
             Message::Want { owner, after } => self.on_want(view, to, owner, after),
             Message::Have { .. } | Message::Segment(_) => {}
         }
-        self.responses.1 += self.outbox.len() - before;
+        self.responses_sent += self.outbox.len() - before;
     }
 
     /// Sends `to` the next burst of segments of `owner`'s state, with the records that follow `after`.
@@ -64,13 +64,14 @@ impl Replicator {
         let Some((head, log)) = self.state_of(owner).map(|(head, log)| (head, log.clone())) else {
             return;
         };
-        let from = if head.epoch == after.0 { after.1 } else { 0 };
+        let (after_epoch, after_version) = after;
+        let from = if head.epoch == after_epoch { after_version } else { 0 };
 
         let segments = if let Some(pin) = self.pins.get(view.now, to, owner, after) {
-            let segments = burst(view, (pin.head, &pin.log), after.1);
+            let segments = burst(view, (pin.head, &pin.log), after_version);
             pin.is_sent = is_whole(&segments);
             segments
-        } else if head.epoch < after.0 || (from >= head.version && from > 0) {
+        } else if head.epoch < after_epoch || (from >= head.version && from > 0) {
             // The requester has this state or a newer one. The test `from > 0` lets a state without records be sent.
             return;
         } else {
@@ -78,13 +79,13 @@ impl Replicator {
         };
 
         let is_outdated = is_whole(&segments) && segments[0].head != head;
-        segments
-            .into_iter()
-            .for_each(|segment| self.send(view, to, &Message::Segment(segment)));
+        for segment in segments {
+            self.send(view, to, &Message::Segment(segment));
+        }
 
         // If the pinned copy that was just completed is outdated, the newer state is announced. A busy agent skips
         // this, and leaves it to the changes that other members forward.
-        if is_outdated && self.responses.1 < RESPONSES_MAX / 2 {
+        if is_outdated && self.responses_sent < RESPONSES_MAX / 2 {
             self.send(view, to, &Message::Have { head, is_news: true });
         }
     }

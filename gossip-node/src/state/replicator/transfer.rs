@@ -56,18 +56,18 @@ impl Replicator {
         let owner = offer.head.owner;
         let epoch = offer.head.epoch;
 
-        if self
+        let is_setback = self
             .fetches
             .get(&owner)
-            .is_some_and(|fetch| sets_back(fetch, offer, &segment))
-        {
+            .is_some_and(|fetch| sets_back(fetch, offer, &segment));
+        if is_setback {
             return self.on_offer(view, offer);
         }
 
         let running = self.fetches.remove(&owner);
         let was_running = running.is_some();
         let mut fetch = running
-            .filter(|it| it.offer.head.epoch >= epoch)
+            .filter(|fetch| fetch.offer.head.epoch >= epoch)
             .unwrap_or(Fetch::new(offer, base, view.now));
         let progress = if fetch.offer.head.epoch == epoch {
             fetch.receive(segment)
@@ -85,7 +85,8 @@ impl Replicator {
             return self.on_offer(view, offer);
         }
 
-        if fetch.size() + self.fetches.values().map(Fetch::size).sum::<usize>() > UNFINISHED_MAX {
+        let other_fetches_size: usize = self.fetches.values().map(Fetch::size).sum();
+        if fetch.size() + other_fetches_size > UNFINISHED_MAX {
             self.abandoned += 1;
             return;
         }
@@ -94,7 +95,8 @@ impl Replicator {
             if fetch.newest == Some(offer.head) {
                 fetch.offer.source = source;
             }
-            (fetch.due, fetch.failures) = (view.now + view.node.config().gossip_interval, 0);
+            fetch.due = view.now + view.node.config().gossip_interval;
+            fetch.failures = 0;
             if has_ended {
                 self.send(view, fetch.offer.source, &fetch.want());
             }
@@ -146,25 +148,27 @@ impl Replicator {
 
             // After too many failures, the requests alternate between the source of the latest offer and a random
             // member.
-            let to = match (fetch.failures / patience(&fetch), fetch.failures % 2) {
-                (0, _) => fetch.offer.source,
-                (_, 0) => fetch.next.unwrap_or(fetch.offer).source,
-                _ => self.peers(view).next().unwrap_or(owner),
+            let to = if fetch.failures < patience(&fetch) {
+                fetch.offer.source
+            } else if fetch.failures.is_multiple_of(2) {
+                fetch.next.unwrap_or(fetch.offer).source
+            } else {
+                self.peers(view).next().unwrap_or(owner)
             };
             self.send(view, to, &fetch.want());
             fetch.due = due;
             self.fetches.insert(owner, fetch);
         }
 
-        let mut weight: usize = self.fetches.values().map(Fetch::weight).sum();
-        while weight + BURST <= WINDOW
+        let mut requested_datagrams: usize = self.fetches.values().map(Fetch::weight).sum();
+        while requested_datagrams + BURST <= WINDOW
             && let Some((owner, offer)) = self.offers.pop()
         {
             let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
                 continue;
             };
             let fetch = Fetch::new(offer, base, due);
-            weight += fetch.weight();
+            requested_datagrams += fetch.weight();
             self.send(view, offer.source, &fetch.want());
             self.fetches.insert(owner, fetch);
         }
@@ -187,27 +191,23 @@ fn patience(fetch: &Fetch) -> u8 {
 /// progress.
 fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
     let goal = fetch.newest.unwrap_or(fetch.offer.head);
-    let is_other_epoch = offer.head.epoch > goal.epoch;
-    let is_end = if is_other_epoch {
+    let is_later_epoch = offer.head.epoch > goal.epoch;
+    let completes = if is_later_epoch {
         segment.from == 0 && segment.to == offer.head.version
     } else {
         fetch.ends_with(segment)
     };
     let is_asked = offer.source == fetch.offer.source || fetch.newest.is_none() || fetch.failures >= patience(fetch);
 
-    offer.head.rank() > goal.rank() && !is_end && (offer.is_news || !is_asked)
+    offer.head.rank() > goal.rank() && !completes && (offer.is_news || !is_asked)
 }
 
 /// Keeps the offer of the newer state in `waiting`. The result is marked for forwarding (`is_news`) if either offer
 /// was.
 fn merge(waiting: &mut Offer, later: Offer) {
     let is_news = waiting.is_news || later.is_news;
-    *waiting = Offer {
-        is_news,
-        ..if later.head.rank() >= waiting.head.rank() {
-            later
-        } else {
-            *waiting
-        }
-    };
+    if later.head.rank() >= waiting.head.rank() {
+        *waiting = later;
+    }
+    waiting.is_news = is_news;
 }

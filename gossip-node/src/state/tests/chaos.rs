@@ -65,23 +65,17 @@ fn run(seed: u64) {
         world.run(MS(pause));
     }
 
-    (world.loss, world.duplication, world.jitter) = (0.0, 0.0, MS(0));
+    world.loss = 0.0;
+    world.duplication = 0.0;
+    world.jitter = MS(0);
     world.blocked.clear();
     for host in 0..size {
         // This also replaces a process that has left.
-        if world.hosts[host]
-            .process
-            .as_ref()
-            .is_none_or(|it| !it.node.member(&it.node.local()).unwrap().state.is_live())
-        {
+        if !has_live_process(&world, host) {
             world.start(host, &[0]);
         }
-        world.input(
-            host,
-            Input::Command(Command::Join {
-                seeds: (0..size).map(super::world::address).collect(),
-            }),
-        );
+        let seeds = (0..size).map(super::world::address).collect();
+        world.input(host, Input::Command(Command::Join { seeds }));
     }
 
     world.settle(MS(500));
@@ -91,11 +85,17 @@ fn run(seed: u64) {
     check_progress(&mut world);
 }
 
+/// Returns true if the host runs a process that has not left the cluster.
+fn has_live_process(world: &World, host: usize) -> bool {
+    let process = world.hosts[host].process.as_ref();
+    process.is_some_and(|process| process.node.member(&process.node.local()).unwrap().state.is_live())
+}
+
 /// Checks that readers keep up with an owner that rewrites a large value faster than it can be transferred, while one
 /// link is broken. No reader may lag by more than three times the duration of the first value's transfer.
 fn check_progress(world: &mut World) {
-    let is_able = |host: &usize| !world.hosts[*host].is_old && world.hosts[*host].memory > 1 << 20;
-    let hosts: Vec<_> = (0..world.hosts.len()).filter(is_able).collect();
+    let can_replicate = |host: &usize| !world.hosts[*host].is_old && world.hosts[*host].memory > 1 << 20;
+    let hosts: Vec<_> = (0..world.hosts.len()).filter(can_replicate).collect();
     if hosts.len() < 2 || world.config.datagrams_per_second_max > 0 {
         return;
     }
@@ -105,13 +105,13 @@ fn check_progress(world: &mut World) {
     let interval = MS(world.rng.random_range(20..200));
     world.latency = MS(world.rng.random_range(10..80));
 
-    let gone: Changes = world
+    let deletions: Changes = world
         .checker
         .last(owner)
         .keys()
         .map(|key| (key.clone(), None))
         .collect();
-    world.update(owner, &gone).unwrap();
+    world.update(owner, &deletions).unwrap();
     world.settle(MS(100));
 
     if let [one, other, _, ..] = hosts[..] {
@@ -122,18 +122,20 @@ fn check_progress(world: &mut World) {
         world.set(owner, "busy", Some(number.to_be_bytes().repeat(len).into()));
         world.now
     };
-    let mut written = vec![write(world, 0)];
-    let transfer = world.settle(MS(10)).max(world.config.probe_interval);
+    let mut write_times = vec![write(world, 0)];
+    let transfer_time = world.settle(MS(10)).max(world.config.probe_interval);
 
-    while world.now.since(written[0]) < 6 * transfer {
-        written.push(write(world, written.len() as u32));
+    while world.now.since(write_times[0]) < 6 * transfer_time {
+        write_times.push(write(world, write_times.len() as u32));
         world.run(interval);
         for &reader in &hosts {
             let seen = u32::from_be_bytes(world.seen(reader, owner).unwrap()["busy"][..4].try_into().unwrap());
-            let lag = written.get(seen as usize + 1).map_or(MS(0), |&at| world.now.since(at));
+            let lag = write_times
+                .get(seen as usize + 1)
+                .map_or(MS(0), |&at| world.now.since(at));
             assert!(
-                lag <= 3 * transfer,
-                "{reader} lags {owner} by {lag:?}, and a transfer takes {transfer:?}"
+                lag <= 3 * transfer_time,
+                "{reader} lags {owner} by {lag:?}, and a transfer takes {transfer_time:?}"
             );
         }
     }
@@ -174,11 +176,11 @@ fn act(world: &mut World, step: usize) {
     let size = world.hosts.len();
     let host = world.rng.random_range(0..size);
     let other = world.rng.random_range(0..size);
-    let writes = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
+    let can_write = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
 
     match world.rng.random_range(0..100) {
-        0..60 if writes => write(world, host, step),
-        60..64 if writes => churn(world, host, step),
+        0..60 if can_write => write(world, host, step),
+        60..64 if can_write => churn(world, host, step),
         0..64 => world.start(host, &[other, 0]),
         64..68 => {
             // The host restarts with a wrong wall clock. A machine without a battery starts at the same time again, and
@@ -188,14 +190,7 @@ fn act(world: &mut World, step: usize) {
             world.start(host, &[other]);
         }
         68..70 => world.hosts[host].process = None,
-        70..72
-            if world.hosts[host]
-                .process
-                .as_ref()
-                .is_some_and(|it| it.node.member(&it.node.local()).unwrap().state.is_live()) =>
-        {
-            world.input(host, Input::Command(Command::Leave));
-        }
+        70..72 if has_live_process(world, host) => world.input(host, Input::Command(Command::Leave)),
         70..80 => {
             world.loss = [0.0, 0.0, 0.1, 0.3, 0.6][world.rng.random_range(0..5)];
             // Version 1 can be caught in a loop of `Join` and `Members`, which duplication would make exponential.

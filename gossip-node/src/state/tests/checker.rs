@@ -21,9 +21,11 @@ pub(super) type Contents = BTreeMap<String, Bytes>;
 struct Owner {
     /// All states so far, each with the number of the process (the run of the host) that had it.
     history: Vec<(usize, Contents)>,
-    /// The highest life of the former processes, and the life of the running process. A life is the number by which
-    /// other members tell the runs of a member apart.
-    lives: (Option<u32>, u32),
+    /// The highest life of the former processes. A life is the number by which other members tell the runs of a member
+    /// apart.
+    former_life_max: Option<u32>,
+    /// The life of the running process.
+    life: u32,
     /// True if a process had members while its life was not above that of a former process. The members then could not
     /// tell which process is the later one.
     is_ambiguous: bool,
@@ -62,9 +64,14 @@ impl Checker {
 
     /// Records that a host has started a new process, which has an empty state and has seen nothing.
     pub(super) fn on_start(&mut self, host: usize) {
-        let Owner { history, lives, .. } = &mut self.owners[host];
-        *lives = (history.last().and(lives.0.max(Some(lives.1))), 0);
-        history.push((history.last().map_or(0, |(process, _)| process + 1), Contents::new()));
+        let Owner { history, former_life_max, life, .. } = &mut self.owners[host];
+        if !history.is_empty() {
+            *former_life_max = (*former_life_max).max(Some(*life));
+        }
+        *life = 0;
+
+        let new_process = history.last().map_or(0, |(process, _)| process + 1);
+        history.push((new_process, Contents::new()));
         self.seen.retain(|&(reader, _), _| reader != host);
     }
 
@@ -88,8 +95,8 @@ impl Checker {
     /// Records the current life of a node, and whether it makes the order of the host's processes ambiguous.
     pub(super) fn on_member(&mut self, node: &Node<SocketAddr>) {
         let owner = &mut self.owners[host_of(node.local())];
-        owner.lives.1 = node.member(&node.local()).unwrap().life();
-        owner.is_ambiguous |= node.live_members() > 1 && Some(owner.lives.1) <= owner.lives.0;
+        owner.life = node.member(&node.local()).unwrap().life();
+        owner.is_ambiguous |= node.live_members() > 1 && Some(owner.life) <= owner.former_life_max;
     }
 
     /// Checks each state that has changed at a reader against its owner's history.
@@ -103,11 +110,11 @@ impl Checker {
 
             let Owner { history, is_ambiguous, .. } = &self.owners[owner];
             let contents = Self::contents(entries);
-            let first = before.map_or(0, |(_, place)| place);
-            let is_it = |&place: &usize| history[place].1 == contents;
-            let of_former_process = (0..first).filter(|&place| *is_ambiguous && history[place].0 < history[first].0);
-            let Some(place) = (first..history.len()).chain(of_former_process).find(is_it) else {
-                let fault = if (0..first).any(|place| is_it(&place)) {
+            let first = before.map_or(0, |(_, index)| index);
+            let has_contents = |&index: &usize| history[index].1 == contents;
+            let of_former_process = (0..first).filter(|&index| *is_ambiguous && history[index].0 < history[first].0);
+            let Some(index) = (first..history.len()).chain(of_former_process).find(has_contents) else {
+                let fault = if (0..first).any(|index| has_contents(&index)) {
                     "an older state"
                 } else {
                     "a mixture"
@@ -115,7 +122,7 @@ impl Checker {
                 panic!("{reader} sees {fault} of {owner}: {head:?} after {before:?}");
             };
 
-            self.seen.insert((reader, owner), (head, place));
+            self.seen.insert((reader, owner), (head, index));
         }
     }
 }

@@ -83,7 +83,8 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
 fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
     let mut world = settled(2, 1, 0);
     world.set(0, "large", Some(vec![7; 60_000].into()));
-    (world.loss, world.jitter) = (0.1, MS(100));
+    world.loss = 0.1;
+    world.jitter = MS(100);
     world.start(1, &[0]);
 
     let has_arrived = |beat: &usize| {

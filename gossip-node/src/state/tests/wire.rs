@@ -55,11 +55,11 @@ fn damaged_messages_are_counted_and_the_owner_prevails() {
     for _ in 0..5_000 {
         let mut bytes = [&[crate::state::SERVICE], CORPUS].concat();
         for _ in 0..world.rng.random_range(1..4) {
-            let place = world.rng.random_range(1..bytes.len());
-            bytes[place] = if world.rng.random() {
+            let index = world.rng.random_range(1..bytes.len());
+            bytes[index] = if world.rng.random() {
                 world.rng.random()
             } else {
-                bytes[place] ^ 1
+                bytes[index] ^ 1
             };
         }
 

@@ -113,12 +113,8 @@ impl World {
         self.hosts[host].process = Some(Process { node, replicator, due: self.now });
 
         self.checker.on_start(host);
-        self.input(
-            host,
-            Input::Command(Command::Join {
-                seeds: seeds.iter().copied().map(address).collect(),
-            }),
-        );
+        let seeds = seeds.iter().copied().map(address).collect();
+        self.input(host, Input::Command(Command::Join { seeds }));
     }
 
     pub(super) fn update(&mut self, host: usize, changes: &Changes) -> Result<usize, Error> {
@@ -188,7 +184,7 @@ impl World {
                 .hosts
                 .iter()
                 .zip(0..)
-                .filter_map(|(host, at)| Some((host.process.as_ref()?.due, Some(at))));
+                .filter_map(|(host, index)| Some((host.process.as_ref()?.due, Some(index))));
             let arrival = self.flying.first_key_value().map(|(&(at, _), _)| (at, None));
             let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else {
                 break;
@@ -231,7 +227,8 @@ impl World {
         }
         let state_due = replicator.advance(View { now, node });
         while let Some((to, payload)) = replicator.poll_transmit() {
-            self.traffic = (self.traffic.0 + 1, self.traffic.1 + payload.len());
+            self.traffic.0 += 1;
+            self.traffic.1 += payload.len();
             let result = node.request(now, Request::PostService { to, payload: payload.into() });
             assert!(!matches!(result, Err(gossip_core::CommandError::PayloadTooLong { .. })));
         }
@@ -244,7 +241,8 @@ impl World {
         let mut buffer = [0; 1400];
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let to = host_of(transmit.to);
-            for _ in 0..=usize::from(self.rng.random_bool(self.duplication)) {
+            let copies = if self.rng.random_bool(self.duplication) { 2 } else { 1 };
+            for _ in 0..copies {
                 if !self.blocked.contains(&(host, to)) && !self.rng.random_bool(self.loss) {
                     let at = now + self.latency + self.jitter.mul_f64(self.rng.random());
                     self.flying
