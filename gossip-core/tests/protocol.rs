@@ -75,8 +75,8 @@ fn each_key_changes_its_own_value_and_no_other() {
     for (key, value) in KEYS {
         let protocol: Protocol = toml::from_str(&format!("{key} = {value}")).unwrap_or_else(|e| panic!("{key}: {e}"));
         let config = values(&protocol.config().unwrap_or_else(|error| panic!("{key}: {error}")));
-        let differ: Vec<&String> = preset.keys().filter(|name| preset[*name] != config[*name]).collect();
-        assert_eq!(differ, [key], "{key} = {value}");
+        let changed: Vec<&String> = preset.keys().filter(|name| preset[*name] != config[*name]).collect();
+        assert_eq!(changed, [key], "{key} = {value}");
     }
 }
 

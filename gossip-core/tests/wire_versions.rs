@@ -56,8 +56,8 @@ fn node(index: usize, now: Instant) -> Node<SocketAddr> {
     Node::new(now, config(), &setup).expect("a valid configuration")
 }
 
-/// Returns the last lines of the file: the node's members, followed by the lines that `note` has collected in `told`.
-fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
+/// Returns the last lines of the file: the node's members, followed by `event_lines` (see `note`).
+fn knowledge(node: &Node<SocketAddr>, event_lines: &BTreeSet<String>) -> String {
     let mut text = String::new();
     let mut members: Vec<_> = node.members().collect();
     members.sort_by_key(|member| member.addr);
@@ -70,15 +70,15 @@ fn knowledge(node: &Node<SocketAddr>, told: &BTreeSet<String>) -> String {
         );
     }
 
-    told.iter().for_each(|line| text.push_str(line));
+    event_lines.iter().for_each(|line| text.push_str(line));
     text
 }
 
-/// Adds a line that describes an event of the node to `told`. It leaves out times and numbers of copies.
-fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
+/// Adds a line that describes an event of the node to `event_lines`. It leaves out times and numbers of copies.
+fn note(event: &Event<SocketAddr>, event_lines: &mut BTreeSet<String>) {
     match event {
         Event::UserEvent { id, payload, .. } => {
-            told.insert(format!(
+            event_lines.insert(format!(
                 "= event {} {} {:?}\n",
                 id.origin,
                 id.sequence,
@@ -86,10 +86,10 @@ fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
             ));
         }
         Event::Message { from, payload } => {
-            told.insert(format!("= message {from} {:?}\n", String::from_utf8_lossy(payload)));
+            event_lines.insert(format!("= message {from} {:?}\n", String::from_utf8_lossy(payload)));
         }
         Event::Query { id, payload, .. } => {
-            told.insert(format!(
+            event_lines.insert(format!(
                 "= query {} {} {:?}\n",
                 id.origin,
                 id.sequence,
@@ -97,10 +97,10 @@ fn note(event: &Event<SocketAddr>, told: &mut BTreeSet<String>) {
             ));
         }
         Event::Stamp { id, stamp, .. } => {
-            told.insert(format!("= stamp {} {} {stamp}\n", id.origin, id.sequence));
+            event_lines.insert(format!("= stamp {} {} {stamp}\n", id.origin, id.sequence));
         }
         Event::ServiceMessage { from, payload, .. } => {
-            told.insert(format!("= service {from} {:?}\n", String::from_utf8_lossy(payload)));
+            event_lines.insert(format!("= service {from} {:?}\n", String::from_utf8_lossy(payload)));
         }
         _ => {}
     }
@@ -115,20 +115,22 @@ fn record() -> String {
     // A deaf node keeps running, but all datagrams from and to it are lost.
     let mut deaf = [false; NODES];
     // The datagrams in flight: time of arrival, sender, receiver and bytes.
-    let mut flights: VecDeque<(Instant, usize, usize, Vec<u8>)> = VecDeque::new();
+    let mut in_flight: VecDeque<(Instant, usize, usize, Vec<u8>)> = VecDeque::new();
     let mut text = String::new();
-    let mut told = BTreeSet::new();
-    let at = |node: &mut Node<SocketAddr>, now, command: Command<SocketAddr>| {
+    let mut event_lines = BTreeSet::new();
+    let execute = |node: &mut Node<SocketAddr>, now, command: Command<SocketAddr>| {
         node.handle(now, Input::Command(command)).expect("a valid command");
     };
 
     for ms in 1_000..40_000_u64 {
         let now = Instant::from_millis(ms);
         match ms {
-            1_000 => (0..NODES - 1).for_each(|i| at(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] })),
+            1_000 => {
+                (0..NODES - 1).for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }))
+            }
             3_000 => {
                 nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");
-                at(
+                execute(
                     &mut nodes[1],
                     now,
                     Command::StartEvent {
@@ -142,30 +144,30 @@ fn record() -> String {
                     priority: Priority::Urgent,
                     lifetime: Some(Duration::from_secs(30)),
                 };
-                at(
+                execute(
                     &mut nodes[2],
                     now,
                     Command::StartEvent { payload: "urgent, short, first".into(), options },
                 );
-                at(
+                execute(
                     &mut nodes[2],
                     now,
                     Command::StartEvent { payload: "and second".into(), options },
                 );
             }
-            4_000 => at(&mut nodes[3], now, Command::SetMetadata { metadata: "changed".into() }),
+            4_000 => execute(&mut nodes[3], now, Command::SetMetadata { metadata: "changed".into() }),
             4_500 => {
                 let payload = Bytes::from("who is there?");
                 let deadline = Duration::from_secs(5);
                 let options = QueryOptions::default();
-                at(
+                execute(
                     &mut nodes[LISTENER],
                     now,
                     Command::StartQuery { payload: payload.clone(), deadline, options },
                 );
-                at(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
+                execute(&mut nodes[2], now, Command::StartQuery { payload, deadline, options });
             }
-            5_000 => at(
+            5_000 => execute(
                 &mut nodes[4],
                 now,
                 Command::Send {
@@ -176,7 +178,7 @@ fn record() -> String {
             // All nodes receive many events. The listener is deaf during the second series, which has to be repaired.
             6_000..6_060 | 8_000..8_012 => {
                 let payload = format!("{ms} {}", "long ".repeat(20));
-                at(&mut nodes[1], now, Command::event(payload.as_bytes()));
+                execute(&mut nodes[1], now, Command::event(payload.as_bytes()));
             }
             7_900 => deaf[LISTENER] = true,
             8_800 => {
@@ -192,15 +194,15 @@ fn record() -> String {
             27_000 => {
                 up[4] = true;
                 nodes[4] = node(4, now);
-                at(&mut nodes[4], now, Command::Join { seeds: vec![address(1)] });
+                execute(&mut nodes[4], now, Command::Join { seeds: vec![address(1)] });
             }
-            28_000 => at(&mut nodes[5], now, Command::Join { seeds: vec![address(LISTENER)] }),
-            34_000 => at(&mut nodes[3], now, Command::Leave),
+            28_000 => execute(&mut nodes[5], now, Command::Join { seeds: vec![address(LISTENER)] }),
+            34_000 => execute(&mut nodes[3], now, Command::Leave),
             _ => {}
         }
 
-        while flights.front().is_some_and(|(due, ..)| *due <= now) {
-            let (_, from, to, bytes) = flights.pop_front().expect("it was just seen");
+        while in_flight.front().is_some_and(|(due, ..)| *due <= now) {
+            let (_, from, to, bytes) = in_flight.pop_front().expect("it was just seen");
             if !up[to] || deaf[to] {
                 continue;
             }
@@ -223,7 +225,7 @@ fn record() -> String {
             while let Some(transmit) = nodes[index].poll_transmit(now, &mut buffer) {
                 let to = (0..NODES).find(|&to| address(to) == transmit.to);
                 if let Some(to) = to.filter(|_| up[index] && !deaf[index]) {
-                    flights.push_back((
+                    in_flight.push_back((
                         now + Duration::from_millis(2),
                         index,
                         to,
@@ -234,16 +236,16 @@ fn record() -> String {
 
             while let Some(event) = nodes[index].poll_event() {
                 if index == LISTENER {
-                    note(&event, &mut told);
+                    note(&event, &mut event_lines);
                 }
                 if let Event::Query { id, .. } = event {
-                    at(&mut nodes[index], now, Command::Respond { id, payload: "I am".into() });
+                    execute(&mut nodes[index], now, Command::Respond { id, payload: "I am".into() });
                 }
             }
         }
     }
 
-    text.push_str(&knowledge(&nodes[LISTENER], &told));
+    text.push_str(&knowledge(&nodes[LISTENER], &event_lines));
     text
 }
 
@@ -251,12 +253,12 @@ fn record() -> String {
 fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('=')).map(|line| {
         let mut fields = line.split(' ');
-        let mut field = || fields.next().expect("three fields");
-        let ms = field();
-        let from = field();
-        let hex = field();
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
-        let bytes = (0..hex.len()).step_by(2).map(byte).collect();
+        let mut next_field = || fields.next().expect("three fields");
+        let ms = next_field();
+        let from = next_field();
+        let hex = next_field();
+        let byte_at = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
+        let bytes = (0..hex.len()).step_by(2).map(byte_at).collect();
         (
             Instant::from_millis(ms.parse().expect("milliseconds")),
             from.parse().expect("an address"),
@@ -282,14 +284,16 @@ fn kind<T: std::fmt::Debug>(value: &T) -> String {
 
 #[test]
 fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
-    let mut kinds = BTreeMap::new();
+    let mut kind_counts = BTreeMap::new();
     for (_, _, bytes) in lines(&recorded(1)) {
         assert_eq!(bytes[1], 1, "version 1");
         let Datagram { sender, wants_short, message, items, .. } =
             wire::decode::<SocketAddr>(&bytes, config().cluster).expect("a valid datagram");
         let items: Vec<Item<'_, SocketAddr>> = items.collect();
-        *kinds.entry(kind(&message)).or_insert(0) += 1;
-        items.iter().for_each(|item| *kinds.entry(kind(item)).or_insert(0) += 1);
+        *kind_counts.entry(kind(&message)).or_insert(0) += 1;
+        items
+            .iter()
+            .for_each(|item| *kind_counts.entry(kind(item)).or_insert(0) += 1);
 
         let mut buffer = [0; 1400];
         let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
@@ -304,7 +308,7 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
         );
     }
 
-    let heard: Vec<&str> = kinds.keys().map(String::as_str).collect();
+    let kind_names: Vec<&str> = kind_counts.keys().map(String::as_str).collect();
     let expected = [
         "Ack",
         "Answer",
@@ -326,7 +330,7 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
         "SyncWant",
         "Update",
     ];
-    assert_eq!(heard, expected, "{kinds:?}");
+    assert_eq!(kind_names, expected, "{kind_counts:?}");
 }
 
 #[test]
@@ -338,7 +342,7 @@ fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
 fn check_knowledge(version: u8) {
     let text = recorded(version);
     let mut listener = node(LISTENER, Instant::from_millis(1_000));
-    let mut told = BTreeSet::new();
+    let mut event_lines = BTreeSet::new();
     listener
         .handle(
             Instant::from_millis(1_000),
@@ -348,21 +352,21 @@ fn check_knowledge(version: u8) {
 
     let mut buffer = [0; 1400];
     // The node's timers are not served, because nobody would answer its pings.
-    let mut hear = |now: Instant, from: SocketAddr, bytes: &[u8]| {
+    let mut receive = |now: Instant, from: SocketAddr, bytes: &[u8]| {
         listener
             .handle(now, Input::Datagram { from, bytes })
             .expect("a valid datagram");
         while listener.poll_transmit(now, &mut buffer).is_some() {}
         while let Some(event) = listener.poll_event() {
-            note(&event, &mut told);
+            note(&event, &mut event_lines);
         }
     };
     for (now, from, bytes) in lines(&text) {
-        hear(now, from, &bytes);
+        receive(now, from, &bytes);
     }
 
     let expected: Vec<&str> = text.lines().filter(|line| line.starts_with('=')).collect();
-    let knowledge = knowledge(&listener, &told);
+    let knowledge = knowledge(&listener, &event_lines);
     assert_eq!(knowledge.lines().collect::<Vec<_>>(), expected);
 }
 

@@ -53,11 +53,12 @@ async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_state("shard/");
     while changes.next().await.is_some() {
         let mut entries = agent.state("shard/").await?.entries;
-        let busy = entries.chunk_by(|a, b| a.who == b.who).count();
+        let busy_workers = entries.chunk_by(|a, b| a.who == b.who).count();
 
         entries.sort_by(|a, b| a.key.cmp(&b.key));
         // Strictly ascending keys mean that no shard has two workers.
-        if busy == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key) {
+        if busy_workers == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key)
+        {
             println!(
                 "{workers} workers: {}",
                 entries.iter().map(|entry| &*entry.who).collect::<Vec<_>>().join(" ")

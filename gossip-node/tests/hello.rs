@@ -6,13 +6,13 @@ use std::process::Command;
 /// Runs an example program and returns its standard output.
 fn run(example: &str) -> String {
     // Cargo builds the examples before it runs all tests of a package.
-    let folder = std::env::current_exe().unwrap();
-    let program = folder.ancestors().nth(2).unwrap().join("examples").join(example);
-    let out = Command::new(&program)
+    let test_binary = std::env::current_exe().unwrap();
+    let program = test_binary.ancestors().nth(2).unwrap().join("examples").join(example);
+    let output = Command::new(&program)
         .output()
         .unwrap_or_else(|error| panic!("{}: {error}", program.display()));
-    assert!(out.status.success(), "{out:?}");
-    String::from_utf8(out.stdout).unwrap()
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]

@@ -12,7 +12,7 @@ use gossip_node::{Agent, Config, Hook, Way};
 use test_support::{until_async, within_async};
 use tracing::subscriber::DefaultGuard;
 
-use crate::loopback::unused;
+use crate::loopback::unused_address;
 
 /// A buffer in memory that receives the output of `tracing`.
 #[derive(Clone, Default)]
@@ -76,10 +76,10 @@ async fn wait_for_member(agent: &Agent, name: &str) {
 #[tokio::test]
 async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_setting() {
     let (log, _guard) = Log::start();
-    let mut config = named("n1", &unused(), &[]);
+    let mut config = named("n1", &unused_address(), &[]);
     config.protocol.datagram_max = Some(1400);
     let (n1, _) = Agent::start(config).await.unwrap();
-    let (n2, mut events) = Agent::start(named("n2", &unused(), &[&n1])).await.unwrap();
+    let (n2, mut events) = Agent::start(named("n2", &unused_address(), &[&n1])).await.unwrap();
     wait_for_member(&n2, "n1").await;
 
     n1.event("long", [7; 1200]).await.unwrap();
@@ -113,11 +113,11 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = Log::start();
 
     // n3 cannot talk to n1 directly, and n2 does not relay between them.
-    let (n1, _) = Agent::start(named("n1", &unused(), &[])).await.unwrap();
-    let (n2, _) = Agent::start_with(named("n2", &unused(), &[&n1]), NoRelay)
+    let (n1, _) = Agent::start(named("n1", &unused_address(), &[])).await.unwrap();
+    let (n2, _) = Agent::start_with(named("n2", &unused_address(), &[&n1]), NoRelay)
         .await
         .unwrap();
-    let (_n3, _) = Agent::start_with(named("n3", &unused(), &[&n2]), Blocked(n1.address()))
+    let (_n3, _) = Agent::start_with(named("n3", &unused_address(), &[&n2]), Blocked(n1.address()))
         .await
         .unwrap();
     wait_for_member(&n1, "n3").await;
@@ -134,8 +134,8 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
 #[tokio::test]
 async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
     let (log, _guard) = Log::start();
-    let (a1, _) = Agent::start(named("a1", &unused(), &[])).await.unwrap();
-    let (a2, _) = Agent::start(named("a2", &unused(), &[&a1])).await.unwrap();
+    let (a1, _) = Agent::start(named("a1", &unused_address(), &[])).await.unwrap();
+    let (a2, _) = Agent::start(named("a2", &unused_address(), &[&a1])).await.unwrap();
     wait_for_member(&a1, "a2").await;
 
     let address = a2.address().to_string();
@@ -160,7 +160,7 @@ async fn an_agent_that_is_alone_says_why() {
     let start = async |key, text: &str, seeds: &[&str]| {
         let mut config = seeds
             .iter()
-            .fold(Config::new(unused()), |config, seed| config.join(*seed));
+            .fold(Config::new(unused_address()), |config, seed| config.join(*seed));
         config.set(key, text).unwrap();
         Agent::start(config).await.unwrap().0
     };
@@ -171,7 +171,7 @@ async fn an_agent_that_is_alone_says_why() {
     let other_network = start("network", "blue", &[&seed]).await;
     let other_keys = start("keyring", keys.to_str().unwrap(), &[&seed]).await;
     let _hidden = start("advertise", "127.0.0.77:9", &[&seed]).await;
-    let namesake = start("name", "n1", &[]).await;
+    let same_name = start("name", "n1", &[]).await;
 
     let began = tokio::time::Instant::now();
     let expected = [
@@ -192,7 +192,7 @@ async fn an_agent_that_is_alone_says_why() {
     // member. After 7 s the silent seed has been tried several times, so the last assertion shows that its warning is
     // not repeated.
     tokio::time::sleep_until(began + Duration::from_secs(7)).await;
-    namesake.join(&[seed]).await.unwrap();
+    same_name.join(&[seed]).await.unwrap();
     log.wait_for("are both called n1: give each its own --name").await;
 
     assert_eq!(log.text().matches("no answer from 127.0.0.99").count(), 1, "each once");

@@ -40,19 +40,19 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup).unwrap();
 
     let mut buffer = [0; 1_400];
-    let mut join = |node: &mut Node<u16>| {
+    let mut join_datagram = |node: &mut Node<u16>| {
         node.handle(Instant::ZERO, Input::Command(Command::Join { seeds: vec![2] }))
             .unwrap();
         let len = node.poll_transmit(Instant::ZERO, &mut buffer).unwrap().len;
         buffer[..len].to_vec()
     };
     // Returns the magic byte, and the lowest byte of the datagram's counter.
-    let counter = |bytes: &[u8]| (bytes[0], bytes[SEALED_HEADER_LEN - 1]);
-    assert_eq!(counter(&join(&mut node)), (MAGIC_SEALED, 0));
+    let magic_and_counter = |bytes: &[u8]| (bytes[0], bytes[SEALED_HEADER_LEN - 1]);
+    assert_eq!(magic_and_counter(&join_datagram(&mut node)), (MAGIC_SEALED, 0));
 
     node.handle(Instant::ZERO, Input::Command(Command::SetKeyring { keyring: None }))
         .unwrap();
-    let plain = join(&mut node);
+    let plain = join_datagram(&mut node);
     assert_eq!(plain[0], MAGIC);
     assert!(wire::decode::<u16>(&plain, Config::lan().cluster).is_ok());
 
@@ -61,8 +61,8 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
         Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }),
     )
     .unwrap();
-    let sealed = join(&mut node);
-    assert_eq!(counter(&sealed), (MAGIC_SEALED, 1), "not 0 again");
+    let sealed = join_datagram(&mut node);
+    assert_eq!(magic_and_counter(&sealed), (MAGIC_SEALED, 1), "not 0 again");
     assert_eq!(
         sealed.len(),
         plain.len() - wire::HEADER_LEN + SEALED_HEADER_LEN + TAG_LEN
@@ -74,7 +74,7 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
 fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
     use gossip_core::recording::{Birth, Entry, Reader, Recording, ReplayError};
 
-    let at = Instant::ZERO;
+    let now = Instant::ZERO;
     let first = keyring(&[1]);
     let setup = Setup {
         seed: 5,
@@ -82,14 +82,14 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
         keyring: Some(&first),
         ..Setup::new(1_u16)
     };
-    let mut recording = Recording::new(1 << 20, &Birth::new(at, &Config::lan(), &setup)).unwrap();
-    let mut node = Node::new(at, Config::lan(), &setup).unwrap();
+    let mut recording = Recording::new(1 << 20, &Birth::new(now, &Config::lan(), &setup)).unwrap();
+    let mut node = Node::new(now, Config::lan(), &setup).unwrap();
 
-    let give = |node: &mut Node<u16>, input: Input<'_, u16>| {
-        node.handle(at, input).unwrap();
+    let handle_and_drain = |node: &mut Node<u16>, input: Input<'_, u16>| {
+        node.handle(now, input).unwrap();
         let mut buffer = [0; 1400];
         core::iter::from_fn(|| {
-            node.poll_transmit(at, &mut buffer)
+            node.poll_transmit(now, &mut buffer)
                 .map(|sent| buffer[..sent.len].to_vec())
         })
         .collect()
@@ -99,8 +99,8 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
     let mut sent: Vec<Vec<Vec<u8>>> = Vec::new();
     for keyring in [Some(second), None] {
         for input in [Command::SetKeyring { keyring }, Command::Join { seeds: vec![2] }].map(Input::Command) {
-            recording.input(at, &input).unwrap();
-            sent.push(give(&mut node, input));
+            recording.input(now, &input).unwrap();
+            sent.push(handle_and_drain(&mut node, input));
         }
     }
 
@@ -116,7 +116,7 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
         ReplayError::Keys,
         "key 1 is missing"
     );
-    let mut again = birth.node_with_keys(&keys).unwrap();
+    let mut replayed = birth.node_with_keys(&keys).unwrap();
 
     for expected in &sent {
         let Some(Entry::Input(_, input)) = reader.next_entry::<u16>().unwrap() else {
@@ -128,6 +128,9 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
             sets_keys,
             "key 2 is missing"
         );
-        assert_eq!(&give(&mut again, input.with_secrets(&keys).unwrap()), expected);
+        assert_eq!(
+            &handle_and_drain(&mut replayed, input.with_secrets(&keys).unwrap()),
+            expected
+        );
     }
 }

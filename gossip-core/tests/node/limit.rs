@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use gossip_core::{Command, Config, Input, Instant, Node, Setup};
 
-const S: fn(u64) -> Duration = Duration::from_secs;
-
 #[test]
 fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
     let config = Config {
         datagrams_per_second_max: 8,
-        gossip_interval: S(600),
-        probe_interval: S(900),
+        gossip_interval: Duration::from_secs(600),
+        probe_interval: Duration::from_secs(900),
         ..Config::lan()
     };
     let start = Instant::from_millis(1_000);
@@ -21,20 +19,20 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
 
     let mut now = start;
     let mut sent = Vec::new();
-    let mut wakes = 0;
+    let mut wakeups = 0;
     while sent.len() < 10 {
         while let Some(transmit) = node.poll_transmit(now, &mut [0; 1400]) {
             sent.push((now, transmit.to));
         }
-        wakes += 1;
-        let next = node.poll_timeout().unwrap();
-        assert!(next > now, "no busy loop");
-        now = next;
+        wakeups += 1;
+        let deadline = node.poll_timeout().unwrap();
+        assert!(deadline > now, "no busy loop");
+        now = deadline;
         node.handle(now, Input::Timeout).unwrap();
     }
 
     // The first datagram goes at once, and then one every 125 ms. The burst allowance lets them go 62.5 ms early.
-    assert_eq!(wakes, 10);
+    assert_eq!(wakeups, 10);
     assert!(sent.is_sorted_by_key(|&(_, to)| to), "in their order: {sent:?}");
     assert!(
         sent[9].0.since(start) >= Duration::from_millis(9 * 125 - 63),

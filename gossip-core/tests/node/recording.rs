@@ -14,7 +14,7 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
         }
     };
     let table = MemberTable::new([(1, 0, &b""[..]), (2, 0, b"")]);
-    let fresh = |addr| {
+    let new_node = |addr| {
         Node::with_members(
             Instant::ZERO,
             Config::lan(),
@@ -24,37 +24,36 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
         .unwrap()
     };
 
-    let mut node = fresh(1);
-    let mut other = fresh(2);
+    let mut node = new_node(1);
+    let mut peer = new_node(2);
     let mut recording = Vec::new();
     let mut sent = Vec::new();
-    let mut give = |now: Instant, input: Input<'_, u16>| {
+    let mut record_and_handle = |now: Instant, input: Input<'_, u16>| {
         recording.push((now, typed::encode(&input).unwrap()));
         node.handle(now, input).unwrap();
         drain(&mut node, now, &mut sent);
     };
 
     let at = Instant::from_millis;
-    give(at(1), Input::Command(Command::Join { seeds: vec![2, 3] }));
-    give(at(2), Input::Command(Command::event(b"event")));
-    give(
+    record_and_handle(at(1), Input::Command(Command::Join { seeds: vec![2, 3] }));
+    record_and_handle(at(2), Input::Command(Command::event(b"event")));
+    record_and_handle(
         at(3),
         Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"meta") }),
     );
 
-    other
-        .handle(at(4), Input::Command(Command::Join { seeds: vec![1] }))
+    peer.handle(at(4), Input::Command(Command::Join { seeds: vec![1] }))
         .unwrap();
     let mut buffer = [0; 1400];
-    let len = other.poll_transmit(at(4), &mut buffer).unwrap().len;
-    give(at(5), Input::Datagram { from: 2, bytes: &buffer[..len] });
+    let len = peer.poll_transmit(at(4), &mut buffer).unwrap().len;
+    record_and_handle(at(5), Input::Datagram { from: 2, bytes: &buffer[..len] });
 
     let config = Config {
         gossip_interval: Duration::from_millis(50),
         ..Config::lan()
     };
-    give(at(5), Input::Command(Command::Reconfigure { config: Box::new(config) }));
-    give(
+    record_and_handle(at(5), Input::Command(Command::Reconfigure { config: Box::new(config) }));
+    record_and_handle(
         at(6),
         Input::Command(Command::Send { to: 2, payload: Bytes::from_static(b"data") }),
     );
@@ -65,34 +64,33 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
         deadline: Duration::from_secs(1),
         options,
     };
-    give(at(7), Input::Command(query.clone()));
+    record_and_handle(at(7), Input::Command(query.clone()));
 
-    let Outcome::Started(id) = other.handle(at(7), Input::Command(query)).unwrap() else {
+    let Outcome::Started(id) = peer.handle(at(7), Input::Command(query)).unwrap() else {
         panic!("a query")
     };
-    other
-        .handle(
-            at(8),
-            Input::Command(Command::Send { to: 1, payload: Bytes::from_static(b"data") }),
-        )
-        .unwrap();
-    while let Some(transmit) = other.poll_transmit(at(8), &mut buffer) {
-        give(at(8), Input::Datagram { from: 2, bytes: &buffer[..transmit.len] });
+    peer.handle(
+        at(8),
+        Input::Command(Command::Send { to: 1, payload: Bytes::from_static(b"data") }),
+    )
+    .unwrap();
+    while let Some(transmit) = peer.poll_transmit(at(8), &mut buffer) {
+        record_and_handle(at(8), Input::Datagram { from: 2, bytes: &buffer[..transmit.len] });
     }
-    give(
+    record_and_handle(
         at(9),
         Input::Command(Command::Respond { id, payload: Bytes::from_static(b"answer") }),
     );
 
-    give(at(2_000), Input::Timeout);
-    give(at(2_001), Input::Command(Command::Leave));
+    record_and_handle(at(2_000), Input::Timeout);
+    record_and_handle(at(2_001), Input::Command(Command::Leave));
     assert!(!sent.is_empty());
 
-    let mut again = fresh(1);
+    let mut replayed = new_node(1);
     let mut resent = Vec::new();
     for (now, input) in &recording {
-        again.handle(*now, typed::decode(input).unwrap()).unwrap();
-        drain(&mut again, *now, &mut resent);
+        replayed.handle(*now, typed::decode(input).unwrap()).unwrap();
+        drain(&mut replayed, *now, &mut resent);
     }
     assert_eq!(resent, sent);
 }

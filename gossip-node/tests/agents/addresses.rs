@@ -25,17 +25,17 @@ async fn proxy(targets: Vec<SocketAddr>) -> String {
         let mut flows = HashMap::new();
         let mut buffer = [0; 1500];
         while let Ok((len, client)) = front.recv_from(&mut buffer).await {
-            let fresh = bind().await;
+            let new_socket = bind().await;
             let target = targets[flows.len() % targets.len()];
             let (back, target) = flows.entry(client).or_insert_with(|| {
                 let front = front.clone();
-                let back = fresh.clone();
+                let back = new_socket.clone();
                 tokio::spawn(async move {
                     while let Ok(len) = back.recv(&mut buffer).await {
                         front.send_to(&buffer[..len], client).await.unwrap();
                     }
                 });
-                (fresh, target)
+                (new_socket, target)
             });
             back.send_to(&buffer[..len], *target).await.unwrap();
         }
@@ -77,7 +77,7 @@ async fn assert_healthy(agents: &[&Agent]) {
     for agent in agents {
         let counts = async || {
             agent
-                .with(|it| (it.node().live_members(), it.node().members().count()))
+                .with(|driver| (driver.node().live_members(), driver.node().members().count()))
                 .await
                 .unwrap()
         };
@@ -103,21 +103,21 @@ async fn assert_healthy(agents: &[&Agent]) {
 #[tokio::test]
 async fn agents_behind_port_mappings_join_and_return_after_a_restart() {
     for keys in [None, Some(&key_file("5a"))] {
-        let mapped = async |name, inner: SocketAddr| {
+        let mapped_config = async |name, inner: SocketAddr| {
             with(
                 name,
                 keys,
                 &[("bind", &inner.to_string()), ("advertise", &proxy(vec![inner]).await)],
             )
         };
-        let first = mapped("n1", free(1)).await;
-        let one = start(first.clone()).await;
-        let two = start(mapped("n2", free(2)).await.join(one.address().to_string())).await;
+        let first_config = mapped_config("n1", free(1)).await;
+        let one = start(first_config.clone()).await;
+        let two = start(mapped_config("n2", free(2)).await.join(one.address().to_string())).await;
         let three = start(with("n3", keys, &[]).join(two.address().to_string())).await;
 
         assert_healthy(&[&one, &two, &three]).await;
         one.leave().await.unwrap();
-        assert_healthy(&[&start(first).await, &two, &three]).await;
+        assert_healthy(&[&start(first_config).await, &two, &three]).await;
     }
 }
 
@@ -126,8 +126,13 @@ async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself()
     for keys in [None, Some(&key_file("5a"))] {
         let one = start(with("n1", keys, &[])).await;
         let inner = free(3);
-        let balanced = proxy(vec![inner, one.address()]).await;
-        let two = start(with("n2", keys, &[("bind", &inner.to_string()), ("join", &balanced)])).await;
+        let load_balancer = proxy(vec![inner, one.address()]).await;
+        let two = start(with(
+            "n2",
+            keys,
+            &[("bind", &inner.to_string()), ("join", &load_balancer)],
+        ))
+        .await;
         let three = start(with("n3", keys, &[])).await;
         three.join(&[proxy(vec![one.address()]).await]).await.unwrap();
 
@@ -177,7 +182,7 @@ async fn all_forms_of_an_address_join_without_envelopes() {
 #[tokio::test]
 async fn a_failure_to_join_names_its_cause() {
     let keys = key_file("5a");
-    let others = key_file("6b");
+    let other_keys = key_file("6b");
     let hidden = free(6).to_string();
     let keys = Some(&keys);
     let seed = start(with("seed", keys, &[])).await;
@@ -188,19 +193,19 @@ async fn a_failure_to_join_names_its_cause() {
     ))
     .await;
 
-    let mut rotated = key_file("7c");
-    writeln!(rotated, "2 {}", "8d".repeat(32)).unwrap();
-    let mut behind = NamedTempFile::new().unwrap();
-    writeln!(behind, "2 {}", "8d".repeat(32)).unwrap();
-    let ahead = start(with("ahead", Some(&rotated), &[])).await;
+    let mut rotated_keys = key_file("7c");
+    writeln!(rotated_keys, "2 {}", "8d".repeat(32)).unwrap();
+    let mut stale_keys = NamedTempFile::new().unwrap();
+    writeln!(stale_keys, "2 {}", "8d".repeat(32)).unwrap();
+    let ahead = start(with("ahead", Some(&rotated_keys), &[])).await;
 
     let address = &seed.address().to_string()[..];
     let mut checks = tokio::task::JoinSet::new();
     for (config, seed, cause) in [
         (with("n", None, &[]), address, "has other keys"),
-        (with("n", Some(&others), &[]), address, "has other keys"),
+        (with("n", Some(&other_keys), &[]), address, "has other keys"),
         (
-            with("n", Some(&behind), &[]),
+            with("n", Some(&stale_keys), &[]),
             &ahead.address().to_string(),
             "has other keys",
         ),

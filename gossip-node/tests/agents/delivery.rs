@@ -17,8 +17,8 @@ use crate::{cluster, cluster_around, config, next};
 struct Outage(Arc<AtomicBool>);
 
 impl Outage {
-    fn set(&self, is_out: bool) {
-        self.0.store(is_out, Ordering::Relaxed);
+    fn set(&self, is_active: bool) {
+        self.0.store(is_active, Ordering::Relaxed);
     }
 }
 
@@ -57,12 +57,8 @@ async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
     let (agents, readers): (Vec<_>, Vec<_>) = cluster(3).await.into_iter().unzip();
     let readers: JoinSet<_> = readers.into_iter().map(|events| read(events, 12_000)).collect();
 
-    agents
-        .iter()
-        .map(|agent| burst(agent.clone(), 4_000))
-        .collect::<JoinSet<_>>()
-        .join_all()
-        .await;
+    let bursts: JoinSet<_> = agents.iter().map(|agent| burst(agent.clone(), 4_000)).collect();
+    bursts.join_all().await;
     let results = readers.join_all().await;
 
     assert!(
@@ -97,15 +93,15 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         let mut seed = config("n1", &[]);
         seed.bind = Some("127.0.0.1:0".to_owned());
         let agents = cluster_around(seed, 2).await;
-        let (agent, _) = Agent::start(config("n3", &[]).join(format!("localhost:{}", agents[0].0.address().port())))
-            .await
-            .unwrap();
+        let seed_by_name = format!("localhost:{}", agents[0].0.address().port());
+        let (agent, _) = Agent::start(config("n3", &[]).join(seed_by_name)).await.unwrap();
 
         burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
 
         for (agent, _) in &agents {
-            assert_eq!(read(agent.events(Some(0)), count).await.1, []);
+            let (_, gaps) = read(agent.events(Some(0)), count).await;
+            assert_eq!(gaps, []);
         }
     }
 }
@@ -127,17 +123,17 @@ async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_follows_an_event_within_a_second() {
     let folder = tempfile::tempdir().unwrap();
-    let mut stored = config("n1", &[]);
-    stored.data = Some(folder.path().into());
-    let (agent, _) = Agent::start(stored).await.unwrap();
+    let mut persistent_config = config("n1", &[]);
+    persistent_config.data = Some(folder.path().into());
+    let (agent, _) = Agent::start(persistent_config).await.unwrap();
 
     // Waits for some milliseconds, and then returns the size of the snapshot.
-    let saved_after = async |millis| {
+    let snapshot_len_after = async |millis| {
         tokio::time::sleep(std::time::Duration::from_millis(millis)).await;
         std::fs::read(folder.path().join("snapshot")).unwrap().len()
     };
 
-    let before = saved_after(40_500).await;
+    let before = snapshot_len_after(40_500).await;
     agent.event("deploy", "").await.unwrap();
-    assert!(saved_after(1_000).await > before);
+    assert!(snapshot_len_after(1_000).await > before);
 }

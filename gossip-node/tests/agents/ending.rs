@@ -60,21 +60,21 @@ async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
 
 #[test]
 fn the_end_of_a_runtime_is_a_goodbye() {
-    let runtime = || tokio::runtime::Runtime::new().unwrap();
-    let stays = runtime();
-    let ends = runtime();
-    let (one, _events) = stays.block_on(Agent::start(config("n1", &[]))).unwrap();
-    let (two, _) = ends.block_on(Agent::start(config("n2", &[&one]))).unwrap();
-    stays.block_on(until_async("they know each other", async || {
+    let new_runtime = || tokio::runtime::Runtime::new().unwrap();
+    let lasting_runtime = new_runtime();
+    let ending_runtime = new_runtime();
+    let (one, _events) = lasting_runtime.block_on(Agent::start(config("n1", &[]))).unwrap();
+    let (two, _) = ending_runtime.block_on(Agent::start(config("n2", &[&one]))).unwrap();
+    lasting_runtime.block_on(until_async("they know each other", async || {
         state(&one, "n2").await == Some(State::Alive)
     }));
 
-    drop(ends);
-    stays.block_on(until_async("it has left", async || {
+    drop(ending_runtime);
+    lasting_runtime.block_on(until_async("it has left", async || {
         state(&one, "n2").await == Some(State::Left)
     }));
     assert!(
-        matches!(stays.block_on(two.event("too", "late")), Err(Error::Ended)),
+        matches!(lasting_runtime.block_on(two.event("too", "late")), Err(Error::Ended)),
         "an error, and no wait for ever"
     );
 }
@@ -83,18 +83,18 @@ fn the_end_of_a_runtime_is_a_goodbye() {
 async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let mut agents = cluster(2).await;
     let folder = tempfile::tempdir().unwrap();
-    let mut third = config("n3", &[&agents[0].0]);
-    third.data = Some(folder.path().join("new"));
-    let (agent, _) = Agent::start(third.clone()).await.unwrap();
+    let mut n3_config = config("n3", &[&agents[0].0]);
+    n3_config.data = Some(folder.path().join("new"));
+    let (agent, _) = Agent::start(n3_config.clone()).await.unwrap();
     until_async("it has joined", async || agent.members().await.unwrap().len() == 3).await;
 
     let mut events = agents[0].0.events(None);
-    third.bind = Some(agent.address().to_string());
+    n3_config.bind = Some(agent.address().to_string());
     agent.stop().await.unwrap();
-    third.join.clear();
+    n3_config.join.clear();
 
     let start = Instant::now();
-    let (agent, _) = Agent::start(third).await.unwrap();
+    let (agent, _) = Agent::start(n3_config).await.unwrap();
     until_async("it is back", async || agent.members().await.unwrap().len() == 3).await;
 
     assert!(start.elapsed() < Duration::from_secs(5));
@@ -106,9 +106,10 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let one = agents.remove(0).0;
     agent.leave().await.unwrap();
     std::fs::write(folder.path().join("new/snapshot"), "nonsense").unwrap();
-    let mut fourth = config("n3", &[&one]);
-    (fourth.bind, fourth.data) = (Some(address), Some(folder.path().join("new")));
-    let (agent, _) = Agent::start(fourth).await.unwrap();
+    let mut seeded_config = config("n3", &[&one]);
+    seeded_config.bind = Some(address);
+    seeded_config.data = Some(folder.path().join("new"));
+    let (agent, _) = Agent::start(seeded_config).await.unwrap();
     until_async("it has joined again", async || {
         agent.members().await.unwrap().len() == 3
     })

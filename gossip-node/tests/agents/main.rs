@@ -18,7 +18,7 @@ use test_support::{TIMEOUT, until_async};
 
 /// Returns the configuration of an agent at an unused loopback address, which joins through `seeds`.
 fn config(name: &str, seeds: &[&Agent]) -> Config {
-    let mut config = Config::new(loopback::unused());
+    let mut config = Config::new(loopback::unused_address());
     config.name = Some(name.to_owned());
     config.join = seeds.iter().map(|seed| seed.address().to_string()).collect();
     config.set("protocol", "local").unwrap();

@@ -25,9 +25,9 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
         );
     }
 
-    let mut again = agents[1].0.events(Some(id - 1));
+    let mut history = agents[1].0.events(Some(id - 1));
     assert_eq!(
-        next(&mut again).await.unwrap().id,
+        next(&mut history).await.unwrap().id,
         id,
         "the number that the call returned"
     );
@@ -103,18 +103,18 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
 
     for events in &mut readers {
         let event = next(events).await.unwrap();
-        let EventKind::Member { change: Change::Tags, tags: told, .. } = event.what else {
+        let EventKind::Member { change: Change::Tags, tags: reported_tags, .. } = event.what else {
             panic!("{event:?}")
         };
-        assert_eq!((event.who.as_str(), told), ("n2", tags.clone()));
+        assert_eq!((event.who.as_str(), reported_tags), ("n2", tags.clone()));
     }
     until_async("the list has them", async || {
         agents[0].0.members().await.unwrap()[1].tags == tags
     })
     .await;
 
-    let long = Tags::from([("key".to_owned(), "v".repeat(508))]);
-    let error = agents[1].0.set_tags(long).await.unwrap_err().to_string();
+    let oversized_tags = Tags::from([("key".to_owned(), "v".repeat(508))]);
+    let error = agents[1].0.set_tags(oversized_tags).await.unwrap_err().to_string();
     assert!(error.contains("at most 512"), "{error}");
 }
 
@@ -133,9 +133,9 @@ async fn members_come_and_go_as_lines_with_their_names() {
     );
 
     // Each member was announced as alive only once, even if its name arrived later.
-    let mut all = agents[0].0.events(Some(0));
+    let mut history = agents[0].0.events(Some(0));
     let mut newcomers = 0;
-    while let Ok(Some(event)) = tokio::time::timeout(Duration::from_millis(50), all.next()).await {
+    while let Ok(Some(event)) = tokio::time::timeout(Duration::from_millis(50), history.next()).await {
         newcomers += u32::from(matches!(event.what, EventKind::Member { change: Change::Alive, .. }));
     }
     assert_eq!(newcomers, 2);
@@ -145,16 +145,16 @@ async fn members_come_and_go_as_lines_with_their_names() {
 async fn the_last_line_about_a_name_that_moved_says_alive() {
     let mut agents = cluster(2).await;
     let (former, _) = agents.pop().unwrap();
-    let old = former.address();
+    let former_address = former.address();
     let mut events = agents[0].0.events(None);
 
-    let (heir, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
+    let (successor, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
     former.stop().await.unwrap();
 
     for expected in [
-        (Change::Alive, heir.address()),
-        (Change::Dead, old),
-        (Change::Alive, heir.address()),
+        (Change::Alive, successor.address()),
+        (Change::Dead, former_address),
+        (Change::Alive, successor.address()),
     ] {
         let event = next(&mut events).await.unwrap();
         assert!(

@@ -99,24 +99,24 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
 async fn a_query_to_nobody_or_for_nobody_is_refused() {
     let agents = cluster(1).await;
     let agent: &Agent = &agents[0].0;
-    let refused = async |query| agent.query(query).await.unwrap_err().to_string();
+    let query_error = async |query| agent.query(query).await.unwrap_err().to_string();
 
-    let error = refused(Query { to: vec!["n7".to_owned()], ..Query::new("load") }).await;
+    let error = query_error(Query { to: vec!["n7".to_owned()], ..Query::new("load") }).await;
     assert!(error.contains("no member n7"), "{error}");
-    let error = refused(Query {
+    let error = query_error(Query {
         timeout: Duration::from_secs(600),
         ..Query::new("load")
     })
     .await;
     assert!(error.contains("lifetime or deadline"), "{error}");
-    let error = refused(Query {
+    let error = query_error(Query {
         payload: vec![0; 2_000].into(),
         ..Query::new("load")
     })
     .await;
     assert!(error.contains("has 2000 bytes"), "{error}");
 
-    assert!(refused(Query::new("")).await.starts_with("name: "));
+    assert!(query_error(Query::new("")).await.starts_with("name: "));
     assert!(
         agent
             .event("", "v2")
@@ -140,30 +140,30 @@ async fn a_query_to_nobody_or_for_nobody_is_refused() {
 #[tokio::test]
 async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
     let mut agents = cluster(3).await;
-    let to = |name: &str, seconds| Query {
+    let query_to = |name: &str, seconds| Query {
         to: vec![name.to_owned()],
         timeout: Duration::from_secs(seconds),
         ..Query::new("q")
     };
 
-    let slow = agents[0].0.query(to("n3", 50)).await.unwrap();
-    let waiting = asked(&mut agents[2].1).await;
+    let slow = agents[0].0.query(query_to("n3", 50)).await.unwrap();
+    let slow_id = asked(&mut agents[2].1).await;
 
     // Each loop makes more queries than the 64 that an agent can have open.
     for (number, name) in [(1, "n2"), (2, "n3")] {
         for _ in 0..100 {
-            let answers = agents[0].0.query(to(name, 60)).await.unwrap();
-            let query = asked(&mut agents[number].1).await;
-            agents[number].0.answer(query, "quick").await.unwrap();
+            let answers = agents[0].0.query(query_to(name, 60)).await.unwrap();
+            let query_id = asked(&mut agents[number].1).await;
+            agents[number].0.answer(query_id, "quick").await.unwrap();
             assert_eq!(collect(answers).await, [format!("{name} quick")]);
         }
     }
 
     for _ in 0..100 {
-        drop(agents[0].0.query(to("n2", 60)).await.unwrap());
+        drop(agents[0].0.query(query_to("n2", 60)).await.unwrap());
     }
 
-    agents[2].0.answer(waiting, "late").await.unwrap();
+    agents[2].0.answer(slow_id, "late").await.unwrap();
     assert_eq!(collect(slow).await, ["n3 late"]);
 }
 
@@ -201,7 +201,7 @@ async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_seve
 #[tokio::test]
 async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() {
     let mut agents = cluster(4).await;
-    let query = |seconds| Query {
+    let query_to_n4 = |seconds| Query {
         to: vec!["n4".to_owned()],
         timeout: Duration::from_secs(seconds),
         ..Query::new("q")
@@ -211,20 +211,20 @@ async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() 
     // Each of the three origins stays below its limit of 64 open queries, but n4 has to keep all 180.
     for origin in (0..3).cycle().take(180) {
         open.push((
-            agents[origin].0.query(query(50)).await.unwrap(),
+            agents[origin].0.query(query_to_n4(50)).await.unwrap(),
             asked(&mut agents[3].1).await,
         ));
     }
 
     for _ in 0..1_100 {
-        let answers = agents[0].0.query(query(60)).await.unwrap();
-        let line = asked(&mut agents[3].1).await;
-        agents[3].0.answer(line, "quick").await.unwrap();
+        let answers = agents[0].0.query(query_to_n4(60)).await.unwrap();
+        let query_id = asked(&mut agents[3].1).await;
+        agents[3].0.answer(query_id, "quick").await.unwrap();
         assert_eq!(collect(answers).await, ["n4 quick"]);
     }
 
-    for (answers, line) in open {
-        agents[3].0.answer(line, "late").await.unwrap();
+    for (answers, query_id) in open {
+        agents[3].0.answer(query_id, "late").await.unwrap();
         assert_eq!(collect(answers).await, ["n4 late"]);
     }
 }

@@ -32,7 +32,7 @@ async fn shown(events: &mut Events, expected: &Tags) -> Change {
 
 /// Runs a member named `old` that speaks wire version 1.
 async fn old_member(seed: SocketAddr) {
-    let socket = UdpSocket::bind(loopback::unused()).await.unwrap();
+    let socket = UdpSocket::bind(loopback::unused_address()).await.unwrap();
     let began = std::time::Instant::now();
     let now = || Instant::ZERO + began.elapsed();
     // The metadata are the length of the name, and the name.
@@ -62,14 +62,14 @@ async fn old_member(seed: SocketAddr) {
 #[tokio::test]
 async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     let (one, mut events) = Agent::start(config("n1", &[])).await.unwrap();
-    let mut tagged = config("n2", &[&one]);
-    tagged.tags = long("a");
-    let (two, _) = Agent::start(tagged).await.unwrap();
+    let mut tagged_config = config("n2", &[&one]);
+    tagged_config.tags = long("a");
+    let (two, _) = Agent::start(tagged_config).await.unwrap();
     shown(&mut events, &long("a")).await;
 
     two.event("early", "").await.unwrap();
-    let (three, mut late) = Agent::start(config("n3", &[&one])).await.unwrap();
-    let listed = async || {
+    let (three, mut newcomer_events) = Agent::start(config("n3", &[&one])).await.unwrap();
+    let n2_at_newcomer = async || {
         three
             .members()
             .await
@@ -78,32 +78,27 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
             .find(|member| member.name == "n2")
     };
     until_async("n3 lists n2", async || {
-        listed()
+        n2_at_newcomer()
             .await
             .inspect(|member| assert_eq!(member.tags, long("a")))
             .is_some()
     })
     .await;
-    assert_eq!(shown(&mut late, &long("a")).await, Change::Alive);
+    assert_eq!(shown(&mut newcomer_events, &long("a")).await, Change::Alive);
 
     for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
         assert_eq!(
-            [shown(&mut events, &tags).await, shown(&mut late, &tags).await],
+            [
+                shown(&mut events, &tags).await,
+                shown(&mut newcomer_events, &tags).await
+            ],
             [Change::Tags; 2]
         );
         for agent in [&one, &two, &three] {
-            assert_eq!(
-                agent
-                    .members()
-                    .await
-                    .unwrap()
-                    .iter()
-                    .find(|member| member.name == "n2")
-                    .unwrap()
-                    .tags,
-                tags
-            );
+            let members = agent.members().await.unwrap();
+            let n2 = members.iter().find(|member| member.name == "n2").unwrap();
+            assert_eq!(n2.tags, tags);
         }
     }
 }

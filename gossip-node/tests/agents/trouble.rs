@@ -15,7 +15,7 @@ use crate::{cluster, config};
 
 #[tokio::test]
 async fn a_wrong_configuration_is_refused_in_words() {
-    let with = |key, text: &str| {
+    let config_with = |key, text: &str| {
         let mut config = Config::new("127.0.0.1:0");
         config.set(key, text).unwrap();
         config
@@ -25,31 +25,37 @@ async fn a_wrong_configuration_is_refused_in_words() {
 
     for (config, parts) in [
         (
-            with("bind", "no such interface"),
+            config_with("bind", "no such interface"),
             ["bind", "This machine has 127.0.0.1 (lo)"],
         ),
         (
-            with("bind", "203.0.113.0/24"),
+            config_with("bind", "203.0.113.0/24"),
             ["bind", "no subnet with an address of this machine"],
         ),
         (
-            with("advertise", "0.0.0.0"),
+            config_with("advertise", "0.0.0.0"),
             ["advertise", "others cannot reach 0.0.0.0"],
         ),
-        (with("advertise", "::1"), ["advertise", "::1 is IPv6"]),
+        (config_with("advertise", "::1"), ["advertise", "::1 is IPv6"]),
         (
-            with("bind", "192.0.2.1"),
+            config_with("bind", "192.0.2.1"),
             ["cannot listen at 192.0.2.1:7400", "this machine"],
         ),
-        (with("bind", &taken.to_string()), ["cannot listen at", "Another agent"]),
         (
-            with("join", "::1,fe80::1"),
+            config_with("bind", &taken.to_string()),
+            ["cannot listen at", "Another agent"],
+        ),
+        (
+            config_with("join", "::1,fe80::1"),
             ["join", "::1 is IPv6, and this agent is bound to 127.0.0.1"],
         ),
-        (with("name", "a\nb"), ["name", "printable"]),
-        (with("keyring", "/does/not/exist"), ["keyring", "/does/not/exist"]),
-        (with("keyring", "/dev/null"), ["keyring", "device"]),
-        (with("data", "/dev/null/x"), ["data", "/dev/null/x"]),
+        (config_with("name", "a\nb"), ["name", "printable"]),
+        (
+            config_with("keyring", "/does/not/exist"),
+            ["keyring", "/does/not/exist"],
+        ),
+        (config_with("keyring", "/dev/null"), ["keyring", "device"]),
+        (config_with("data", "/dev/null/x"), ["data", "/dev/null/x"]),
     ] {
         let error = Agent::start(config).await.unwrap_err().to_string();
         assert!(parts.iter().all(|part| error.contains(part)), "{error}");
@@ -153,16 +159,16 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let keys = folder.path().join("keys");
     write_keys(&keys, &[1]);
-    let sealed = |name, seeds: &[&Agent]| {
+    let encrypted_config = |name, seeds: &[&Agent]| {
         let mut config = config(name, seeds);
         config.keyring = Some(keys.clone());
         config
     };
 
-    let (one, _) = Agent::start(sealed("n1", &[])).await.unwrap();
-    let (two, _) = Agent::start(sealed("n2", &[&one])).await.unwrap();
+    let (one, _) = Agent::start(encrypted_config("n1", &[])).await.unwrap();
+    let (two, _) = Agent::start(encrypted_config("n2", &[&one])).await.unwrap();
 
-    let knows = async |name: &str, tags: &Tags| {
+    let wait_for_member = async |name: &str, tags: &Tags| {
         until_async("the other agent sees it", async || {
             one.members()
                 .await
@@ -174,38 +180,41 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     };
     let tags = |value: &str| Tags::from([("rack".to_owned(), value.to_owned())]);
 
-    knows("n2", &Tags::new()).await;
+    wait_for_member("n2", &Tags::new()).await;
     two.set_tags(tags("7")).await.unwrap();
 
-    let mut new = sealed("n3", &[&one]);
-    new.bind = Some("127.0.0.1:1".to_owned());
-    let reloaded = two.reload(new.clone()).await.unwrap();
+    let mut new_config = encrypted_config("n3", &[&one]);
+    new_config.bind = Some("127.0.0.1:1".to_owned());
+    let reloaded = two.reload(new_config.clone()).await.unwrap();
     assert_eq!((reloaded.changed, reloaded.restart), (vec!["name"], vec!["bind"]));
-    knows("n3", &tags("7")).await;
+    wait_for_member("n3", &tags("7")).await;
 
-    new.tags = tags("8");
-    new.protocol.fanout = Some(FanoutLaw(Fanout::Fixed(3)));
-    assert_eq!(two.reload(new.clone()).await.unwrap().changed, ["tags", "protocol"]);
-    knows("n3", &tags("8")).await;
+    new_config.tags = tags("8");
+    new_config.protocol.fanout = Some(FanoutLaw(Fanout::Fixed(3)));
+    assert_eq!(
+        two.reload(new_config.clone()).await.unwrap().changed,
+        ["tags", "protocol"]
+    );
+    wait_for_member("n3", &tags("8")).await;
 
     write_keys(&keys, &[2, 1]);
-    assert_eq!(two.reload(new.clone()).await.unwrap().changed, ["keyring"]);
+    assert_eq!(two.reload(new_config.clone()).await.unwrap().changed, ["keyring"]);
     // This counts the datagrams that n1 refuses because it does not have their key.
-    let accepted = async || one.counters().await.unwrap()["datagrams_unknown_key"];
-    until_async("the second key is in use", async || accepted().await > 0).await;
+    let unknown_key_count = async || one.counters().await.unwrap()["datagrams_unknown_key"];
+    until_async("the second key is in use", async || unknown_key_count().await > 0).await;
 
-    one.reload(sealed("n1", &[])).await.unwrap();
-    let before = accepted().await;
+    one.reload(encrypted_config("n1", &[])).await.unwrap();
+    let before = unknown_key_count().await;
     two.event("sealed", "with the second key").await.unwrap();
     let mut events = one.events(Some(0));
     while !crate::next_news(&mut events).await.contains("second key") {}
-    assert_eq!(accepted().await, before);
+    assert_eq!(unknown_key_count().await, before);
 
     std::fs::write(&keys, "nonsense").unwrap();
-    new.name = Some("n4".to_owned());
-    let error = two.reload(new).await.unwrap_err().to_string();
+    new_config.name = Some("n4".to_owned());
+    let error = two.reload(new_config).await.unwrap_err().to_string();
     assert!(error.contains("keyring") && error.contains("keys:1"), "{error}");
-    knows("n3", &tags("8")).await;
+    wait_for_member("n3", &tags("8")).await;
 }
 
 #[tokio::test]

@@ -111,7 +111,8 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
     }
 
     let post = || node.call("POST", "/api/events", r#"{"name":"refused"}"#);
-    for answer in <[_; 2]>::from(tokio::join!(post(), post())) {
+    let (first, second) = tokio::join!(post(), post());
+    for answer in [first, second] {
         assert!(
             answer.status == 429 && answer.head.contains("retry-after: 1"),
             "{answer:?}"

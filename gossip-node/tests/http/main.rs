@@ -32,7 +32,7 @@ struct Node {
 
 impl Node {
     async fn start(name: &str, seeds: &[&Node]) -> Self {
-        let mut config = Config::new(loopback::unused());
+        let mut config = Config::new(loopback::unused_address());
         config.name = Some(name.to_owned());
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
         config.set("protocol", "local").unwrap();
@@ -57,12 +57,12 @@ impl Node {
         for node in &nodes {
             until_async("all know the names of all", async || {
                 let members = node.get("/api/members").await.json();
-                let names = members
+                let named_members = members
                     .as_array()
                     .unwrap()
                     .iter()
                     .filter(|row| row["name"].as_str().unwrap().starts_with('n'));
-                names.count() == size
+                named_members.count() == size
             })
             .await;
         }
@@ -112,12 +112,11 @@ impl Stream {
     async fn next(&mut self) -> Option<Value> {
         loop {
             let mut line = String::new();
-            if timeout(TIMEOUT, self.io.read_line(&mut line))
+            let len = timeout(TIMEOUT, self.io.read_line(&mut line))
                 .await
                 .expect("a line in time")
-                .unwrap()
-                == 0
-            {
+                .unwrap();
+            if len == 0 {
                 return None;
             }
             if let Some(data) = line.strip_prefix("data: ") {

@@ -20,17 +20,17 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     );
     assert!(!page.body.contains("://"), "a file from elsewhere");
 
-    for (file, kind) in [
+    for (file, content_type) in [
         ("style.css", "text/css"),
         ("app.js", "text/javascript"),
         ("parts.js", "text/javascript"),
         ("vendor/vue.js", "text/javascript"),
     ] {
-        let answer = node.get(&format!("/{file}")).await;
+        let response = node.get(&format!("/{file}")).await;
         assert!(
-            answer.status == 200 && answer.head.contains(kind),
+            response.status == 200 && response.head.contains(content_type),
             "{file}: {}",
-            answer.head
+            response.head
         );
     }
 }

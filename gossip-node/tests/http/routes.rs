@@ -9,20 +9,20 @@ use crate::{Node, Stream};
 #[tokio::test]
 async fn an_agent_tells_about_itself_and_takes_tags() {
     let node = Node::start("n1", &[]).await;
-    let me = node.get("/api/self").await.json();
+    let info = node.get("/api/self").await.json();
     let expected = json!({
         "name": "n1", "address": node.agent.address().to_string(), "version": env!("CARGO_PKG_VERSION"), "network": "",
         "tags": {}, "members": {"alive": 1, "dead": 0, "left": 0}, "health_score": 0, "key_ids": [], "page": null,
     });
-    assert_eq!(me, expected);
+    assert_eq!(info, expected);
 
-    let tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
+    let patch_tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
     assert_eq!(
-        tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await,
+        patch_tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await,
         json!({"rack": "7", "old": "1"})
     );
     assert_eq!(
-        tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await,
+        patch_tags(r#"{"tags":{"zone":"b","old":null,"none":null}}"#).await,
         json!({"rack": "7", "zone": "b"})
     );
 
@@ -56,29 +56,16 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
         nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3"
     })
     .await;
-    assert_eq!(
-        nodes[0]
-            .call("DELETE", &format!("/api/members/{address}"), "")
-            .await
-            .status,
-        204
-    );
+    let removal = nodes[0].call("DELETE", &format!("/api/members/{address}"), "").await;
+    assert_eq!(removal.status, 204);
     for node in &nodes {
         until_async("all list it as left", async || {
             node.get("/api/members?state=left").await.json()[0]["name"] == "n3"
         })
         .await;
     }
-    assert_eq!(
-        nodes[1]
-            .get("/api/members?state=alive,dead")
-            .await
-            .json()
-            .as_array()
-            .unwrap()
-            .len(),
-        2
-    );
+    let remaining = nodes[1].get("/api/members?state=alive,dead").await.json();
+    assert_eq!(remaining.as_array().unwrap().len(), 2);
 }
 
 #[tokio::test]
@@ -106,19 +93,19 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
         (&json!("n1"), &json!("deploy"), &json!("v2 ü"))
     );
 
-    let own = nodes[0].get("/api/events?what=event:deploy").await.json();
+    let origin_history = nodes[0].get("/api/events?what=event:deploy").await.json();
     assert_eq!(
-        (own[0]["id"].clone(), own.as_array().unwrap().len()),
+        (
+            origin_history[0]["id"].clone(),
+            origin_history.as_array().unwrap().len()
+        ),
         (started.json()["id"].clone(), 1)
     );
 
-    assert_eq!(
-        nodes[0]
-            .call("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#)
-            .await
-            .status,
-        202
-    );
+    let sent = nodes[0]
+        .call("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#)
+        .await;
+    assert_eq!(sent.status, 202);
     let message = stream.next().await.unwrap();
     assert_eq!(
         (&message["what"], &message["payload_base64"]),
@@ -130,25 +117,25 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
 #[tokio::test]
 async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
     let nodes = Node::cluster(2).await;
-    let mut asked = nodes[1].stream("/api/events?what=query:load").await;
-    let ask = "/api/queries";
+    let mut queries = nodes[1].stream("/api/events?what=query:load").await;
+    let query_path = "/api/queries";
     let body = r#"{"name":"load","to":["n2"],"timeout":"10s"}"#;
 
-    let answer = async |asked: &mut Stream| {
-        let id = asked.next().await.unwrap()["id"].clone();
+    let answer_next = async |queries: &mut Stream| {
+        let id = queries.next().await.unwrap()["id"].clone();
         let path = format!("/api/queries/{id}/answer");
         assert_eq!(nodes[1].call("POST", &path, r#"{"payload":"0.3"}"#).await.status, 204);
         let again = nodes[1].call("POST", &path, r#"{"payload":"0.3"}"#).await;
         assert_eq!(again.status, 409, "only the first answer counts: {again:?}");
     };
 
-    let (answers, ()) = tokio::join!(nodes[0].call("POST", ask, body), answer(&mut asked));
+    let (answers, ()) = tokio::join!(nodes[0].call("POST", query_path, body), answer_next(&mut queries));
     let expected = json!({"who": "n2", "from": nodes[1].agent.address(), "generation": 0, "payload": "0.3"});
     assert_eq!(answers.json(), json!({"members": 1, "answers": [expected]}));
 
-    let mut answers = nodes[0].open(Request::new("POST", ask).body(body)).await;
+    let mut answers = nodes[0].open(Request::new("POST", query_path).body(body)).await;
     assert_eq!(answers.next().await, Some(json!({"members": 1})));
-    answer(&mut asked).await;
+    answer_next(&mut queries).await;
     assert_eq!(answers.next().await, Some(expected));
     assert_eq!(answers.next().await, None);
 }
@@ -161,8 +148,11 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     assert_eq!(two.call("POST", "/api/join", &seeds).await.status, 204);
     assert_eq!(two.get("/api/members").await.json().as_array().unwrap().len(), 2);
 
-    let nobody = two.call("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
-    assert_eq!((nobody.status, nobody.json()["field"].clone()), (404, json!("seeds")));
+    let failed_join = two.call("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
+    assert_eq!(
+        (failed_join.status, failed_join.json()["field"].clone()),
+        (404, json!("seeds"))
+    );
 
     let mut stream = two.stream("/api/events").await;
     assert_eq!(two.call("POST", "/api/leave", "").await.status, 204);
@@ -180,10 +170,10 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
 #[tokio::test]
 async fn each_error_names_the_field_and_the_remedy() {
     let node = Node::start("n1", &[]).await;
-    let long = json!({"name": "a", "payload": "x".repeat(5000)}).to_string();
-    let huge = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
-    let tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
-    let seeds = json!({"seeds": vec!["h"; 100]}).to_string();
+    let long_event = json!({"name": "a", "payload": "x".repeat(5000)}).to_string();
+    let huge_event = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
+    let long_tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
+    let many_seeds = json!({"seeds": vec!["h"; 100]}).to_string();
 
     // Each case gives the request and its body, and the expected status, field and part of the error's detail.
     for (request, body, status, field, part) in [
@@ -214,12 +204,12 @@ async fn each_error_names_the_field_and_the_remedy() {
         ),
         (
             "POST /api/events",
-            &long,
+            &long_event,
             413,
             "payload",
             "5000 bytes are more than the 10",
         ),
-        ("POST /api/events", &huge, 413, "", "send less"),
+        ("POST /api/events", &huge_event, 413, "", "send less"),
         (
             "PATCH /api/self",
             r#"{"tags":{"a":7}}"#,
@@ -228,7 +218,7 @@ async fn each_error_names_the_field_and_the_remedy() {
             "expected a string",
         ),
         ("PATCH /api/self", r#"{"tags":{"":"7"}}"#, 400, "tags", "needs a key"),
-        ("PATCH /api/self", &tag, 400, "tags", "at most 512"),
+        ("PATCH /api/self", &long_tag, 400, "tags", "at most 512"),
         (
             "GET /api/members?state=gone",
             "",
@@ -281,17 +271,17 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("POST /api/queries/x/answer", "{}", 400, "id", "not a whole number"),
         ("POST /api/messages", r#"{"to":"n9"}"#, 404, "to", "no member n9"),
         ("POST /api/join", r#"{"seeds":[]}"#, 400, "seeds", "at least one"),
-        ("POST /api/join", &seeds, 400, "seeds", "100 seeds, at most"),
+        ("POST /api/join", &many_seeds, 400, "seeds", "100 seeds, at most"),
         ("GET /api/nothing", "", 404, "", "openapi.json"),
         ("PUT /api/events", "", 405, "", "Allow"),
     ] {
         let (method, path) = request.split_once(' ').unwrap();
-        let answer = node.call(method, path, body).await;
+        let response = node.call(method, path, body).await;
 
-        let problem = answer.json();
-        assert!(answer.head.contains("application/problem+json"), "{answer:?}");
+        let problem = response.json();
+        assert!(response.head.contains("application/problem+json"), "{response:?}");
         assert_eq!(
-            (answer.status, problem["status"].as_u64()),
+            (response.status, problem["status"].as_u64()),
             (status, Some(status.into())),
             "{request}: {problem}"
         );

@@ -61,7 +61,7 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
         .unwrap()
         .split_once("/#")
         .unwrap();
-    let ask = async |method, path, headers: &[&str]| {
+    let request = async |method, path, headers: &[&str]| {
         Request::new(method, path)
             .headers(headers)
             .send_async(TcpStream::connect(address).await.unwrap())
@@ -70,11 +70,11 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
 
     let authorization = format!("Authorization: Bearer {token}");
     assert_eq!(
-        ask("GET", "/api/self", &[&authorization]).await.json()["page"],
+        request("GET", "/api/self", &[&authorization]).await.json()["page"],
         server.page().unwrap()
     );
     assert_eq!(
-        ask("POST", "/api/reload", &[&authorization]).await.json()["field"],
+        request("POST", "/api/reload", &[&authorization]).await.json()["field"],
         "bind"
     );
 
@@ -84,7 +84,7 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
         ("POST", "/api/leave"),
         ("GET", "/api/none"),
     ] {
-        let refused = ask(method, path, &[]).await;
+        let refused = request(method, path, &[]).await;
         assert_eq!(
             (refused.status, refused.json()["field"].as_str()),
             (401, Some("Authorization")),
@@ -92,6 +92,6 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
         );
     }
 
-    let metrics = ask("GET", "/metrics", &[]).await;
+    let metrics = request("GET", "/metrics", &[]).await;
     assert!(metrics.body.contains("name=\"n1\"") && metrics.body.contains("hearsay_members{state=\"alive\"} 1"));
 }

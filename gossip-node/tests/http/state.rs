@@ -8,13 +8,8 @@ use crate::Node;
 #[tokio::test]
 async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
     let nodes = Node::cluster(2).await;
-    assert_eq!(
-        nodes[0]
-            .call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#)
-            .await
-            .status,
-        204
-    );
+    let written = nodes[0].call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await;
+    assert_eq!(written.status, 204);
     until_async("it arrives", async || {
         nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200
     })
@@ -44,28 +39,28 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 async fn a_wrong_request_names_its_field_and_changes_nothing() {
     let node = Node::start("n1", &[]).await;
     // JSON escapes this character as six bytes, so these are the longest possible bodies.
-    let value = |len| json!({"value": "\u{1}".repeat(len)}).to_string();
+    let body_of_len = |len| json!({"value": "\u{1}".repeat(len)}).to_string();
 
     for (method, path, body, status, field) in [
         ("PUT", "/api/state/k", "{}", 400, "value"),
         ("PUT", "/api/state/k", r#"{"value":7}"#, 400, "value"),
         ("PUT", "/api/state/k", r#"{"value_base64":"?"}"#, 400, "value_base64"),
-        ("PUT", "/api/state/a%0Ab", &value(1), 400, "key"),
-        ("PUT", "/api/state/k", &value(65_536), 413, "value"),
-        ("PUT", "/api/state/k?member=n2", &value(1), 400, "member"),
+        ("PUT", "/api/state/a%0Ab", &body_of_len(1), 400, "key"),
+        ("PUT", "/api/state/k", &body_of_len(65_536), 413, "value"),
+        ("PUT", "/api/state/k?member=n2", &body_of_len(1), 400, "member"),
         ("DELETE", "/api/state/k?member=n2", "", 400, "member"),
         ("DELETE", "/api/state/k", "", 404, "key"),
         ("GET", "/api/state/k", "", 404, "key"),
         ("GET", "/api/state?member=n9", "", 404, "member"),
     ] {
-        let answer = node.call(method, path, body).await;
+        let response = node.call(method, path, body).await;
         assert_eq!(
-            (answer.status, &answer.json()["field"]),
+            (response.status, &response.json()["field"]),
             (status, &json!(field)),
             "{method} {path}"
         );
     }
 
     assert_eq!(node.get("/api/state").await.json()["entries"], json!([]));
-    assert_eq!(node.call("PUT", "/api/state/k", &value(65_535)).await.status, 204);
+    assert_eq!(node.call("PUT", "/api/state/k", &body_of_len(65_535)).await.status, 204);
 }

@@ -14,7 +14,7 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
         ids.push(node.agent.event(name, "").await.unwrap());
     }
 
-    let first = async |path: &str, headers: &[&str]| {
+    let first_line = async |path: &str, headers: &[&str]| {
         node.open(Request::new("GET", path).headers(headers))
             .await
             .next()
@@ -22,17 +22,20 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
             .unwrap()
     };
 
-    assert_eq!(first("/api/events?after=0&what=event", &[]).await["name"], "a");
-    assert_eq!(first(&format!("/api/events?after={}", ids[0]), &[]).await["name"], "b");
-    let last = format!("Last-Event-ID: {}", ids[1]);
+    assert_eq!(first_line("/api/events?after=0&what=event", &[]).await["name"], "a");
     assert_eq!(
-        first("/api/events?after=0", &[&last]).await["name"],
+        first_line(&format!("/api/events?after={}", ids[0]), &[]).await["name"],
+        "b"
+    );
+    let last_id_header = format!("Last-Event-ID: {}", ids[1]);
+    assert_eq!(
+        first_line("/api/events?after=0", &[&last_id_header]).await["name"],
         "c",
         "a browser that returns sends both"
     );
-    assert_eq!(first("/api/events?after=0&what=event:c", &[]).await["name"], "c");
+    assert_eq!(first_line("/api/events?after=0&what=event:c", &[]).await["name"], "c");
     // The ids of lines begin at a number derived from the agent's start time, so 1 belongs to an earlier run.
-    let gap = first("/api/events?what=event", &["Last-Event-ID: 1"]).await;
+    let gap = first_line("/api/events?what=event", &["Last-Event-ID: 1"]).await;
     assert_eq!(
         (&gap["what"], &gap["missed"]),
         (&json!("gap"), &Value::Null),
@@ -44,9 +47,9 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
         members.head.contains(&format!("last-event-id: {}", ids[2])),
         "{members:?}"
     );
-    let mut now = node.stream("/api/events").await;
+    let mut live_stream = node.stream("/api/events").await;
     node.agent.event("d", "").await.unwrap();
-    assert_eq!(now.next().await.unwrap()["name"], "d");
+    assert_eq!(live_stream.next().await.unwrap()["name"], "d");
 }
 
 #[tokio::test]
@@ -57,23 +60,33 @@ async fn a_list_has_the_newest_lines_or_those_after_one() {
         ids.push(node.agent.event("count", number.to_string()).await.unwrap());
     }
 
-    let list = async |path: String| {
-        let list = node.get(&path).await.json();
-        let list = list
+    let list_payloads = async |path: String| {
+        let events = node.get(&path).await.json();
+        let payloads = events
             .as_array()
             .unwrap()
             .iter()
             .map(|event| event["payload"].as_str().unwrap().to_owned());
-        list.collect::<Vec<_>>()
+        payloads.collect::<Vec<_>>()
     };
 
     assert_eq!(
-        list("/api/events?what=event&limit=2".to_owned()).await,
+        list_payloads("/api/events?what=event&limit=2".to_owned()).await,
         ["1098", "1099"]
     );
-    assert_eq!(list(format!("/api/events?limit=2&after={}", ids[4])).await, ["5", "6"]);
-    assert_eq!(list("/api/events?what=event&after=0".to_owned()).await.len(), 1000);
-    assert!(list(format!("/api/events?after={}", ids[1099])).await.is_empty());
+    assert_eq!(
+        list_payloads(format!("/api/events?limit=2&after={}", ids[4])).await,
+        ["5", "6"]
+    );
+    assert_eq!(
+        list_payloads("/api/events?what=event&after=0".to_owned()).await.len(),
+        1000
+    );
+    assert!(
+        list_payloads(format!("/api/events?after={}", ids[1099]))
+            .await
+            .is_empty()
+    );
 }
 
 /// A reader that does not read costs no additional memory, and delays no other reader.
@@ -85,7 +98,7 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     let mut quick = node.stream("/api/events?what=event").await;
 
     let payload = "x".repeat(1000);
-    let mut before = 0;
+    let mut memory_before = 0;
     for number in 1..=EVENTS {
         node.agent.event("flood", &payload).await.unwrap();
         if number % 100 == 0 {
@@ -95,11 +108,11 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
         }
         if number == EVENTS / 4 {
             // By now the history is full.
-            before = memory();
+            memory_before = memory();
         }
     }
 
-    let grown = memory().saturating_sub(before);
+    let grown = memory().saturating_sub(memory_before);
     assert!(grown < 8 << 20, "{grown} bytes more, and 15 MB were sent");
 
     let mut lines: Vec<Value> = Vec::new();
@@ -107,9 +120,9 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
         lines.push(stuck.next().await.unwrap());
     }
     let missed = lines.last().unwrap()["missed"].as_u64().unwrap();
-    let next = stuck.next().await.unwrap();
+    let after_gap = stuck.next().await.unwrap();
     assert_eq!(
-        next["id"].as_u64().unwrap(),
+        after_gap["id"].as_u64().unwrap(),
         lines[0]["id"].as_u64().unwrap() + lines.len() as u64 - 1 + missed
     );
     assert!(missed > EVENTS / 2);

@@ -20,7 +20,7 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     let network = MemoryNetwork::new();
     let [n1, _n2, n3] = cluster(&network, |builder| builder).await;
     let mut events = n1.events(None);
-    let cut = Instant::now();
+    let partitioned_at = Instant::now();
 
     network.partition([n3.address()]);
     let event = events.next().await.unwrap();
@@ -28,7 +28,11 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
         matches!(event.what, EventKind::Member { change: Change::Dead, .. }) && event.who == "n3",
         "{event}"
     );
-    assert!((S(3)..S(30)).contains(&cut.elapsed()), "{:?}", cut.elapsed());
+    assert!(
+        (S(3)..S(30)).contains(&partitioned_at.elapsed()),
+        "{:?}",
+        partitioned_at.elapsed()
+    );
 
     sleep(S(600)).await;
     network.heal();
@@ -98,21 +102,19 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     sleep(S(5)).await;
 
     let (_n3, events) = builder(&network, 3).start().await.unwrap();
-    let name = async |event: Event| {
+    let event_name = async |event: Event| {
         if let EventKind::Event { name, .. } = event.what {
             Some(name)
         } else {
             None
         }
     };
-    assert_eq!(
-        events
-            .take_until(sleep(S(5)))
-            .filter_map(name)
-            .collect::<Vec<_>>()
-            .await,
-        ["lasting"]
-    );
+    let names = events
+        .take_until(sleep(S(5)))
+        .filter_map(event_name)
+        .collect::<Vec<_>>()
+        .await;
+    assert_eq!(names, ["lasting"]);
 
     // An event cannot live longer than the cluster's `event_lifetime` of 60 s.
     let error = n1
@@ -139,22 +141,25 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
 }
 
 /// A transport whose receiving fails until the given time.
-struct Failing(MemoryTransport, Instant);
+struct Failing {
+    inner: MemoryTransport,
+    fails_until: Instant,
+}
 
 impl Transport for Failing {
     fn address(&self) -> SocketAddr {
-        self.0.address()
+        self.inner.address()
     }
 
     fn send(&mut self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        self.0.send(to, datagram)
+        self.inner.send(to, datagram)
     }
 
     fn poll_receive(&mut self, context: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<(usize, SocketAddr)>> {
-        if Instant::now() < self.1 {
+        if Instant::now() < self.fails_until {
             return Poll::Ready(Err(io::ErrorKind::NetworkDown.into()));
         }
-        self.0.poll_receive(context, buffer)
+        self.inner.poll_receive(context, buffer)
     }
 }
 
@@ -162,7 +167,10 @@ impl Transport for Failing {
 async fn an_agent_outlasts_the_errors_of_its_transport() {
     let network = MemoryNetwork::new();
     let [n1] = cluster(&network, |builder| builder).await;
-    let transport = Failing(network.bind(address(2)).unwrap(), Instant::now() + S(20));
+    let transport = Failing {
+        inner: network.bind(address(2)).unwrap(),
+        fails_until: Instant::now() + S(20),
+    };
     let (n2, _) = Agent::builder()
         .transport(transport)
         .join(n1.address())

@@ -48,23 +48,27 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
 #[tokio::test]
 async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let start = |name, own_thread| {
+    let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
+    let new_builder = |name, own_thread| {
         Agent::builder()
             .name(name)
-            .bind(any)
+            .bind(any_port)
             .protocol(protocol.clone())
             .own_thread(own_thread)
     };
 
-    let (judge, _) = start("judge", true).start().await.unwrap();
-    let (own, _) = start("own", true).join(judge.address()).start().await.unwrap();
+    let (observer, _) = new_builder("judge", true).start().await.unwrap();
+    let (own, _) = new_builder("own", true).join(observer.address()).start().await.unwrap();
     own.wait_until_synced(S(30)).await.unwrap();
-    let (shared, _) = start("shared", false).join(judge.address()).start().await.unwrap();
+    let (shared, _) = new_builder("shared", false)
+        .join(observer.address())
+        .start()
+        .await
+        .unwrap();
     shared.wait_until_synced(S(30)).await.unwrap();
 
-    let state = |name| {
-        judge
+    let observed_state = |name| {
+        observer
             .members_now()
             .iter()
             .find(|member| member.name == name)
@@ -72,13 +76,13 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
     };
     // This wait is synchronous, so it blocks the runtime on which the agent `shared` runs.
     test_support::until("the blocked agent is declared dead", || {
-        state("shared") == Some(State::Dead)
+        observed_state("shared") == Some(State::Dead)
     });
-    assert_eq!(state("own"), Some(State::Alive));
+    assert_eq!(observed_state("own"), Some(State::Alive));
 
     let address = own.address();
     own.leave().await.unwrap();
-    let taken = Agent::builder().bind(judge.address()).own_thread(true).start().await;
+    let taken = Agent::builder().bind(observer.address()).own_thread(true).start().await;
     assert!(matches!(taken, Err(Error::Bind { .. })));
     assert!(std::net::UdpSocket::bind(address).is_ok(), "its socket is closed");
 }
@@ -93,7 +97,7 @@ fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
         .unwrap();
     runtime.block_on(async {
         let network = MemoryNetwork::seeded(seed);
-        let [last, agents @ ..] = cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
+        let [n1, agents @ ..] = cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
 
         network.set_loss(0.2);
         network.cut(address(2), address(3));
@@ -102,13 +106,11 @@ fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
             agent.event("deploy", "v2").await.unwrap();
         }
 
-        last.stop().await.unwrap();
+        n1.stop().await.unwrap();
         sleep(S(20)).await;
-        let (_again, _) = builder(&network, 1).join(address(2)).start().await.unwrap();
-        (
-            agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await,
-            sent(&agents).await,
-        )
+        let (_restarted, _) = builder(&network, 1).join(address(2)).start().await.unwrap();
+        let history: Vec<_> = agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await;
+        (history, sent(&agents).await)
     })
 }
 

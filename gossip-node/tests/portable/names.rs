@@ -7,16 +7,16 @@ use tokio::time::sleep;
 
 use crate::{MS, S, address, builder, cluster};
 
-/// Returns the builder of an agent at `address(9)` with this name, and with `tag` as its role. If `name` is empty, the
-/// agent has neither.
-fn at_nine(network: &MemoryNetwork, name: &str, tag: &str) -> Builder {
+/// Returns the builder of an agent at `address(9)` with this name and the tag `role`. If `name` is empty, the agent has
+/// neither.
+fn at_nine(network: &MemoryNetwork, name: &str, role: &str) -> Builder {
     let builder = Agent::builder()
         .transport(network.bind(address(9)).unwrap())
         .join(address(1));
     if name.is_empty() {
         builder
     } else {
-        builder.name(name).tag("role", tag)
+        builder.name(name).tag("role", role)
     }
 }
 
@@ -26,7 +26,7 @@ async fn lines(events: &mut Events) -> Vec<String> {
     let lines = events
         .take_until(sleep(MS(1)))
         .filter_map(async |event| match &event.what {
-            EventKind::Member { address: of, tags, .. } if *of == address(9) => {
+            EventKind::Member { address: member_address, tags, .. } if *member_address == address(9) => {
                 let role = tags.get("role").map_or("", |role| &role[..2]);
                 // Cut `member.` off the kind.
                 Some(format!("{} {} {role}", &event.what.kind()[7..], event.who))
@@ -43,11 +43,11 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
     for seed in (0..24).step_by(test_support::size(5, 1)) {
         // A pause of 22 s is long enough for a stopped member to be declared dead.
         let (pause, leaves) = [(0, false), (22, false), (22, true)][seed % 3];
-        let (name, len) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];
+        let (name, role_repeats) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];
 
         let network = MemoryNetwork::seeded(seed as u64);
         let agents: [_; 5] = cluster(&network, |builder| builder).await;
-        let (old, _) = at_nine(&network, "web3", &"we".repeat(len.max(1)))
+        let (old, _) = at_nine(&network, "web3", &"we".repeat(role_repeats.max(1)))
             .start()
             .await
             .unwrap();
@@ -57,11 +57,14 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
         if leaves { old.leave().await } else { old.stop().await }.unwrap();
         sleep(S(pause)).await;
         network.set_loss(if seed < 12 { 0.0 } else { 0.1 });
-        let (_new, _) = at_nine(&network, name, &"db".repeat(len)).start().await.unwrap();
+        let (_new, _) = at_nine(&network, name, &"db".repeat(role_repeats))
+            .start()
+            .await
+            .unwrap();
         sleep(S(10)).await;
 
-        let end = format!("{} web3 we", if leaves { "left" } else { "dead" });
-        let start = if name.is_empty() {
+        let end_line = format!("{} web3 we", if leaves { "left" } else { "dead" });
+        let start_line = if name.is_empty() {
             "alive 10.0.0.9:7400 ".to_owned()
         } else {
             format!("alive {name} db")
@@ -69,11 +72,11 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
         for mut events in readers {
             let mut lines = lines(&mut events).await;
             // Under packet loss, long tags can arrive after the member has been announced.
-            if lines.len() == 4 && len == 200 && seed >= 12 {
+            if lines.len() == 4 && role_repeats == 200 && seed >= 12 {
                 assert_eq!(lines.pop().unwrap(), "tags db3 db");
                 lines[2] = format!("{} db", lines[2].trim_end());
             }
-            assert_eq!(lines, [&end, "forgotten web3 we", &start], "seed {seed}");
+            assert_eq!(lines, [&end_line, "forgotten web3 we", &start_line], "seed {seed}");
         }
     }
 }
@@ -95,7 +98,7 @@ async fn a_process_without_a_name_does_not_inherit_tags() {
             let member = agent
                 .members_now()
                 .into_iter()
-                .find(|it| it.address == address(9))
+                .find(|member| member.address == address(9))
                 .unwrap();
             assert_eq!((member.state, member.tags.len()), (State::Alive, 0), "after {pause} s");
         }
@@ -120,7 +123,8 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
         }
 
         let mut config = Config::default().join(address(1).to_string());
-        (config.name, config.tags) = (Some("db3".into()), [("role".into(), "db".into())].into());
+        config.name = Some("db3".into());
+        config.tags = [("role".into(), "db".into())].into();
         member.reload(config).await.unwrap();
         sleep(S(2)).await;
 
@@ -149,27 +153,27 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
     let (n2, _) = builder(&network, 2).start().await.unwrap();
     sleep(S(2)).await;
 
-    let mut at_n1 = n1.events(None);
-    let mut at_n2 = n2.events(None);
+    let mut n1_events = n1.events(None);
+    let mut n2_events = n2.events(None);
     let mut answers = n1
         .query(Query { to: vec!["n2".into()], ..Query::new("load") })
         .await
         .unwrap();
-    n2.answer(at_n2.next().await.unwrap().id, "0.1").await.unwrap();
+    n2.answer(n2_events.next().await.unwrap().id, "0.1").await.unwrap();
     answers.next().await.unwrap();
     let mut origins = vec![answers.origin()];
 
     n2.event("deploy", "").await.unwrap();
     n2.send("n1", "hello").await.unwrap();
     for _ in 0..2 {
-        at_n1.next().await.unwrap();
-        origins.push(at_n1.origin());
+        n1_events.next().await.unwrap();
+        origins.push(n1_events.origin());
     }
 
     assert!(
         origins
             .iter()
-            .all(|it| it.is_some_and(|it| (it.address, it.generation) == (address(2), 1))),
+            .all(|origin| origin.is_some_and(|origin| (origin.address, origin.generation) == (address(2), 1))),
         "{origins:?}"
     );
 }
@@ -178,7 +182,7 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
 async fn changes(watch: &mut MemberWatch) -> Vec<String> {
     watch
         .take_until(sleep(S(1)))
-        .map(|it| format!("{:?} {}", it.change, it.member.name))
+        .map(|update| format!("{:?} {}", update.change, update.member.name))
         .collect()
         .await
 }
@@ -212,12 +216,12 @@ async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
         ["Dead web3", "Forgotten web3", "Left n3", "Alive db3"]
     );
 
-    let now: Vec<_> = std::thread::spawn(move || n1.members_now()).join().unwrap();
-    let states = now
+    let members: Vec<_> = std::thread::spawn(move || n1.members_now()).join().unwrap();
+    let states = members
         .iter()
         .map(|member| (member.name.as_str(), member.state == State::Alive));
     assert!(
         states.eq([("db3", true), ("n1", true), ("n2", true), ("n3", false), ("n4", false)]),
-        "{now:?}"
+        "{members:?}"
     );
 }

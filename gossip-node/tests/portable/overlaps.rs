@@ -12,21 +12,19 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
         let network = MemoryNetwork::seeded(seed);
         let agents: [_; 4] = cluster(&network, |builder| builder).await;
 
-        let watch = |agent: &Agent| {
+        let spawn_watcher = |agent: &Agent| {
             let mut watch = agent.watch_state("whoami");
             tokio::spawn(async move {
                 let mut values = Vec::new();
                 while let Ok(Some(change)) = timeout(S(20), watch.next()).await {
-                    values.extend(
-                        change
-                            .value
-                            .map(|value| format!("{}: {}", change.who, value.escape_ascii())),
-                    );
+                    if let Some(value) = change.value {
+                        values.push(format!("{}: {}", change.who, value.escape_ascii()));
+                    }
                 }
                 values
             })
         };
-        let watchers = agents.each_ref().map(watch);
+        let watchers = agents.each_ref().map(spawn_watcher);
 
         for name in ["pod1", "pod2", "pod3"] {
             let (pod, _) = builder(&network, 9)
@@ -52,12 +50,12 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
-    for (seed, says_goodbye, pause) in [(1, false, 0), (2, true, 0), (3, false, 30), (4, true, 31), (5, true, 2)] {
+    for (seed, leaves, pause) in [(1, false, 0), (2, true, 0), (3, false, 30), (4, true, 31), (5, true, 2)] {
         let network = MemoryNetwork::seeded(seed);
         let [n1, _others @ ..]: [_; 5] = cluster(&network, |builder| builder.state("k", "v")).await;
         sleep(S(10)).await;
 
-        if says_goodbye {
+        if leaves {
             n1.leave().await.unwrap();
         } else {
             n1.stop().await.unwrap();

@@ -19,7 +19,12 @@ fn value(number: u32, len: usize) -> Vec<u8> {
 async fn seen(reader: &Agent) -> Option<u32> {
     let entries = reader.state("").await.unwrap().entries;
     let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
-    assert!(entries.len() == 2 && entries.iter().all(|it| it.value == value(number, it.value.len())));
+    assert!(
+        entries.len() == 2
+            && entries
+                .iter()
+                .all(|entry| entry.value == value(number, entry.value.len()))
+    );
     Some(number)
 }
 
@@ -39,29 +44,23 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
         }
     }
 
-    let alone = began.elapsed();
-    let mut written = vec![began];
-    let mut longest = Duration::ZERO;
-    let mut reported = Duration::ZERO;
-    while began.elapsed() < alone + S(20) {
-        if written[written.len() - 1].elapsed() >= interval {
-            write(written.len() as u32).await.unwrap();
-            written.push(Instant::now());
+    let transfer_time = began.elapsed();
+    let mut write_times = vec![began];
+    let mut longest_lag = Duration::ZERO;
+    let mut reported_lag = Duration::ZERO;
+    while began.elapsed() < transfer_time + S(20) {
+        if write_times[write_times.len() - 1].elapsed() >= interval {
+            write(write_times.len() as u32).await.unwrap();
+            write_times.push(Instant::now());
         }
 
         sleep(MS(50)).await;
         for reader in agents {
-            let lacking = written.get(seen(reader).await.unwrap() as usize + 1);
-            longest = longest.max(lacking.map(Instant::elapsed).unwrap_or_default());
-            reported = reported.max(
-                reader
-                    .state_lag()
-                    .await
-                    .unwrap()
-                    .first()
-                    .map(|it| it.lag)
-                    .unwrap_or_default(),
-            );
+            let first_missing = write_times.get(seen(reader).await.unwrap() as usize + 1);
+            longest_lag = longest_lag.max(first_missing.map(Instant::elapsed).unwrap_or_default());
+
+            let reports = reader.state_lag().await.unwrap();
+            reported_lag = reported_lag.max(reports.first().map(|report| report.lag).unwrap_or_default());
         }
     }
 
@@ -69,10 +68,10 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
     for reader in agents {
         assert_eq!(
             (seen(reader).await, reader.state_lag().await.unwrap()),
-            (Some(written.len() as u32 - 1), vec![])
+            (Some(write_times.len() as u32 - 1), vec![])
         );
     }
-    [longest, reported, alone]
+    [longest_lag, reported_lag, transfer_time]
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,14 +86,14 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
         let protocol = Protocol { preset, ..Protocol::default() };
         let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
 
-        let [longest, reported, alone] = lags(&agents, len, MS(interval)).await;
+        let [longest_lag, reported_lag, transfer_time] = lags(&agents, len, MS(interval)).await;
         assert!(
-            longest <= 3 * alone,
-            "{longest:?} against {alone:?} for {len} bytes every {interval} ms"
+            longest_lag <= 3 * transfer_time,
+            "{longest_lag:?} against {transfer_time:?} for {len} bytes every {interval} ms"
         );
         assert!(
-            reported.abs_diff(longest) <= MS(2 * latency + 50),
-            "{reported:?} against {longest:?}"
+            reported_lag.abs_diff(longest_lag) <= MS(2 * latency + 50),
+            "{reported_lag:?} against {longest_lag:?}"
         );
     }
 }
@@ -104,15 +103,18 @@ async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
     let network = MemoryNetwork::seeded(1);
     network.set_latency(MS(40));
     let larger = cluster_of_size(size(8, 20), &network, |builder| builder).await;
-    let [longest, _, alone] = lags(&larger, 30_000, MS(100)).await;
+    let [longest_lag, _, transfer_time] = lags(&larger, 30_000, MS(100)).await;
     drop(larger);
-    assert!(longest <= 3 * alone, "{longest:?} against {alone:?}");
+    assert!(
+        longest_lag <= 3 * transfer_time,
+        "{longest_lag:?} against {transfer_time:?}"
+    );
 
     let network = MemoryNetwork::seeded(1);
     let agents: [_; 3] = cluster(&network, |builder| builder).await;
     network.set_loss(0.1);
-    let [longest, ..] = lags(&agents, 60_000, MS(200)).await;
-    assert!(longest <= S(3), "{longest:?}");
+    let [longest_lag, ..] = lags(&agents, 60_000, MS(200)).await;
+    assert!(longest_lag <= S(3), "{longest_lag:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -123,11 +125,11 @@ async fn every_watcher_sees_the_last_write_before_a_leave() {
         let owner = others.remove(0);
         network.set_loss(loss);
 
-        let first = |agent: &Agent| {
+        let spawn_watcher = |agent: &Agent| {
             let mut watch = agent.watch_state("pos");
             tokio::spawn(async move { tokio::time::timeout(S(10), watch.next()).await.ok()??.value })
         };
-        let watchers: Vec<_> = others.iter().map(first).collect();
+        let watchers: Vec<_> = others.iter().map(spawn_watcher).collect();
 
         owner.set_state("pos", vec![7; len]).await.unwrap();
         owner.leave().await.unwrap();
@@ -194,8 +196,8 @@ async fn a_member_without_room_for_the_state_confirms_nothing() {
 #[tokio::test(start_paused = true)]
 async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wanted() {
     let network = MemoryNetwork::seeded(1);
-    let keeping = |builder: Builder| builder.keep_departed_state(true).state("pos", "1");
-    let [n1, n2, n3] = cluster(&network, keeping).await;
+    let keep_departed = |builder: Builder| builder.keep_departed_state(true).state("pos", "1");
+    let [n1, n2, n3] = cluster(&network, keep_departed).await;
     let (plain, _) = builder(&network, 4).start().await.unwrap();
     plain.wait_until_synced(S(5)).await.unwrap();
 
@@ -207,7 +209,7 @@ async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wan
     let list = async || {
         let entries = n1.state("").await.unwrap().entries.into_iter();
         entries
-            .map(|it| format!("{} {} {}", it.who, it.value.escape_ascii(), it.departed))
+            .map(|entry| format!("{} {} {}", entry.who, entry.value.escape_ascii(), entry.departed))
             .collect::<Vec<_>>()
     };
     assert_eq!(list().await, ["n1 1 false", "n2 2 true", "n3 1 true"]);

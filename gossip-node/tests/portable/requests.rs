@@ -10,13 +10,14 @@ use crate::{MS, S, address, cluster, sent};
 
 /// Returns `len` bytes that repeat with the prime period 251, so that a misplaced part is noticed.
 fn bytes(len: usize) -> Vec<u8> {
-    (0..len).map(|place| (place % 251) as u8).collect()
+    (0..len).map(|index| (index % 251) as u8).collect()
 }
 
 /// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers `fail` with an
 /// error, and ignores all others. The task ends when responding fails, and returns that error.
 fn serve(agent: &Agent) -> JoinHandle<Error> {
-    let (agent, mut events) = (agent.clone(), agent.events(None));
+    let agent = agent.clone();
+    let mut events = agent.events(None);
     tokio::spawn(async move {
         loop {
             let event = events.next().await.unwrap();
@@ -25,9 +26,8 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
             };
             let result = match name.as_str() {
                 "get" => {
-                    agent
-                        .answer(event.id, bytes(str::from_utf8(&payload).unwrap().parse().unwrap()))
-                        .await
+                    let len = str::from_utf8(&payload).unwrap().parse().unwrap();
+                    agent.answer(event.id, bytes(len)).await
                 }
                 "fail" => agent.fail(event.id, "disk full").await,
                 _ => Ok(()),
@@ -50,10 +50,8 @@ fn get(to: &[&str]) -> Query {
 
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
-    let agents = crate::cluster_of_size(test_support::size(30, 100), &MemoryNetwork::seeded(1), |builder| {
-        builder
-    })
-    .await;
+    let size = test_support::size(30, 100);
+    let agents = crate::cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
     serve(&agents[6]);
     sleep(S(30)).await;
 
@@ -195,14 +193,8 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
             serve(&successor.start().await.unwrap().0);
         }
 
-        assert!(
-            request
-                .await
-                .unwrap()
-                .unwrap_err()
-                .to_string()
-                .contains("n2: it has ended without a response")
-        );
+        let error = request.await.unwrap().unwrap_err().to_string();
+        assert!(error.contains("n2: it has ended without a response"));
         assert!(began.elapsed() < S(10));
     }
 }

@@ -11,20 +11,16 @@ use crate::alive;
 /// Starts `n1` and `n2` on UDP, with their data in `folder`. They share a random key, which keeps the agents of other
 /// tests out.
 pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
-    let mut keys = tempfile::NamedTempFile::new_in(folder).unwrap();
-    write!(
-        keys,
-        "1 {:064x}\r\n",
-        std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0)
-    )
-    .unwrap();
-    let (_, keys) = keys.keep().unwrap();
+    let mut key_file = tempfile::NamedTempFile::new_in(folder).unwrap();
+    let random_secret = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
+    write!(key_file, "1 {random_secret:064x}\r\n").unwrap();
+    let (_, key_path) = key_file.keep().unwrap();
 
     let builder = |name| {
         let builder = Agent::builder()
             .name(name)
             .bind(([127, 0, 0, 1], 0).into())
-            .keyring(&keys);
+            .keyring(&key_path);
         adjust(builder.data(folder.join(name)))
     };
     let (n1, _) = builder("n1").start().await.unwrap();
@@ -56,7 +52,7 @@ async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
         n1.get_state("n2", "blob")
             .await
             .unwrap()
-            .is_some_and(|it| it == vec![7; 60_000])
+            .is_some_and(|value| value == vec![7; 60_000])
     })
     .await;
 

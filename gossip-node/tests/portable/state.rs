@@ -73,10 +73,10 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
     assert_eq!(changes(&mut watch).await, ["n2 a/1 gone", "n2 a/2 gone"]);
     assert!(n1.get_state("n2", "b").await.is_err());
     network.heal();
-    let back = changes(&mut watch).await;
+    let after_healing = changes(&mut watch).await;
     assert!(
-        back == ["n2 a/1=4999"] || back == ["n2 a/1=4999", "n2 a/2=y", "n2 a/2 gone"],
-        "{back:?}"
+        after_healing == ["n2 a/1=4999"] || after_healing == ["n2 a/1=4999", "n2 a/2=y", "n2 a/2 gone"],
+        "{after_healing:?}"
     );
 
     n2.stop().await.unwrap();
@@ -114,13 +114,13 @@ async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
     let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
     let mut watch = n1.watch_state("a/");
     let mut polls = 0;
-    let counted = std::future::poll_fn(move |context| {
+    let key_and_polls = std::future::poll_fn(move |context| {
         polls += 1;
         watch
             .poll_next_unpin(context)
             .map(|change| (change.unwrap().key, polls))
     });
-    let counted = tokio::spawn(counted);
+    let key_and_polls = tokio::spawn(key_and_polls);
 
     for number in 0..100 {
         n2.set_state("b", number.to_string()).await.unwrap();
@@ -130,7 +130,7 @@ async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
 
     // The watch queries the agent twice: at its start, and after the matching change. Each query takes two polls.
     assert_eq!(
-        counted.await.unwrap(),
+        key_and_polls.await.unwrap(),
         ("a/1".to_owned(), 4),
         "two looks, each asked for and received"
     );

@@ -23,23 +23,26 @@ async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     network.set_latency(MS(10));
     for (number, loss) in [(101, 0.0), (102, 0.02), (103, 0.2)] {
         network.set_loss(loss);
-        let (new, _) = Agent::builder()
+        let (newcomer, _) = Agent::builder()
             .transport(network.bind(address(number)).unwrap())
             .start()
             .await
             .unwrap();
-        new.join_through([address(1)]).await.unwrap();
-        new.wait_until_synced(S(60)).await.unwrap();
+        newcomer.join_through([address(1)]).await.unwrap();
+        newcomer.wait_until_synced(S(60)).await.unwrap();
 
-        let members = new.members_now();
+        let members = newcomer.members_now();
         assert_eq!(
-            members.iter().filter(|it| it.tags.contains_key("role")).count(),
+            members.iter().filter(|member| member.tags.contains_key("role")).count(),
             size,
             "loss {loss}"
         );
-        assert_eq!(members.iter().filter(|it| it.tags.contains_key("long")).count(), 1);
-        assert_eq!(new.state("").await.unwrap().entries.len(), size);
-        new.leave().await.unwrap();
+        assert_eq!(
+            members.iter().filter(|member| member.tags.contains_key("long")).count(),
+            1
+        );
+        assert_eq!(newcomer.state("").await.unwrap().entries.len(), size);
+        newcomer.leave().await.unwrap();
     }
 }
 
@@ -53,12 +56,12 @@ async fn a_seed_that_is_still_catching_up_is_not_enough() {
     let (seed, _) = builder(&network, 11).start().await.unwrap();
     sleep(MS(150)).await;
 
-    let new = Agent::builder()
+    let newcomer = Agent::builder()
         .transport(network.bind(address(12)).unwrap())
         .join(seed.address());
-    let (new, _) = new.start().await.unwrap();
-    new.wait_until_synced(S(30)).await.unwrap();
-    assert_eq!(new.state("").await.unwrap().entries.len(), 10);
+    let (newcomer, _) = newcomer.start().await.unwrap();
+    newcomer.wait_until_synced(S(30)).await.unwrap();
+    assert_eq!(newcomer.state("").await.unwrap().entries.len(), 10);
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,9 +79,9 @@ async fn the_wait_ends_although_an_owner_is_busy_or_has_crashed() {
     sleep(S(15)).await;
 
     n3.stop().await.unwrap();
-    let (new, _) = builder(&network, 4).start().await.unwrap();
-    new.wait_until_synced(S(5)).await.unwrap();
-    assert!(new.get_state("n2", "k").await.unwrap().is_some());
+    let (newcomer, _) = builder(&network, 4).start().await.unwrap();
+    newcomer.wait_until_synced(S(5)).await.unwrap();
+    assert!(newcomer.get_state("n2", "k").await.unwrap().is_some());
     n1.wait_until_synced(S(10)).await.unwrap();
 }
 

@@ -17,7 +17,7 @@ const KEY24: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYX";
 const KEY32: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
 /// `KEY32` as a line of Hearsay's own key file format.
-const LINE: &str = "1 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
+const KEY32_LINE: &str = "1 000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f\n";
 
 /// Writes a key file that only its owner can access.
 fn write(path: &Path, text: &str) {
@@ -28,7 +28,7 @@ fn write(path: &Path, text: &str) {
 /// Creates a key file for each text. Returns their temporary folder and their paths.
 fn files<const N: usize>(texts: [&str; N]) -> (TempDir, [PathBuf; N]) {
     let folder = TempDir::new().unwrap();
-    let paths = std::array::from_fn(|at| folder.path().join(at.to_string()));
+    let paths = std::array::from_fn(|index| folder.path().join(index.to_string()));
     paths.iter().zip(texts).for_each(|(path, text)| write(path, text));
     (folder, paths)
 }
@@ -76,7 +76,7 @@ impl Client {
 
 #[test]
 fn a_rotation_survives_a_restart_in_both_formats() {
-    for text in [format!("\u{feff}{LINE}"), format!("[{KEY32:?}]")] {
+    for text in [format!("\u{feff}{KEY32_LINE}"), format!("[{KEY32:?}]")] {
         // Two agents share one file, and the third reaches its file through a symbolic link.
         let (folder, [shared, linked]) = files([&text, &text]);
         let paths = [shared.clone(), shared, folder.path().join("link")];
@@ -119,41 +119,41 @@ fn keys_with_the_same_id_work_side_by_side() {
 
 #[test]
 fn a_member_that_cannot_follow_is_named_and_nothing_changes() {
-    let both = format!("{:?}", [KEY32, KEY16]);
-    let one = format!("{:?}", [KEY32]);
-    let (_folder, paths) = files([&both, &one]);
+    let both_keys = format!("{:?}", [KEY32, KEY16]);
+    let one_key = format!("{:?}", [KEY32]);
+    let (_folder, paths) = files([&both_keys, &one_key]);
     let cluster = start(&paths);
     let mut client = cluster.client(1);
 
-    let mut refused = |action, key, reason| {
+    let mut assert_refused = |action, key, reason| {
         let error = client.change(action, key);
         assert!(
             error.contains("n2); no key was changed") && error.contains(reason) && !error.contains(key),
             "{error}"
         );
-        assert_eq!(fs::read_to_string(&paths[0]).unwrap(), both);
+        assert_eq!(fs::read_to_string(&paths[0]).unwrap(), both_keys);
     };
 
-    refused("use", KEY16, "install it first");
-    refused("remove", KEY32, "its primary key");
-    write(&paths[1], &both);
-    refused("install", KEY24, "reload that agent");
-    write(&paths[1], &one);
+    assert_refused("use", KEY16, "install it first");
+    assert_refused("remove", KEY32, "its primary key");
+    write(&paths[1], &both_keys);
+    assert_refused("install", KEY24, "reload that agent");
+    write(&paths[1], &one_key);
     fs::set_permissions(&paths[1], Permissions::from_mode(0o400)).unwrap();
-    refused("install", KEY24, "read-only");
+    assert_refused("install", KEY24, "read-only");
     assert_eq!(client.keys(), [format!("{KEY16} 1/2"), format!("{KEY32} 2/2")]);
 }
 
 #[test]
 fn of_two_conflicting_changes_at_most_one_succeeds() {
-    let (_folder, paths) = files([LINE; 3]);
+    let (_folder, paths) = files([KEY32_LINE; 3]);
     let cluster = start(&paths);
     let mut one = cluster.client(1);
     let mut two = cluster.client(2);
     assert_eq!(one.change("install", KEY16), "");
 
-    let used = std::thread::spawn(move || one.change("use", KEY16));
-    assert_ne!([two.change("remove", KEY16), used.join().unwrap()], ["", ""]);
+    let use_thread = std::thread::spawn(move || one.change("use", KEY16));
+    assert_ne!([two.change("remove", KEY16), use_thread.join().unwrap()], ["", ""]);
 
     let [a, b, c] = paths.map(|path| keyring_file::read(&path).unwrap());
     assert!(a == b && b == c);
@@ -161,15 +161,18 @@ fn of_two_conflicting_changes_at_most_one_succeeds() {
 
 #[test]
 fn secrets_need_authentication_and_encryption() {
-    let (_folder, paths) = files([LINE, &format!("{LINE}2 {}\nplain accepted\n", "5a".repeat(32))]);
+    let (_folder, paths) = files([
+        KEY32_LINE,
+        &format!("{KEY32_LINE}2 {}\nplain accepted\n", "5a".repeat(32)),
+    ]);
     let cluster = start(&paths);
-    let open = cluster
+    let tokenless_server = cluster
         .runtime
         .block_on(serve(&cluster.agents[0].0, HERE, None))
         .unwrap();
 
     for (mut client, reason) in [
-        (Client::greet(open.address()), "authentication"),
+        (Client::greet(tokenless_server.address()), "authentication"),
         (cluster.client(2), "unencrypted"),
     ] {
         assert_eq!(client.keys(), ["key 1 2/2", "key 2 1/2"]);

@@ -39,7 +39,7 @@ impl Cluster {
         let runtime = Runtime::new().unwrap();
         let mut agents: Vec<(Agent, Server)> = Vec::new();
         for number in 1..=size {
-            let mut config = Config::new(loopback::unused());
+            let mut config = Config::new(loopback::unused_address());
             config.name = Some(format!("n{number}"));
             config.join = agents
                 .iter()
@@ -121,11 +121,11 @@ impl Client {
         client
     }
 
-    fn send(&mut self, command: &str, contents: Option<Value>) {
+    fn send(&mut self, command: &str, body: Option<Value>) {
         self.seq += 1;
-        let head = map([("Command", command.into()), ("Seq", self.seq.into())]);
+        let header = map([("Command", command.into()), ("Seq", self.seq.into())]);
         let mut bytes = Vec::new();
-        for value in [Some(head), contents].into_iter().flatten() {
+        for value in [Some(header), body].into_iter().flatten() {
             rmpv::encode::write_value(&mut bytes, &value).unwrap();
         }
         self.stream.write_all(&bytes).unwrap();
@@ -137,11 +137,11 @@ impl Client {
 
     /// Sends a request and returns the error in the response's header, which is empty on success. If the response has a
     /// body, the caller must read it.
-    fn ask(&mut self, command: &str, contents: Option<Value>) -> String {
-        self.send(command, contents);
-        let head = self.read();
-        assert_eq!(head["Seq"], self.seq.into());
-        head["Error"].as_str().unwrap().to_owned()
+    fn ask(&mut self, command: &str, body: Option<Value>) -> String {
+        self.send(command, body);
+        let header = self.read();
+        assert_eq!(header["Seq"], self.seq.into());
+        header["Error"].as_str().unwrap().to_owned()
     }
 
     /// Reads the next record, checks that it belongs to the request `seq`, and returns its body.
@@ -231,7 +231,7 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))),
         ""
     );
-    let stream = reader.seq;
+    let stream_seq = reader.seq;
 
     for name in ["other", "deploy"] {
         assert_eq!(
@@ -240,7 +240,7 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         );
     }
 
-    let event = reader.next(stream);
+    let event = reader.next(stream_seq);
     assert_eq!((&event["Event"], &event["Name"]), (&"user".into(), &"deploy".into()));
     assert_eq!(event["Payload"], Value::Binary(b"v2".to_vec()));
 
@@ -250,9 +250,9 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         ("FilterNodes", Value::Array(vec!["n2".into()])),
     ]);
     assert_eq!(writer.ask("query", Some(query)), "");
-    let asked = writer.seq;
+    let query_seq = writer.seq;
 
-    let records = [writer.next(asked), writer.next(asked)];
+    let records = [writer.next(query_seq), writer.next(query_seq)];
     assert_eq!(
         records.each_ref().map(|record| &record["Type"]),
         [&"ack".into(), &"response".into()]
@@ -261,23 +261,23 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         (&records[1]["From"], &records[1]["Payload"]),
         (&"n2".into(), &Value::Binary(b"n2".to_vec()))
     );
-    let answered = Instant::now();
-    assert_eq!(writer.next(asked)["Type"], "done".into());
+    let answered_at = Instant::now();
+    assert_eq!(writer.next(query_seq)["Type"], "done".into());
     assert!(
-        answered.elapsed() > Duration::from_millis(80),
+        answered_at.elapsed() > Duration::from_millis(80),
         "serf loses an answer that comes together with the end"
     );
 
-    let query = reader.next(stream);
+    let query = reader.next(stream_seq);
     assert_eq!((&query["Event"], &query["Name"]), (&"query".into(), &"load".into()));
-    let late = reader.ask("respond", Some(map([("ID", query["ID"].clone())])));
-    assert!(late.contains("answered before"), "the identity is known: {late}");
+    let error = reader.ask("respond", Some(map([("ID", query["ID"].clone())])));
+    assert!(error.contains("answered before"), "the identity is known: {error}");
 
-    assert_eq!(reader.ask("stop", Some(map([("Stop", stream.into())]))), "");
+    assert_eq!(reader.ask("stop", Some(map([("Stop", stream_seq.into())]))), "");
     assert_eq!(writer.ask("event", Some(map([("Name", "deploy".into())]))), "");
     std::thread::sleep(Duration::from_millis(100));
     assert_eq!(
-        reader.ask("stop", Some(map([("Stop", stream.into())]))),
+        reader.ask("stop", Some(map([("Stop", stream_seq.into())]))),
         "",
         "no event comes first"
     );
@@ -316,10 +316,13 @@ fn a_client_that_breaks_the_rules_hears_why_and_harms_nobody() {
 fn there_is_room_for_64_clients() {
     let cluster = Cluster::start(1);
     let clients: Vec<Client> = (0..64).map(|_| cluster.client(1)).collect();
-    let error = || Client::connect(cluster.address(1)).read_error();
-    assert_eq!(error().as_deref(), Some("64 clients are connected: end one of them"));
+    let connect_error = || Client::connect(cluster.address(1)).read_error();
+    assert_eq!(
+        connect_error().as_deref(),
+        Some("64 clients are connected: end one of them")
+    );
     drop(clients);
-    until("they have made room", || error().is_none());
+    until("they have made room", || connect_error().is_none());
 }
 
 impl Client {
@@ -327,7 +330,7 @@ impl Client {
     fn read_error(mut self) -> Option<String> {
         self.stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         match rmpv::decode::read_value(&mut self.stream) {
-            Ok(head) => Some(head["Error"].as_str().unwrap().to_owned()),
+            Ok(header) => Some(header["Error"].as_str().unwrap().to_owned()),
             Err(error) => {
                 assert!(
                     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut),
@@ -345,8 +348,11 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
     let cluster = Cluster::start(1);
     let mut stuck = cluster.client(1);
     assert_eq!(stuck.ask("monitor", Some(map([("LogLevel", "INFO".into())]))), "");
-    let monitor = stuck.seq;
-    assert_eq!(stuck.next(monitor)["Log"], "this program does not share its log".into());
+    let monitor_seq = stuck.seq;
+    assert_eq!(
+        stuck.next(monitor_seq)["Log"],
+        "this program does not share its log".into()
+    );
     assert_eq!(stuck.ask("stream", Some(map([("Type", "user".into())]))), "");
 
     let agent = &cluster.agents[0].0;
@@ -362,9 +368,9 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
     let mut events = 0;
     let mut missing = 0;
     while events + missing < count {
-        let head = stuck.read();
+        let header = stuck.read();
         let record = stuck.read();
-        if head["Seq"] == monitor.into() {
+        if header["Seq"] == monitor_seq.into() {
             // The monitor's log reports the number of missed events.
             let log = record["Log"].as_str().unwrap();
             missing += log.split(' ').find_map(|word| word.parse::<usize>().ok()).unwrap();
@@ -395,19 +401,19 @@ fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
     }
 
     let server = serve(HERE, Some("secret")).unwrap();
-    let greeted = || Client::greet(server.address());
-    let mut client = greeted();
+    let new_client = || Client::greet(server.address());
+    let mut client = new_client();
     assert_eq!(client.ask("members", None), "Authentication required");
     assert_eq!(client.ask("auth", Some(map([("AuthKey", "secret".into())]))), "");
     assert_eq!(client.ask("members", None), "");
 
-    let long = map([("AuthKey", "a".repeat(1024).into())]);
+    let long_token = map([("AuthKey", "a".repeat(1024).into())]);
     assert_eq!(
-        greeted().ask("auth", Some(long)),
+        new_client().ask("auth", Some(long_token)),
         "the request has more than 1024 bytes"
     );
 
-    let mut client = greeted();
+    let mut client = new_client();
     assert_eq!(
         client.ask("auth", Some(map([("AuthKey", "secreT".into())]))),
         "Invalid authentication token"
@@ -446,14 +452,17 @@ fn the_program_serf_works() {
     }
 
     let mut cluster = Cluster::start(3);
-    let at = format!("-rpc-addr={}", cluster.address(1));
+    let rpc_option = format!("-rpc-addr={}", cluster.address(1));
     let serf = |line: &str| {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
-        let arguments: Vec<&str> = [command, &at].into_iter().chain(rest.split_whitespace()).collect();
+        let arguments: Vec<&str> = [command, &rpc_option]
+            .into_iter()
+            .chain(rest.split_whitespace())
+            .collect();
         run("serf", &arguments)
     };
 
-    let third = cluster.agents[2].0.address().to_string();
+    let n3_address = cluster.agents[2].0.address().to_string();
     for (line, part) in [
         ("event deploy v4", "Event 'deploy' dispatched"),
         ("query load", "Total Responses: 3"),
@@ -463,7 +472,7 @@ fn the_program_serf_works() {
         ("members -tag rack=9", "rack=9"),
         ("info", "name = n1"),
         ("reachability", "Successfully contacted all live nodes"),
-        (&format!("join {third}"), "contacting 1 nodes"),
+        (&format!("join {n3_address}"), "contacting 1 nodes"),
         ("rtt n1", "Estimated n1 <-> n1 rtt"),
         ("force-leave n3", "only a dead member"),
         ("keys -list", "no keyring"),

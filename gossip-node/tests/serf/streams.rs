@@ -31,20 +31,20 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
         assert_eq!(writer.ask("event", Some(event)), "");
     }
 
-    let [here, there] = readers.map(|mut reader| [reader.next(reader.seq), reader.next(reader.seq)]);
-    assert_eq!(here, there);
+    let [n1_events, n2_events] = readers.map(|mut reader| [reader.next(reader.seq), reader.next(reader.seq)]);
+    assert_eq!(n1_events, n2_events);
     assert_eq!(
-        here.each_ref().map(|event| event["Payload"].as_slice().unwrap()),
+        n1_events.each_ref().map(|event| event["Payload"].as_slice().unwrap()),
         [b"2", b"4"]
     );
-    assert!(here[0]["LTime"].as_u64() < here[1]["LTime"].as_u64());
+    assert!(n1_events[0]["LTime"].as_u64() < n1_events[1]["LTime"].as_u64());
 }
 
 #[test]
 fn a_request_that_waits_does_not_stall_the_stream() {
     let cluster = Cluster::start(1);
     let mut client = subscribe(&cluster, 1);
-    let stream = client.seq;
+    let stream_seq = client.seq;
     let silent = UdpSocket::bind(crate::HERE).unwrap();
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
 
@@ -57,7 +57,7 @@ fn a_request_that_waits_does_not_stall_the_stream() {
         .runtime
         .block_on(cluster.agents[0].0.event("meanwhile", ""))
         .unwrap();
-    assert_eq!(client.next(stream)["Name"], "meanwhile".into());
+    assert_eq!(client.next(stream_seq)["Name"], "meanwhile".into());
 }
 
 #[test]
@@ -102,10 +102,8 @@ fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
     // begins, so a slow attempt is repeated.
     let attempt = |_| {
         let began = std::time::Instant::now();
-        assert_eq!(
-            writer.ask("event", event("before", false)) + &writer.ask("event", event("held", true)),
-            ""
-        );
+        assert_eq!(writer.ask("event", event("before", false)), "");
+        assert_eq!(writer.ask("event", event("held", true)), "");
         let mut reader = subscribe(&cluster, 1);
         (began.elapsed().as_millis() < 500).then(|| reader.next(reader.seq)["Name"].clone())
     };
@@ -116,11 +114,11 @@ fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
 fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
     let mut cluster = Cluster::start(4);
     cluster.kill_last();
-    let is_dead = |number: usize| {
+    let lists_dead_member = |number: usize| {
         let members = cluster.agents[number].0.members_now();
         members.iter().any(|member| member.state == gossip_node::State::Dead)
     };
-    test_support::until("all hold it dead", || (0..3).all(is_dead));
+    test_support::until("all hold it dead", || (0..3).all(lists_dead_member));
 
     let other = Cluster::start_with(1, |_, config| config.name = Some("new".into()));
     let mut client = other.client(1);
@@ -152,7 +150,8 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     let cluster = Cluster::start(1);
     let mut access = gossip_node::serf::Access::default();
     let log = gossip_node::serf::Log::default();
-    (access.log, access.ignore_unknown) = (Some(log.clone()), true);
+    access.log = Some(log.clone());
+    access.ignore_unknown = true;
     let server = cluster
         .runtime
         .block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access))
@@ -162,9 +161,8 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     assert_eq!(client.ask("force-leave", Some(map([("Node", "unknown".into())]))), "");
     log.push("10:42  WARN before\n");
     assert_eq!(client.ask("monitor", Some(map([("LogLevel", "warn".into())]))), "");
-    ["10:43  INFO no ERROR", "10:44 ERROR after"]
-        .into_iter()
-        .for_each(|line| log.push(line));
+    log.push("10:43  INFO no ERROR");
+    log.push("10:44 ERROR after");
 
     let lines = [(); 2].map(|()| client.next(client.seq)["Log"].clone());
     assert_eq!(lines, ["10:42  WARN before".into(), "10:44 ERROR after".into()]);

@@ -31,13 +31,8 @@ impl Server {
 
         wait_for(&log, "serving");
         let text = fs::read_to_string(log).unwrap();
-        let port = text
-            .split("api=https://0.0.0.0:")
-            .nth(1)
-            .unwrap()
-            .split(' ')
-            .next()
-            .unwrap();
+        let after_host = text.split("api=https://0.0.0.0:").nth(1).unwrap();
+        let port = after_host.split(' ').next().unwrap();
         Self {
             address: format!("127.0.0.1:{port}"),
             process: Process(process),
@@ -76,15 +71,8 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let password = fs::read_to_string(server.place.path("server/first-password")).unwrap();
 
     let ended = server.run("login", &password, &["login", &url]);
-    let fingerprint = ended
-        .error
-        .split(" is ")
-        .nth(1)
-        .unwrap_or_default()
-        .split(':')
-        .take(32)
-        .collect::<Vec<_>>()
-        .join(":");
+    let from_fingerprint = ended.error.split(" is ").nth(1).unwrap_or_default();
+    let fingerprint = from_fingerprint.split(':').take(32).collect::<Vec<_>>().join(":");
     // A fingerprint has 32 bytes, each as two digits, with colons between them.
     assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
     wait_for(&server.place.path("log"), &fingerprint);

@@ -89,9 +89,9 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
         .map(|line| line.split("  ").skip(1).take(2).collect::<Vec<_>>().join(" "))
         .collect();
     // The first two lines report that n2 and n3 have joined.
-    let end = &lines[2..];
+    let after_joins = &lines[2..];
     assert_eq!(
-        end,
+        after_joins,
         [
             "n2 member.left",
             "n3 member.left",
@@ -127,12 +127,12 @@ fn a_log_that_cannot_be_written_ends_nothing() {
     let blocked: Stdio = File::options().write(true).open(&pipe).unwrap().into();
     let full: Stdio = File::options().write(true).open("/dev/full").unwrap().into();
 
-    for (number, error) in [(1, blocked), (2, full)] {
+    for (number, stderr) in [(1, blocked), (2, full)] {
         let api = place.path(&format!("{number}.sock"));
         let api = api.to_str().unwrap();
         let bind = place.address(number);
         let child = hearsay(&["agent", "--bind", &bind, "--api", api, "--log", "trace"])
-            .stderr(error)
+            .stderr(stderr)
             .spawn();
         let mut child = Process(child.unwrap());
 
@@ -183,13 +183,13 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
         "--api",
         api,
     ]);
-    let mut again = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
+    let mut restarted = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
     wait_for(&log, "restored from a snapshot");
 
     let members = run(&["members", "--api", api, "--wait", "2"]);
     assert!(members.out.contains("n1"), "{members:?}");
     assert!(!n1.print(&["members", "--state", "dead"]).contains("n2"));
-    again.terminate();
+    restarted.terminate();
 }
 
 #[test]
@@ -214,15 +214,18 @@ fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
         .stderr(Stdio::null());
     let mut process = Process(command.spawn().unwrap());
 
-    let next = || {
+    let next_notification = || {
         let mut buffer = [0; 64];
         let len = socket.recv(&mut buffer).unwrap();
         String::from_utf8_lossy(&buffer[..len]).trim().to_owned()
     };
-    assert_eq!([next(), next(), next()], ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]);
+    assert_eq!(
+        [next_notification(), next_notification(), next_notification()],
+        ["READY=1", "WATCHDOG=1", "WATCHDOG=1"]
+    );
 
     process.terminate();
-    until("the last word", || next() == "STOPPING=1");
+    until("the last word", || next_notification() == "STOPPING=1");
 }
 
 #[test]
