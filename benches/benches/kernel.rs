@@ -14,7 +14,7 @@ const STRATEGIES: [(&str, Strategy); 6] = [
     ("one-answer", Strategy::OneAnswer),
 ];
 
-fn chain(criterion: &mut Criterion) {
+fn bench_chain(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("kernel/chain/1e18");
     for (name, strategy) in STRATEGIES {
         let spec = Spec {
@@ -34,7 +34,7 @@ fn chain(criterion: &mut Criterion) {
 }
 
 /// Measures the simulation of every node, on one thread. The throughput counts nodes times rounds.
-fn nodes(criterion: &mut Criterion) {
+fn bench_nodes(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("kernel/nodes/1e6");
     group.sample_size(10);
 
@@ -51,5 +51,5 @@ fn nodes(criterion: &mut Criterion) {
     }
 }
 
-criterion_group!(benches, chain, nodes);
+criterion_group!(benches, bench_chain, bench_nodes);
 criterion_main!(benches);

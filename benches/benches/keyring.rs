@@ -13,7 +13,7 @@ use gossip_core::{ClusterTag, Command, Input, Key, Keyring};
 const KEY: Key = Key::new(1, [7; 32]);
 
 /// Measures how long a node takes to answer a ping, with and without a keyring.
-fn node(criterion: &mut Criterion) {
+fn bench_ping(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("keyring");
     let keyring = Keyring::new(&[KEY]).expect("one key");
 
@@ -36,8 +36,8 @@ fn node(criterion: &mut Criterion) {
                     }
                 },
                 |bytes| {
-                    let taken = node.handle(now, Input::Datagram { from: address(1), bytes: black_box(bytes) });
-                    (taken.is_ok(), node.poll_transmit(now, &mut buffer))
+                    let handled = node.handle(now, Input::Datagram { from: address(1), bytes: black_box(bytes) });
+                    (handled.is_ok(), node.poll_transmit(now, &mut buffer))
                 },
                 BatchSize::SmallInput,
             );
@@ -48,7 +48,7 @@ fn node(criterion: &mut Criterion) {
 }
 
 /// Measures the derivation of a sender's key, and the sealing and opening of payloads of several lengths.
-fn seal(criterion: &mut Criterion) {
+fn bench_sealing(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("seal");
     let v6: SocketAddr = "[2001:db8::1]:7400".parse().expect("an address");
     for (name, from) in [("IPv4", address(1)), ("IPv6", v6)] {
@@ -82,5 +82,5 @@ fn seal(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, node, seal);
+criterion_group!(benches, bench_ping, bench_sealing);
 criterion_main!(benches);

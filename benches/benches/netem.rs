@@ -7,9 +7,9 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use netem::{Endpoint, Impairment, Netem};
 
-fn judge(criterion: &mut Criterion) {
+fn bench_judge(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("netem");
-    let mut run = |name: &str, impairments: Vec<Impairment>| {
+    let mut bench_case = |name: &str, impairments: Vec<Impairment>| {
         let mut netem = Netem::new(1, Endpoint(0));
         for (id, impairment) in (0..).zip(impairments) {
             netem.impair(Duration::ZERO, id, impairment);
@@ -35,14 +35,14 @@ fn judge(criterion: &mut Criterion) {
         direction: Direction::Out,
     };
 
-    run("judge without faults", vec![]);
-    run("judge with loss", vec![Impairment::Loss(loss)]);
-    run(
+    bench_case("judge without faults", vec![]);
+    bench_case("judge with loss", vec![Impairment::Loss(loss)]);
+    bench_case(
         "judge with loss and normal delay",
         vec![Impairment::Loss(loss), Impairment::Delay(delay)],
     );
     group.finish();
 }
 
-criterion_group!(benches, judge);
+criterion_group!(benches, bench_judge);
 criterion_main!(benches);

@@ -7,13 +7,12 @@ use gossip_core::Input;
 use gossip_core::wire::{Message, Sender};
 use std::hint::black_box;
 
-fn node(criterion: &mut Criterion) {
+fn bench_node_steps(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("node");
     for size in SIZES {
         let mut node = settled_node(size);
         let mut now = node.poll_timeout().expect("a living node has timers");
-        let digest = node.digest();
-        let sender = Sender { incarnation: 0, digest };
+        let sender = Sender { incarnation: 0, digest: node.digest() };
         let mut buffer = [0; 1400];
 
         let (ping, _) = datagram(sender, &Message::Ping { seq: 9 }, []);
@@ -24,7 +23,7 @@ fn node(criterion: &mut Criterion) {
             });
         });
 
-        let (known, count) = datagram(
+        let (known_updates, count) = datagram(
             sender,
             &Message::Gossip { answer: false },
             (1..size).map(|index| update(index, 0)),
@@ -34,8 +33,11 @@ fn node(criterion: &mut Criterion) {
             BenchmarkId::new("a datagram full of known updates, per update", size),
             |bencher| {
                 bencher.iter(|| {
-                    node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) })
-                        .is_ok()
+                    node.handle(
+                        now,
+                        Input::Datagram { from: address(1), bytes: black_box(&known_updates) },
+                    )
+                    .is_ok()
                 });
             },
         );
@@ -44,17 +46,13 @@ fn node(criterion: &mut Criterion) {
         group.bench_function(
             BenchmarkId::new("a datagram full of fresh updates, per update", size),
             |bencher| {
-                let fresh = |incarnation: &mut u32| {
+                let fresh_updates = |incarnation: &mut u32| {
                     *incarnation += 1;
-                    datagram(
-                        sender,
-                        &Message::Gossip { answer: false },
-                        (1..=count as u32).map(|index| update(index, *incarnation)),
-                    )
-                    .0
+                    let updates = (1..=count as u32).map(|index| update(index, *incarnation));
+                    datagram(sender, &Message::Gossip { answer: false }, updates).0
                 };
                 bencher.iter_batched(
-                    || fresh(&mut incarnation),
+                    || fresh_updates(&mut incarnation),
                     |bytes| {
                         let _ = node.handle(now, Input::Datagram { from: address(1), bytes: black_box(&bytes) });
                         while node.poll_event().is_some() {}
@@ -81,5 +79,5 @@ fn node(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, node);
+criterion_group!(benches, bench_node_steps);
 criterion_main!(benches);

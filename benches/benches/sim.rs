@@ -9,7 +9,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 /// The number of application messages in one iteration.
 const BATCH: u32 = 1_000;
 
-fn datagrams(criterion: &mut Criterion) {
+fn bench_datagrams(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("sim/datagrams");
     group.sample_size(10).throughput(Throughput::Elements(BATCH.into()));
 
@@ -17,7 +17,7 @@ fn datagrams(criterion: &mut Criterion) {
         let mut cluster = None;
         group.bench_function(format!("N = {size}"), |bencher| {
             let cluster = cluster.get_or_insert_with(|| loaded(size));
-            // Each node sends one message per 100 ms, so the cluster sends `BATCH` messages in this span.
+            // Each node sends one message per 100 ms, so the cluster sends one iteration's messages in this span.
             let span = Duration::from_millis(100) * BATCH / size;
             bencher.iter_custom(|rounds| {
                 let start = cpu_time();
@@ -25,7 +25,7 @@ fn datagrams(criterion: &mut Criterion) {
                 cluster.run_for(span * rounds as u32);
                 let datagrams = cluster.stats().delivered - before;
 
-                // The protocol sends datagrams too, so the time is scaled to `BATCH` datagrams per iteration.
+                // The protocol sends datagrams too, so the time is scaled to the nominal number per iteration.
                 (cpu_time() - start).mul_f64(f64::from(BATCH) * rounds as f64 / datagrams as f64)
             });
         });
@@ -33,5 +33,5 @@ fn datagrams(criterion: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, datagrams);
+criterion_group!(benches, bench_datagrams);
 criterion_main!(benches);

@@ -89,24 +89,24 @@ pub fn sealed(key: &Key, from: SocketAddr, counter: u64, sender: Sender, message
 pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
     let sender = Sender { incarnation: 0, digest: 0 };
     // Delivers a message, and returns the sequence number of the challenge with which the node responds, if any.
-    let mut say = |message: &Message<'_, SocketAddr>| {
+    let mut deliver = |message: &Message<'_, SocketAddr>| {
         let (bytes, _) = datagram(sender, message, []);
         node.handle(now, Input::Datagram { from, bytes: &bytes })
             .expect("a valid datagram");
 
         let mut buffer = [0; 1400];
-        let mut asked = None;
+        let mut challenge = None;
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let sent = decode::<SocketAddr>(&buffer[..transmit.len], ClusterTag::default());
             if let Message::Prove { seq, .. } = sent.expect("its own datagram").message {
-                asked = Some(seq);
+                challenge = Some(seq);
             }
         }
-        asked
+        challenge
     };
 
-    let seq = say(&Message::Join { seq: 0 }).expect("a stranger is asked");
-    say(&Message::Ack { seq });
+    let seq = deliver(&Message::Join { seq: 0 }).expect("a stranger is asked");
+    deliver(&Message::Ack { seq });
 }
 
 /// Creates a node that knows `size` members and has finished gossiping about them.
@@ -133,17 +133,17 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
 
     let mut now = start;
     let mut buffer = [0; 1400];
-    let mut silent = 0;
+    let mut quiet_timers = 0;
     // The node runs until it has no updates left, which shows as 50 timers in a row without a long datagram. One such
     // timer is not enough: each of the `size` updates is sent a dozen times, and a timer in between may do nothing.
-    while silent < 50 {
+    while quiet_timers < 50 {
         now = node.poll_timeout().expect("a living node has timers").max(now);
         let _ = node.handle(now, Input::Timeout);
-        silent += 1;
+        quiet_timers += 1;
 
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             if transmit.len > 60 {
-                silent = 0;
+                quiet_timers = 0;
             }
         }
         drain(&mut node, now);

@@ -109,19 +109,19 @@ impl Observer<SocketAddr> for Watch {
         match event {
             Event::UserEvent { id, .. } => {
                 let event = self.events.entry(*id).or_default();
-                let times = event.times.entry(node).or_default();
-                *times += 1;
-                if *times == 1 {
+                let count = event.times.entry(node).or_default();
+                *count += 1;
+                if *count == 1 {
                     event.last = now;
                 }
             }
             Event::MemberChanged { addr, state: MemberState::Dead, .. } => {
-                let of = addr.id().expect("all members are hosts");
+                let member = addr.id().expect("all members are hosts");
                 self.deaths.push(Death {
                     at: now,
                     by: node,
-                    of,
-                    is_true: self.crashed.contains(&of),
+                    of: member,
+                    is_true: self.crashed.contains(&member),
                 });
             }
             _ => {}

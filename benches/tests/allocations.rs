@@ -19,7 +19,7 @@ thread_local! {
     /// Allocations of this thread. Other threads, such as the test runner's, allocate as well.
     static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
     // The bytes that this thread has allocated and not freed.
-    static BYTES: Cell<i64> = const { Cell::new(0) };
+    static LIVE_BYTES: Cell<i64> = const { Cell::new(0) };
 }
 
 // SAFETY: every call goes to the system's allocator unchanged.
@@ -27,13 +27,13 @@ thread_local! {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        BYTES.set(BYTES.get() + layout.size() as i64);
+        LIVE_BYTES.set(LIVE_BYTES.get() + layout.size() as i64);
         // SAFETY: the caller guarantees the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        BYTES.set(BYTES.get() - layout.size() as i64);
+        LIVE_BYTES.set(LIVE_BYTES.get() - layout.size() as i64);
         // SAFETY: the caller guarantees the contract of `dealloc`.
         unsafe { System.dealloc(block, layout) };
     }
@@ -72,17 +72,16 @@ fn answer_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender) {
 fn a_settled_node_serves_messages_and_timers_without_allocating() {
     let mut node = settled_node(1_000);
     let mut now = node.poll_timeout().unwrap();
-    let digest = node.digest();
-    let sender = Sender { incarnation: 0, digest };
+    let sender = Sender { incarnation: 0, digest: node.digest() };
 
     let ping = datagram(sender, &Message::Ping { seq: 9 }, []).0;
-    let known = datagram(
+    let known_updates = datagram(
         sender,
         &Message::Gossip { answer: false },
         (1..1_000).map(|index| update(index, 0)),
     )
     .0;
-    let fresh: Vec<_> = (1..=30)
+    let fresh_updates: Vec<_> = (1..=30)
         .map(|incarnation| {
             let updates = (1..140).map(|index| update(index, incarnation));
             datagram(sender, &Message::Gossip { answer: false }, updates).0
@@ -90,8 +89,8 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
         .collect();
     let known_rumors = datagram(sender, &Message::Gossip { answer: true }, (0..10).map(rumor)).0;
 
-    let mut turn = |node: &mut Node<_>, fresh: &[Vec<u8>]| {
-        for bytes in fresh.iter().chain([&ping, &known, &known_rumors]) {
+    let mut run_round = |node: &mut Node<_>, fresh_updates: &[Vec<u8>]| {
+        for bytes in fresh_updates.iter().chain([&ping, &known_updates, &known_rumors]) {
             node.handle(now, Input::Datagram { from: address(1), bytes }).unwrap();
             drain(node, now);
         }
@@ -105,11 +104,11 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
         }
     };
 
-    // The first two turns fill the structures that grow only once: the queues, the list of drawn members and the store
+    // The first two rounds fill the structures that grow only once: the queues, the list of drawn members and the store
     // of events.
-    turn(&mut node, &fresh[..10]);
-    turn(&mut node, &fresh[10..20]);
-    assert_eq!(allocations_of(|| turn(&mut node, &fresh[20..])), 0);
+    run_round(&mut node, &fresh_updates[..10]);
+    run_round(&mut node, &fresh_updates[10..20]);
+    assert_eq!(allocations_of(|| run_round(&mut node, &fresh_updates[20..])), 0);
 }
 
 /// Lets one probe fail, so that the node asks helpers, suspects the target and gossips about it. Then refutes the
@@ -157,15 +156,15 @@ fn failed_probes_and_gossip_rounds_allocate_almost_nothing() {
     let mut node = settled_node(1_000);
     let mut now = node.poll_timeout().unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
-    let mut turn = |incarnations: std::ops::Range<u32>| {
+    let mut fail_probes = |incarnations: std::ops::Range<u32>| {
         for incarnation in incarnations {
             fail_a_probe(&mut node, &mut now, sender, incarnation);
         }
     };
 
-    turn(1..40);
+    fail_probes(1..40);
     // Two allocations are allowed, because the list of round-trip times grows until every member has been probed once.
-    let allocations = allocations_of(|| turn(40..80));
+    let allocations = allocations_of(|| fail_probes(40..80));
     assert!(allocations <= 2, "{allocations} allocations in 40 failed probes");
 }
 
@@ -175,7 +174,7 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
     let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).unwrap();
     let sender = Sender { incarnation: 0, digest: 0 };
 
-    let before = BYTES.get();
+    let before = LIVE_BYTES.get();
     introduce(&mut node, start, address(1));
     let mut index = 1;
     while index < 10_000 {
@@ -199,7 +198,7 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
             .skip(1)
             .all(|member| node.round_trip(&member.addr).is_some())
     );
-    let per_member = (BYTES.get() - before) as f64 / 10_000.0;
+    let per_member = (LIVE_BYTES.get() - before) as f64 / 10_000.0;
     assert!(per_member <= 64.0, "{per_member:.1} bytes per member");
     println!("{per_member:.1} bytes of heap per member at 10,000");
 }
@@ -211,7 +210,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
     let start = Instant::from_millis(1);
     let table = MemberTable::new((0..members).map(|index| (address(index), 0, &[][..])));
 
-    let before = BYTES.get();
+    let before = LIVE_BYTES.get();
     let mut cluster = Vec::with_capacity(nodes);
     for index in 0..nodes as u32 {
         let setup = Setup {
@@ -221,7 +220,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
         cluster.push(Node::with_members(start, Config::lan(), &setup, &table).unwrap());
     }
 
-    let per_node = (BYTES.get() - before) / nodes as i64;
+    let per_node = (LIVE_BYTES.get() - before) / nodes as i64;
     println!("{per_node} bytes per node with a shared table");
     assert!(per_node <= 4 * 1024, "{per_node} bytes per node");
     assert!(cluster.iter().all(|node| node.live_members() == members));
@@ -235,12 +234,12 @@ fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender
     let mut buffer = [0; 1400];
     let mut opened = [0; 1400];
     let mut answer = [0; 128];
-    let key = SenderKey::new(&KEY, &address(0), 1);
+    let node_key = SenderKey::new(&KEY, &address(0), 1);
 
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
         let bytes = &buffer[..transmit.len];
         let seal = Seal::read(bytes, ClusterTag::default()).unwrap();
-        let len = key.open(bytes, &seal, &transmit.to, &mut opened).unwrap();
+        let len = node_key.open(bytes, &seal, &transmit.to, &mut opened).unwrap();
         let Message::Ping { seq } = decode_body::<SocketAddr>(seal.version, &opened[..len]).unwrap().message else {
             continue;
         };
@@ -251,8 +250,8 @@ fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender
             .finish();
         *counter += 1;
         let seal = Seal::new(KEY.id(), 1, *counter);
-        let peer = SenderKey::new(&KEY, &transmit.to, 1);
-        let len = peer
+        let peer_key = SenderKey::new(&KEY, &transmit.to, 1);
+        let len = peer_key
             .seal(&mut answer, len, &seal, ClusterTag::default(), &address(0))
             .unwrap();
         node.handle(now, Input::Datagram { from: transmit.to, bytes: &answer[..len] })
@@ -276,7 +275,7 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
             .collect()
     };
 
-    let mut turn = |node: &mut Node<_>, mut counter: u64, pings: &[Vec<u8>]| {
+    let mut run_round = |node: &mut Node<_>, mut counter: u64, pings: &[Vec<u8>]| {
         for (from, bytes) in (1..).zip(pings) {
             node.handle(now, Input::Datagram { from: address(from), bytes })
                 .unwrap();
@@ -294,14 +293,14 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
         }
     };
 
-    // The first two turns fill the structures that grow only once. They also end the earlier probes, which got no
+    // The first two rounds fill the structures that grow only once. They also end the earlier probes, which got no
     // answer.
-    turn(&mut node, 0, &pings(0));
-    turn(&mut node, 10_000, &pings(10_000));
+    run_round(&mut node, 0, &pings(0));
+    run_round(&mut node, 10_000, &pings(10_000));
 
     let before = node.counters();
-    let third = pings(20_000);
-    assert_eq!(allocations_of(|| turn(&mut node, 20_000, &third)), 0);
+    let third_pings = pings(20_000);
+    assert_eq!(allocations_of(|| run_round(&mut node, 20_000, &third_pings)), 0);
 
     let after = node.counters();
     assert_eq!(after.datagrams_replayed - before.datagrams_replayed, 49);
@@ -318,7 +317,7 @@ fn a_sender_of_sealed_datagrams_costs_at_most_160_bytes_of_heap() {
         .unwrap();
     let sender = Sender { incarnation: 0, digest: node.digest() };
 
-    let before = BYTES.get();
+    let before = LIVE_BYTES.get();
     for from in 1..10_000 {
         let bytes = sealed(&KEY, address(from), 0, sender, &Message::Nack { seq: 9 });
         node.handle(now, Input::Datagram { from: address(from), bytes: &bytes })
@@ -326,7 +325,7 @@ fn a_sender_of_sealed_datagrams_costs_at_most_160_bytes_of_heap() {
         drain(&mut node, now);
     }
 
-    let per_sender = (BYTES.get() - before) as f64 / 10_000.0;
+    let per_sender = (LIVE_BYTES.get() - before) as f64 / 10_000.0;
     assert!(per_sender <= 160.0, "{per_sender:.1} bytes per sender");
     println!("{per_sender:.1} bytes of heap per sender at 10,000");
 }

@@ -67,24 +67,19 @@ impl Server {
             self.fleet.supply(self.now(), &wanted, Vec::new());
         }
 
-        let mut last = Ok(Answer::Done);
+        let mut last_answer = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
             match effect {
                 Effect::Save(engine::Change::Event(event)) => self.events.push(format!("{:?}", event.what)),
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let action: Value = serde_json::from_str(&order.action).unwrap();
-                    let word = action["exec"]["command"]
-                        .as_array()
-                        .unwrap()
-                        .last()
-                        .unwrap()
-                        .as_str()
-                        .unwrap();
+                    let command = action["exec"]["command"].as_array().unwrap();
+                    let last_word = command.last().unwrap().as_str().unwrap();
                     self.last_orders.insert(host.clone(), order.number);
-                    self.orders.insert((host, order.number), word.to_owned());
+                    self.orders.insert((host, order.number), last_word.to_owned());
                 }
                 Effect::Send { message: ToHost::Cancel(_), .. } => self.cancelled += 1,
-                Effect::Answer { answer, .. } => last = answer,
+                Effect::Answer { answer, .. } => last_answer = answer,
                 _ => {}
             }
         }
@@ -92,13 +87,15 @@ impl Server {
         while let Some(change) = self.fleet.poll_change() {
             match change {
                 fleet::Change::Batch(Change::Add(saved, _)) => drop(self.batches.insert(saved.batch.id, *saved)),
-                fleet::Change::Batch(Change::Progress(id, it)) => self.batches.get_mut(&id).unwrap().progress = it,
+                fleet::Change::Batch(Change::Progress(id, progress)) => {
+                    self.batches.get_mut(&id).unwrap().progress = progress;
+                }
                 fleet::Change::Event(event) => self.events.push(event.what),
                 _ => {}
             }
         }
 
-        last
+        last_answer
     }
 
     fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
@@ -118,17 +115,16 @@ impl Server {
     }
 
     fn enrol(&mut self, host: &str, cluster: &str) {
-        let [host, machine, key_hash, cluster] = [host, host, host, cluster].map(str::to_owned);
-        let new = Enrolment {
-            host,
-            cluster,
-            machine,
-            key_hash,
+        let enrolment = Enrolment {
+            host: host.to_owned(),
+            cluster: cluster.to_owned(),
+            machine: host.to_owned(),
+            key_hash: host.to_owned(),
             last_order: 0,
             used_order: 0,
             replaces: true,
         };
-        self.ask(engine::Request::Enrol(new));
+        self.ask(engine::Request::Enrol(enrolment));
     }
 
     /// Opens a session for `host`. Its agent claims to have received `ahead` more orders than the server has sent, as
@@ -372,13 +368,8 @@ fn cancelling_ends_the_batch_after_its_running_items() {
         who: "ivan".into(),
         batch: Box::new(server.batches[&1].clone()),
     };
-    assert!(
-        server
-            .request(retry(&server))
-            .unwrap_err()
-            .detail
-            .contains("still open")
-    );
+    let refusal = server.request(retry(&server)).unwrap_err();
+    assert!(refusal.detail.contains("still open"));
 
     let cancel = Request::Cancel { who: "ivan".into(), batch: 1 };
     server.request(cancel.clone()).unwrap();
@@ -436,13 +427,8 @@ fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
 
     // At most 100 batches may be open.
     (0..100).for_each(|_| server.start('b', 1, 0));
-    assert_eq!(
-        server
-            .request(Request::Start(Box::new(start('c', 1, 0))))
-            .unwrap_err()
-            .problem,
-        Problem::Full
-    );
+    let refusal = server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err();
+    assert_eq!(refusal.problem, Problem::Full);
 }
 
 #[test]
@@ -481,7 +467,8 @@ fn no_two_running_items_share_a_slot() {
     let mut server = Server::new(&[2, 1]);
     let mut start = start('a', 9, 0);
     // `{#}` expands to the item's position and `{%}` to its slot, both counted from 1.
-    (start.batch.command[1], start.batch.expand) = ("{#}@{%}".to_owned(), true);
+    start.batch.command[1] = "{#}@{%}".to_owned();
+    start.batch.expand = true;
     server.request(Request::Start(Box::new(start))).unwrap();
     assert_eq!(server.running(), "h1:1@1 h1:3@3 h2:2@2");
 
@@ -495,13 +482,8 @@ fn options_that_an_agent_lacks_are_refused_at_the_start() {
     for options in [json!({"user": "olga"}), json!({"stdout_only": true})] {
         let mut start = start('a', 1, 0);
         start.batch.options = serde_json::from_value(options).unwrap();
-        assert!(
-            server
-                .request(Request::Start(Box::new(start)))
-                .unwrap_err()
-                .detail
-                .contains("too old")
-        );
+        let refusal = server.request(Request::Start(Box::new(start))).unwrap_err();
+        assert!(refusal.detail.contains("too old"));
     }
     assert!(server.batches.is_empty());
 }

@@ -45,7 +45,7 @@ impl World {
         world
     }
 
-    /// Passes an input to the engine, and adds its messages to `sent`. Returns the answer, if the input was a request.
+    /// Passes an input to the engine, and puts its messages in the outbox. Returns the answer if it was a request.
     fn input(&mut self, input: Input) -> Option<Result<Answer, Refusal>> {
         let mut answer = None;
 
@@ -166,32 +166,27 @@ impl World {
     /// that key.
     fn submit_with_key(&mut self, job: &str, key: Option<&str>) -> Result<JobId, Refusal> {
         let key = key.map(|key| (key.to_owned(), format!("hash of {job}")));
-        let rows = self.server.store.jobs.values();
-        let same = |row: &&control::model::job::Job| {
+        let mut rows = self.server.store.jobs.values();
+        let has_same_key = |row: &&control::model::job::Job| {
             row.request_key.is_some() && row.request_key == key.clone().map(|key| key.0)
         };
         let former = rows
-            .into_iter()
-            .find(same)
+            .find(has_same_key)
             .map(|row| (row.id, row.request_hash.clone().unwrap()));
 
         let job: NewJob = toml::from_str(job).unwrap();
-        match self.request(Request::Submit(Submission {
-            author: "olga".to_owned(),
-            job,
-            key,
-            former,
-        }))? {
+        let submission = Submission { author: "olga".to_owned(), job, key, former };
+        match self.request(Request::Submit(submission))? {
             Answer::Job(id) => Ok(id),
             other => panic!("{other:?} names no job"),
         }
     }
 
-    /// Submits a job with one stage, which runs `true` on the hosts `on`. `more` holds further keys of the stage in
-    /// TOML, after a leading comma.
-    fn exec(&mut self, on: &str, more: &str) -> JobId {
+    /// Submits a job with one stage, which runs `true` on the hosts `on`. `extra_keys` holds further keys of the stage
+    /// in TOML, after a leading comma.
+    fn exec(&mut self, on: &str, extra_keys: &str) -> JobId {
         self.submit(&format!(
-            "stage = [{{ on = '{on}', exec = {{ command = ['true'] }} {more} }}]"
+            "stage = [{{ on = '{on}', exec = {{ command = ['true'] }} {extra_keys} }}]"
         ))
         .unwrap()
     }
@@ -335,12 +330,12 @@ fn a_due_task_fails_if_its_host_does_not_come_in_time() {
 fn a_due_task_does_not_wait_for_a_dead_host_unless_the_stage_says_so() {
     let mut world = World::new(1);
     world.membership("h1", false);
-    let hasty = world.exec("all", "");
-    let patient = world.exec("all", ", wait = '1h'");
+    let without_wait = world.exec("all", "");
+    let with_wait = world.exec("all", ", wait = '1h'");
 
     world.sleep(0);
     assert_eq!(
-        (world.state(hasty, "h1"), world.state(patient, "h1")),
+        (world.state(without_wait, "h1"), world.state(with_wait, "h1")),
         (Failed, Pending)
     );
 }
@@ -910,7 +905,7 @@ fn a_retry_does_what_an_ended_job_did_not_do() {
 #[test]
 fn a_retry_begins_with_the_stage_that_failed() {
     let mut world = World::connected(2);
-    let stage = |program, more| format!("{{ on = 'all', exec = {{ command = ['{program}'] }} {more} }}");
+    let stage = |program, extra_keys| format!("{{ on = 'all', exec = {{ command = ['{program}'] }} {extra_keys} }}");
     let stages = [
         stage("a", ", tolerate = 1"),
         stage("b", ""),
@@ -938,8 +933,8 @@ fn a_retry_begins_with_the_stage_that_failed() {
 
     let action = |stage: &Stage| (stage.number, stage.action.to_json(), stage.parallel);
     let expected = [(1, "b", 0), (2, "c", 1)];
-    let expected =
-        expected.map(|(number, word, parallel)| (number, format!(r#"{{"exec":{{"command":["{word}"]}}}}"#), parallel));
+    let expected = expected
+        .map(|(number, program, parallel)| (number, format!(r#"{{"exec":{{"command":["{program}"]}}}}"#), parallel));
     assert_eq!(new.stages.iter().map(action).collect::<Vec<_>>(), expected);
     let tasks: Vec<_> = new.tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
     assert_eq!(

@@ -67,21 +67,21 @@ impl Server {
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
     /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
-        let mut last = Ok(Answer::Done);
+        let mut last_answer = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
             match effect {
                 Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
                 Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
                 Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
-                Effect::Save(engine::Change::Task(it)) => {
-                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it));
+                Effect::Save(engine::Change::Task(task)) => {
+                    drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task));
                 }
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let step = Step::from_action(&Work::from_json(&order.action).unwrap().action).unwrap();
                     self.orders.insert(host, (order.number, step));
                 }
                 Effect::Send { host, message: ToHost::Cancel(_) } => self.cancelled.push(host),
-                Effect::Answer { answer, .. } => last = answer,
+                Effect::Answer { answer, .. } => last_answer = answer,
                 _ => {}
             }
         }
@@ -97,7 +97,7 @@ impl Server {
             }
         }
 
-        last
+        last_answer
     }
 
     fn handle(&mut self, input: Input) -> Result<Answer, Refusal> {
@@ -117,18 +117,16 @@ impl Server {
     }
 
     fn enrol(&mut self, host: &str, key: &str) {
-        let (host, cluster, key_hash) = (host.to_owned(), "web".to_owned(), format!("{key} {host}"));
-        let machine = host.clone();
-        let new = Enrolment {
-            host,
-            cluster,
-            machine,
-            key_hash,
+        let enrolment = Enrolment {
+            host: host.to_owned(),
+            cluster: "web".to_owned(),
+            machine: host.to_owned(),
+            key_hash: format!("{key} {host}"),
             last_order: 0,
             used_order: 0,
             replaces: true,
         };
-        self.ask(engine::Request::Enrol(new)).unwrap();
+        self.ask(engine::Request::Enrol(enrolment)).unwrap();
     }
 
     /// Opens a session. The agent claims to have accepted `ahead` more orders than the server knows of, as it would
@@ -144,10 +142,9 @@ impl Server {
             gossip_address: String::new(),
         };
 
-        let host = host.to_owned();
         let key_hash = row.key_hash.clone();
         self.ask(engine::Request::Open {
-            host,
+            host: host.to_owned(),
             key_hash,
             hello,
             former: Vec::<Former>::new(),
@@ -202,21 +199,28 @@ impl Server {
         let last_job = self.jobs.len() as u64;
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 0 });
 
-        let open = self
+        let open_updates = self
             .updates
             .values()
             .filter(|row| row.state.is_open())
             .map(|row| self.update(row.id))
             .collect();
-        self.fleet = Fleet::load(self.now(), engine, open, self.components.values().cloned().collect());
+        self.fleet = Fleet::load(
+            self.now(),
+            engine,
+            open_updates,
+            self.components.values().cloned().collect(),
+        );
         self.flush().unwrap();
     }
 
-    /// Starts an update of `web` to version 2 on all hosts, and returns its id. `more` adds or overrides fields of the
-    /// request.
-    fn start(&mut self, more: &Value) -> Result<JobId, Refusal> {
+    /// Starts an update of `web` to version 2 on all hosts, and returns its id. `overrides` adds or replaces fields of
+    /// the request.
+    fn start(&mut self, overrides: &Value) -> Result<JobId, Refusal> {
         let mut body = json!({"name": "web", "version": "2", "kind": "apt", "on": "all"});
-        body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        body.as_object_mut()
+            .unwrap()
+            .extend(overrides.as_object().unwrap().clone());
         let start = Start::new(
             "olga".to_owned(),
             serde_json::from_value(body).unwrap(),
@@ -402,13 +406,8 @@ fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
     assert_eq!(server.states(next), "SUCCESSFUL: updated skipped skipped skipped");
 
     server.connect("h2", 0);
-    assert!(
-        server
-            .start(&json!({"on": "h2"}))
-            .unwrap_err()
-            .detail
-            .contains("update 1 is still rolling back on h2")
-    );
+    let refusal = server.start(&json!({"on": "h2"})).unwrap_err();
+    assert!(refusal.detail.contains("update 1 is still rolling back on h2"));
     server.succeed("h2");
     assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
 }
@@ -474,13 +473,8 @@ fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
         &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}),
     );
     assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
-    assert!(
-        server
-            .start(&json!({}))
-            .unwrap_err()
-            .detail
-            .starts_with("web is inconsistent on h3")
-    );
+    let refusal = server.start(&json!({})).unwrap_err();
+    assert!(refusal.detail.starts_with("web is inconsistent on h3"));
 
     server.roll_back(1).unwrap();
     assert_eq!(server.doing(), "h3 roll");
@@ -548,13 +542,8 @@ fn a_rollback_goes_back_one_step() {
     server.fail("h1");
     server.succeed_all();
 
-    assert!(
-        server
-            .roll_back(failed)
-            .unwrap_err()
-            .detail
-            .contains("rolled back already")
-    );
+    let refusal = server.roll_back(failed).unwrap_err();
+    assert!(refusal.detail.contains("rolled back already"));
 
     server.roll_back(second).unwrap();
     server.succeed_all();
@@ -616,13 +605,8 @@ fn bad_requests_name_the_field_or_the_hosts() {
     assert!(server.jobs.is_empty());
 
     server.start(&json!({"on": "h1"})).unwrap();
-    assert!(
-        server
-            .start(&json!({"on": "h1", "name": "db"}))
-            .unwrap_err()
-            .detail
-            .contains("update 1 is running on h1")
-    );
+    let refusal = server.start(&json!({"on": "h1", "name": "db"})).unwrap_err();
+    assert!(refusal.detail.contains("update 1 is running on h1"));
 }
 
 #[test]
@@ -663,16 +647,13 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
         outcome([("debian 12", "2"), ("debian 12", "2"), ("debian 13", "3")]),
         ("h1 install".into(), "".into())
     );
-    let (doing, reason) = outcome([("debian 12", "2"), ("debian 13", "3"), ("debian 12", "3")]);
+    let (steps, reason) = outcome([("debian 12", "2"), ("debian 13", "3"), ("debian 12", "3")]);
     assert!(
-        doing.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"),
-        "{doing}: {reason}"
+        steps.is_empty() && reason.starts_with("h3 would get libc6 3, and h1 2"),
+        "{steps}: {reason}"
     );
-    assert!(
-        outcome([("", ""), ("debian 12", "2"), ("debian 12", "2")])
-            .1
-            .starts_with("h1 has not reported")
-    );
+    let (_, reason) = outcome([("", ""), ("debian 12", "2"), ("debian 12", "2")]);
+    assert!(reason.starts_with("h1 has not reported"));
 }
 
 #[test]

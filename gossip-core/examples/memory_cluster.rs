@@ -33,8 +33,8 @@ fn main() {
 
     // The datagrams in flight, as (arrival time, sender, receiver, bytes). All have the same latency, so they arrive in
     // the order in which they were sent.
-    let mut flying: VecDeque<(Instant, u16, u16, Vec<u8>)> = VecDeque::new();
-    let mut started = None;
+    let mut in_flight: VecDeque<(Instant, u16, u16, Vec<u8>)> = VecDeque::new();
+    let mut event_start = None;
     // The node that starts the event counts as informed.
     let mut informed = 1;
 
@@ -42,22 +42,22 @@ fn main() {
         for (addr, node) in (0..).zip(&mut nodes) {
             let mut buffer = [0; 1400];
             while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
-                flying.push_back((now + LATENCY, addr, transmit.to, buffer[..transmit.len].to_vec()));
+                in_flight.push_back((now + LATENCY, addr, transmit.to, buffer[..transmit.len].to_vec()));
             }
 
             while let Some(event) = node.poll_event() {
                 if let Event::UserEvent { hops, via, .. } = event {
                     informed += 1;
-                    let after = now.since(started.expect("no event before its start"));
+                    let elapsed = now.since(event_start.expect("no event before its start"));
                     println!(
                         "{:>4} ms: {informed:>3} nodes know; node {addr} by {via:?} after {hops} hops",
-                        after.as_millis()
+                        elapsed.as_millis()
                     );
                 }
             }
         }
 
-        if started.is_none() && nodes.iter().all(|node| node.live_members() == u32::from(NODES)) {
+        if event_start.is_none() && nodes.iter().all(|node| node.live_members() == u32::from(NODES)) {
             println!(
                 "all {NODES} nodes know each other after {} ms",
                 now.since(Instant::ZERO).as_millis()
@@ -65,26 +65,26 @@ fn main() {
             nodes[7]
                 .handle(now, Input::Command(Command::event(b"gossip")))
                 .expect("short enough");
-            started = Some(now);
+            event_start = Some(now);
             continue;
         }
 
         // Virtual time jumps to the next arrival or the next timer, whichever comes first.
-        let timer = nodes
+        let next_timer = nodes
             .iter()
             .filter_map(Node::poll_timeout)
             .min()
             .expect("nodes have timers");
-        match flying.front() {
-            Some(&(arrival, ..)) if arrival <= timer => {
-                let (arrival, from, to, bytes) = flying.pop_front().expect("it was just seen");
+        match in_flight.front() {
+            Some(&(arrival, ..)) if arrival <= next_timer => {
+                let (arrival, from, to, bytes) = in_flight.pop_front().expect("it was just seen");
                 now = arrival.max(now);
                 nodes[usize::from(to)]
                     .handle(now, Input::Datagram { from, bytes: &bytes })
                     .expect("our own datagram");
             }
             _ => {
-                now = timer.max(now);
+                now = next_timer.max(now);
                 for node in nodes
                     .iter_mut()
                     .filter(|node| node.poll_timeout().is_some_and(|due| due <= now))

@@ -11,7 +11,7 @@ use gossip_core::recording::{Birth, Entry, Outputs, Reader, Recording};
 use gossip_core::{Command, Config, Input, Instant, Node, Setup};
 
 /// Passes an input to a node, and adds the result and all datagrams and events that follow to the checksum `outputs`.
-fn give(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut Outputs) {
+fn handle_input(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut Outputs) {
     outputs.result(&node.handle(now, input));
 
     let mut buffer = [0; 1400];
@@ -34,7 +34,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for (input, tick) in commands.into_iter().chain(timeouts).zip(1..) {
         let now = Instant::from_millis(10 * tick);
         recording.input(now, &input)?;
-        give(&mut node, now, input, recording.outputs());
+        handle_input(&mut node, now, input, recording.outputs());
         // This records the checksum of the outputs, which the replay compares with its own.
         recording.pulled(now)?;
     }
@@ -46,15 +46,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let bytes = std::fs::read(&path)?;
     std::fs::remove_file(&path)?;
 
-    // The birth holds the time, configuration and setup with which the recorded node was created.
+    // `birth` holds the time, configuration and setup with which the recorded node was created.
     let (birth, mut reader) = Reader::new::<u16>(&bytes)?;
-    let mut again = birth.node()?;
+    let mut replayed_node = birth.node()?;
     let mut outputs = Outputs::default();
     let mut equal = 0;
 
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {
-            Entry::Input(now, input) => give(&mut again, now, input, &mut outputs),
+            Entry::Input(now, input) => handle_input(&mut replayed_node, now, input, &mut outputs),
             Entry::Output(_, checksum) => {
                 assert_eq!(outputs.take(), checksum, "the same inputs give the same outputs");
                 equal += 1;

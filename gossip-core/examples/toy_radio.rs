@@ -44,9 +44,9 @@ fn main() {
         .collect();
 
     let mut frames = 0_u64;
-    let mut started = false;
+    let mut is_event_started = false;
     // The stations that have received the event.
-    let mut knows = BTreeSet::new();
+    let mut informed = BTreeSet::new();
 
     // The channel carries at most one frame in each tick of ten milliseconds, and the stations take turns to send.
     for tick in 0..12_000_u64 {
@@ -76,12 +76,12 @@ fn main() {
                         node.local(),
                         String::from_utf8_lossy(&payload)
                     );
-                    knows.insert(node.local());
+                    informed.insert(node.local());
                 }
             }
         }
 
-        if !started && stations.iter().all(|node| node.live_members() == 10) {
+        if !is_event_started && stations.iter().all(|node| node.live_members() == 10) {
             println!(
                 "{:>6} ms: all stations know each other after {frames} frames",
                 tick * 10
@@ -89,15 +89,15 @@ fn main() {
             stations[3]
                 .handle(now, Input::Command(Command::event(b"QSL?")))
                 .expect("short enough");
-            started = true;
+            is_event_started = true;
         }
 
         // The tenth station is the one that started the event.
-        if knows.len() == 9 {
+        if informed.len() == 9 {
             println!("{:>6} ms: everybody knows, after {frames} frames", tick * 10);
             return;
         }
     }
 
-    panic!("two minutes were not enough for {} of 9 stations", 9 - knows.len());
+    panic!("two minutes were not enough for {} of 9 stations", 9 - informed.len());
 }

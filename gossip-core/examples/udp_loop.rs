@@ -35,8 +35,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let seconds: u64 = arguments.next().map_or(Ok(10), |seconds| seconds.parse())?;
 
     let socket = UdpSocket::bind(local)?;
-    let origin = std::time::Instant::now();
-    let now = || Instant::from_nanos(origin.elapsed().as_nanos() as u64);
+    let started_at = std::time::Instant::now();
+    let now = || Instant::from_nanos(started_at.elapsed().as_nanos() as u64);
 
     // `RandomState` gets its keys from the operating system, so this needs no crate for random numbers.
     let random = || std::hash::RandomState::new().build_hasher().finish();
@@ -86,13 +86,13 @@ fn main() -> Result<(), Box<dyn Error>> {
             Err(error) => return Err(error.into()),
         }
 
-        if origin.elapsed() > next_event && origin.elapsed() < Duration::from_secs(seconds) {
+        if started_at.elapsed() > next_event && started_at.elapsed() < Duration::from_secs(seconds) {
             next_event += Duration::from_secs(2);
             node.handle(
                 now(),
                 Input::Command(Command::event(format!("hello from {local}").as_bytes())),
             )?;
-        } else if origin.elapsed() > Duration::from_secs(seconds) {
+        } else if started_at.elapsed() > Duration::from_secs(seconds) {
             // An error here means that the node is already leaving.
             let _ = node.handle(now(), Input::Command(Command::Leave));
         }

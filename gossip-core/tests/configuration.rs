@@ -19,24 +19,24 @@ fn values(config: &Config) -> BTreeMap<String, String> {
     let mut fields = Vec::new();
     let mut depth = 0;
     let mut start = 0;
-    for (at, letter) in body.char_indices() {
-        match letter {
+    for (index, character) in body.char_indices() {
+        match character {
             '{' | '(' => depth += 1,
             '}' | ')' => depth -= 1,
             ',' if depth == 0 => {
-                fields.push(&body[start..at]);
-                start = at + 1;
+                fields.push(&body[start..index]);
+                start = index + 1;
             }
             _ => {}
         }
     }
     fields.push(&body[start..]);
 
-    let pair = |field: &str| {
+    let parse_field = |field: &str| {
         let (name, value) = field.trim().split_once(": ").expect("name: value");
         (name.to_owned(), plain(value))
     };
-    fields.into_iter().map(pair).collect()
+    fields.into_iter().map(parse_field).collect()
 }
 
 /// Converts a value from its `Debug` form to that of the table: durations become milliseconds, and `ClusterTag` and
@@ -46,16 +46,16 @@ fn plain(value: &str) -> String {
         .strip_prefix("ClusterTag(")
         .and_then(|value| value.strip_suffix(')'))
         .unwrap_or(value);
-    let number = |digits: &str, scale: f64| digits.parse::<f64>().ok().map(|span| format!("{}", span * scale));
-    let span = |value: &str| match value.strip_suffix("ms") {
-        Some(digits) => number(digits, 1.0),
-        None => value.strip_suffix('s').and_then(|digits| number(digits, 1_000.0)),
+    let scaled = |digits: &str, scale: f64| digits.parse::<f64>().ok().map(|amount| format!("{}", amount * scale));
+    let as_millis = |value: &str| match value.strip_suffix("ms") {
+        Some(digits) => scaled(digits, 1.0),
+        None => value.strip_suffix('s').and_then(|digits| scaled(digits, 1_000.0)),
     };
 
-    span(unwrapped).unwrap_or_else(|| {
+    as_millis(unwrapped).unwrap_or_else(|| {
         unwrapped
             .strip_prefix("Fixed(")
-            .and_then(|law| law.strip_suffix(')'))
+            .and_then(|fanout| fanout.strip_suffix(')'))
             .unwrap_or(unwrapped)
             .to_owned()
     })

@@ -28,7 +28,7 @@ impl Binary {
         buf.put_u16(addr.port());
     }
 
-    /// Reads an address that `put` has written.
+    /// Reads an address and its port from 6 bytes.
     fn get(buf: &mut impl Buf) -> Result<SocketAddrV4, CodecError> {
         if buf.remaining() < 6 {
             return Err(CodecError);

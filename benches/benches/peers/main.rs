@@ -30,15 +30,14 @@ const BATCH: u16 = 256;
 /// A foca node.
 type Peer = Foca<SocketAddrV4, Binary, Xoshiro256PlusPlus, NoCustomBroadcast>;
 
-fn peers(criterion: &mut Criterion) {
+fn bench_peers(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("peers");
     for size in SIZES {
         let mut ours = settled_node(size);
         assert_eq!(ours.live_members(), size);
         let mut theirs = settled_foca(size, Sink);
         let now = ours.poll_timeout().expect("a living node has timers");
-        let digest = ours.digest();
-        let sender = Sender { incarnation: 0, digest };
+        let sender = Sender { incarnation: 0, digest: ours.digest() };
         let mut buffer = [0; 1400];
 
         let ping = datagram(sender, &Message::Ping { seq: 9 }, []).0;
@@ -56,22 +55,21 @@ fn peers(criterion: &mut Criterion) {
 
         let chosen = members_of_updates(size);
         group.throughput(Throughput::Elements(chosen.len() as u64));
-        let known = datagram(
-            sender,
-            &Message::Gossip { answer: false },
-            chosen.iter().map(|&index| update(index, 0)),
-        )
-        .0;
+        let updates = chosen.iter().map(|&index| update(index, 0));
+        let (known_updates, _) = datagram(sender, &Message::Gossip { answer: false }, updates);
         group.bench_function(BenchmarkId::new("known updates: gossip-core", size), |bencher| {
             bencher.iter(|| {
-                ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&known) })
-                    .is_ok()
+                ours.handle(
+                    now,
+                    Input::Datagram { from: address(1), bytes: black_box(&known_updates) },
+                )
+                .is_ok()
             });
         });
 
-        let known = foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), 0));
+        let known_updates = foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), 0));
         group.bench_function(BenchmarkId::new("known updates: foca", size), |bencher| {
-            bencher.iter(|| theirs.handle_data(black_box(&known), Sink).is_ok());
+            bencher.iter(|| theirs.handle_data(black_box(&known_updates), Sink).is_ok());
         });
 
         group.bench_function(BenchmarkId::new("fresh updates: gossip-core", size), |bencher| {
@@ -92,13 +90,13 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
 
     let mut took = Duration::ZERO;
     for first in (0..rounds).step_by(BATCH.into()) {
-        let known = incarnation(node);
+        let base_incarnation = incarnation(node);
         let count = (rounds - first).min(BATCH.into()) as u32;
-        let fresh = |step| {
-            let updates = chosen.iter().map(|&index| update(index, known + step));
+        let fresh_datagram = |step| {
+            let updates = chosen.iter().map(|&index| update(index, base_incarnation + step));
             datagram(sender, &Message::Gossip { answer: false }, updates).0
         };
-        let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+        let datagrams: Vec<_> = (1..=count).map(fresh_datagram).collect();
 
         took += timed(|| {
             for bytes in &datagrams {
@@ -106,7 +104,7 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
                 while node.poll_event().is_some() {}
             }
         });
-        assert_eq!(incarnation(node), known + count, "the updates were fresh");
+        assert_eq!(incarnation(node), base_incarnation + count, "the updates were fresh");
     }
 
     took
@@ -117,7 +115,7 @@ fn our_fresh_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
 fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
     let incarnation = |foca: &Peer| {
         foca.iter_members()
-            .find(|it| *it.id() == v4(chosen[0]))
+            .find(|member| *member.id() == v4(chosen[0]))
             .expect("a member")
             .incarnation()
     };
@@ -129,17 +127,22 @@ fn their_fresh_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
             foca = settled_foca(size, Sink);
         }
 
-        let known = incarnation(&foca);
+        let base_incarnation = incarnation(&foca);
         let count = (rounds - first).min(BATCH.into()) as u16;
-        let fresh = |step| foca_datagram(FocaMessage::Gossip, &alive(chosen.iter().copied(), known + step));
-        let datagrams: Vec<_> = (1..=count).map(fresh).collect();
+        let fresh_datagram = |step| {
+            foca_datagram(
+                FocaMessage::Gossip,
+                &alive(chosen.iter().copied(), base_incarnation + step),
+            )
+        };
+        let datagrams: Vec<_> = (1..=count).map(fresh_datagram).collect();
 
         took += timed(|| {
             datagrams
                 .iter()
                 .for_each(|bytes| _ = black_box(foca.handle_data(bytes, Sink)))
         });
-        assert_eq!(incarnation(&foca), known + count, "the updates were fresh");
+        assert_eq!(incarnation(&foca), base_incarnation + count, "the updates were fresh");
     }
 
     took
@@ -221,7 +224,7 @@ impl Runtime<SocketAddrV4> for Sink {
     }
 }
 
-criterion_group!(benches, peers);
+criterion_group!(benches, bench_peers);
 
 fn main() {
     // The table is skipped if there is any argument other than `--bench`, such as a filter that selects one of the

@@ -56,9 +56,9 @@ pub(crate) fn table() {
             ),
         ];
 
-        for (name, of_ours, of_theirs) in rows {
-            let (work, encoding): (Vec<_>, Vec<_>) = (0..ROUNDS).map(|_| of_ours(&mut ours)).unzip();
-            let foca = median((0..FOCA_ROUNDS).map(|_| of_theirs(&mut theirs)).collect());
+        for (name, measure_ours, measure_theirs) in rows {
+            let (work, encoding): (Vec<_>, Vec<_>) = (0..ROUNDS).map(|_| measure_ours(&mut ours)).unzip();
+            let foca = median((0..FOCA_ROUNDS).map(|_| measure_theirs(&mut theirs)).collect());
             let work = median(work);
             let encoding = median(encoding);
             let ratio = foca as f64 / (work + encoding).max(1) as f64;
@@ -216,13 +216,7 @@ impl Ours {
     fn end_of_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().suspicions;
-            self.now = self
-                .node
-                .poll_timeout()
-                .expect("a living node has timers")
-                .max(self.now);
-            let Self { node, now, .. } = self;
-            let took = timed(|| _ = black_box(node.handle(*now, Input::Timeout)));
+            let took = self.tick();
             if self.node.counters().suspicions == before {
                 self.pull(false);
                 continue;
@@ -237,7 +231,8 @@ impl Ours {
             let SocketAddr::V4(suspect) = suspect.expect("it was told of") else {
                 unreachable!("all are of version 4")
             };
-            self.hear(core::iter::once(suspect.ip().to_bits() - v4(0).ip().to_bits()));
+            let suspect_index = suspect.ip().to_bits() - v4(0).ip().to_bits();
+            self.hear(core::iter::once(suspect_index));
 
             // Further probes let the node send all its updates, and bring its health score back to 0.
             for _ in 0..8 {
@@ -284,9 +279,9 @@ impl Runtime<SocketAddrV4> for &mut Host {
     fn notify(&mut self, _: Notification<'_, SocketAddrV4>) {}
 
     fn send_to(&mut self, to: SocketAddrV4, data: &[u8]) {
-        let mut start = [0; 16];
-        start.copy_from_slice(&data[..16]);
-        self.sent.push((to, start));
+        let mut header = [0; 16];
+        header.copy_from_slice(&data[..16]);
+        self.sent.push((to, header));
     }
 
     fn submit_after(&mut self, event: Timer<SocketAddrV4>, _: Duration) {
@@ -303,9 +298,13 @@ struct Theirs {
 
 impl Theirs {
     fn new(size: u32) -> Self {
-        let mut host = Host::default();
-        let foca = settled_foca(size, &mut host);
-        let mut theirs = Self { foca, host, incarnations: vec![0; size as usize] };
+        let mut runtime = Host::default();
+        let foca = settled_foca(size, &mut runtime);
+        let mut theirs = Self {
+            foca,
+            host: runtime,
+            incarnations: vec![0; size as usize],
+        };
         theirs.next_period();
         theirs
     }
@@ -325,13 +324,13 @@ impl Theirs {
 
     /// Removes and returns the first pending timer that `wanted` accepts.
     fn take(&mut self, wanted: impl Fn(&Timer<SocketAddrV4>) -> bool) -> Timer<SocketAddrV4> {
-        let found = self
+        let index = self
             .host
             .timers
             .iter()
             .position(wanted)
             .expect("foca asked for this timer");
-        self.host.timers.swap_remove(found)
+        self.host.timers.swap_remove(index)
     }
 
     /// Fires a timer, and returns the time that foca takes to handle it.
@@ -342,9 +341,9 @@ impl Theirs {
 
     /// Acknowledges the ping of the current protocol period.
     fn answer(&mut self) {
-        let (to, start) = *self.host.sent.first().expect("a ping");
+        let (to, header) = *self.host.sent.first().expect("a ping");
         // The last byte of the header is the number of the probe.
-        let ack = foca_datagram_from(to, FocaMessage::Ack(start[15]), &[]);
+        let ack = foca_datagram_from(to, FocaMessage::Ack(header[15]), &[]);
         self.foca.handle_data(&ack, &mut self.host).expect("valid");
     }
 
@@ -384,7 +383,8 @@ impl Theirs {
         self.host
             .timers
             .retain(|timer| !matches!(timer, Timer::ChangeSuspectToDown { .. }));
-        self.hear(core::iter::once(to.ip().to_bits() - v4(0).ip().to_bits()));
+        let suspect_index = to.ip().to_bits() - v4(0).ip().to_bits();
+        self.hear(core::iter::once(suspect_index));
         took
     }
 
@@ -395,12 +395,12 @@ impl Theirs {
         }
 
         let Self { foca, host, .. } = self;
-        // The first datagram is the ping of the current period, which `answer` still needs.
-        let kept = host.sent.first().copied();
+        // The first datagram is the ping of the current period, which must still be acknowledged.
+        let ping = host.sent.first().copied();
         let took = timed(|| foca.gossip(&mut *host).expect("connected"));
 
         host.sent.clear();
-        host.sent.extend(kept);
+        host.sent.extend(ping);
         took
     }
 }
@@ -438,8 +438,8 @@ fn join_storm(datagrams: &[Vec<u8>]) -> Duration {
 }
 
 fn foca_join_storm() -> Duration {
-    let mut host = Host::default();
-    let mut foca = settled_foca(2, &mut host);
+    let mut runtime = Host::default();
+    let mut foca = settled_foca(2, &mut runtime);
     let datagrams: Vec<_> = (2..10_000)
         .step_by(126)
         .map(|first| foca_datagram_from(v4(1), FocaMessage::Gossip, &alive(first..10_000.min(first + 126), 0)))
@@ -448,6 +448,6 @@ fn foca_join_storm() -> Duration {
     timed(|| {
         datagrams
             .iter()
-            .for_each(|bytes| foca.handle_data(bytes, &mut host).expect("valid"))
+            .for_each(|bytes| foca.handle_data(bytes, &mut runtime).expect("valid"))
     })
 }

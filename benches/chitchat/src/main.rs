@@ -18,7 +18,7 @@ const KEYS: usize = 100;
 /// The number of changes whose spread is timed.
 const CHANGES: usize = 21;
 /// The period over which idle traffic is measured.
-const IDLE: Duration = Duration::from_secs(20);
+const IDLE_PERIOD: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A member of either library.
@@ -27,9 +27,9 @@ trait Member: Sized {
     async fn start(index: usize) -> anyhow::Result<Self>;
     async fn set(&self, key: &str, value: &str) -> anyhow::Result<()>;
     /// Returns whether this member sees `value` under `key` in the state of the member `owner`.
-    async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool>;
+    async fn has_value(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool>;
     /// Returns the number of keys that this member holds, over all owners.
-    async fn count(&self) -> anyhow::Result<usize>;
+    async fn key_count(&self) -> anyhow::Result<usize>;
     async fn bytes_sent(&self) -> anyhow::Result<u64>;
     async fn stop(self) -> anyhow::Result<()>;
 }
@@ -55,16 +55,16 @@ struct Figures {
 }
 
 /// Polls each member in turn until `done` holds for it, and returns the total time.
-async fn until<M>(
+async fn wait_for_all<M>(
     members: &[M],
-    pause: Duration,
+    poll_interval: Duration,
     done: impl AsyncFn(&M) -> anyhow::Result<bool>,
 ) -> anyhow::Result<Duration> {
     let start = Instant::now();
     for member in members {
         while !timeout(TIMEOUT, done(member)).await?? {
             ensure!(start.elapsed() < TIMEOUT, "the members do not agree after {TIMEOUT:?}");
-            sleep(pause).await;
+            sleep(poll_interval).await;
         }
     }
     Ok(start.elapsed())
@@ -80,21 +80,20 @@ async fn bytes_sent(members: &[impl Member]) -> anyhow::Result<u64> {
 
 async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
     let mut members = Vec::new();
-    let slowly = Duration::from_millis(20);
+    let poll_interval = Duration::from_millis(20);
     for index in 0..size {
         members.push(M::start(index).await?);
     }
-    until(
-        &members,
-        slowly,
-        async |member| Ok(member.count().await? == size * KEYS),
-    )
+    wait_for_all(&members, poll_interval, async |member| {
+        Ok(member.key_count().await? == size * KEYS)
+    })
     .await?;
 
     sleep(Duration::from_secs(10)).await;
     let before = bytes_sent(&members).await?;
-    sleep(IDLE).await;
-    let idle_bytes = (bytes_sent(&members).await? - before) as f64 / size as f64 / IDLE.as_secs_f64();
+    sleep(IDLE_PERIOD).await;
+    let sent_while_idle = bytes_sent(&members).await? - before;
+    let idle_bytes = sent_while_idle as f64 / size as f64 / IDLE_PERIOD.as_secs_f64();
 
     let mut times = Vec::new();
     for change in 0..CHANGES {
@@ -105,8 +104,8 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
         let value = format!("change {change}");
         let start = Instant::now();
         members[owner].set("service/007", &value).await?;
-        until(&members, Duration::from_millis(1), async |member| {
-            member.has(owner, "service/007", &value).await
+        wait_for_all(&members, Duration::from_millis(1), async |member| {
+            member.has_value(owner, "service/007", &value).await
         })
         .await?;
         times.push(start.elapsed());
@@ -114,8 +113,8 @@ async fn measure<M: Member>(size: usize) -> anyhow::Result<Figures> {
     times.sort();
 
     members.push(M::start(size).await?);
-    let catch_up = until(&members[size..], slowly, async |late| {
-        Ok(late.count().await? == (size + 1) * KEYS)
+    let catch_up = wait_for_all(&members[size..], poll_interval, async |latecomer| {
+        Ok(latecomer.key_count().await? == (size + 1) * KEYS)
     })
     .await?;
 
@@ -138,24 +137,28 @@ async fn main() -> anyhow::Result<()> {
         .context("MEMBERS is a number")?;
     ensure!((2..=1000).contains(&size), "MEMBERS is 2 to 1000");
 
-    let ours = measure::<ours::Ours>(size).await?;
-    let theirs = measure::<theirs::Theirs>(size).await?;
+    let ours = measure::<ours::AgentMember>(size).await?;
+    let theirs = measure::<theirs::ChitchatMember>(size).await?;
 
     println!("| {size} members with {KEYS} keys each | gossip-node | chitchat | ratio |\n|---|---:|---:|---:|");
-    let row = |name: &str, read: fn(&Figures) -> f64| {
+    let print_row = |name: &str, read: fn(&Figures) -> f64| {
         let ours = read(&ours);
         let theirs = read(&theirs);
         println!("| {name} | {ours:.1} | {theirs:.1} | {:.1} |", theirs / ours);
         theirs / ours
     };
 
-    let time = row("a change at all: median, ms", |it| it.median.as_secs_f64() * 1e3);
-    row("slowest, ms", |it| it.slowest.as_secs_f64() * 1e3);
-    let traffic = row("idle, bytes per member and second", |it| it.idle_bytes);
-    row("a latecomer has all keys, ms", |it| it.catch_up.as_secs_f64() * 1e3);
+    let time_ratio = print_row("a change at all: median, ms", |figures| {
+        figures.median.as_secs_f64() * 1e3
+    });
+    print_row("slowest, ms", |figures| figures.slowest.as_secs_f64() * 1e3);
+    let traffic_ratio = print_row("idle, bytes per member and second", |figures| figures.idle_bytes);
+    print_row("a latecomer has all keys, ms", |figures| {
+        figures.catch_up.as_secs_f64() * 1e3
+    });
 
     ensure!(
-        time >= 10.0 && traffic >= 10.0,
+        time_ratio >= 10.0 && traffic_ratio >= 10.0,
         "time or idle traffic is more than a tenth of chitchat's"
     );
     Ok(())

@@ -4,9 +4,9 @@ use gossip_node::Agent;
 
 use crate::{Member, address, keys};
 
-pub(crate) struct Ours(Agent);
+pub(crate) struct AgentMember(Agent);
 
-impl Member for Ours {
+impl Member for AgentMember {
     async fn start(index: usize) -> anyhow::Result<Self> {
         let builder = Agent::builder()
             .name(format!("n{index}"))
@@ -23,7 +23,7 @@ impl Member for Ours {
         Ok(self.0.set_state(key, value).await?)
     }
 
-    async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
+    async fn has_value(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
         Ok(self
             .0
             .get_state(&address(owner).to_string(), key)
@@ -31,7 +31,7 @@ impl Member for Ours {
             .is_some_and(|held| held == value))
     }
 
-    async fn count(&self) -> anyhow::Result<usize> {
+    async fn key_count(&self) -> anyhow::Result<usize> {
         Ok(self.0.state("").await?.entries.len())
     }
 

@@ -12,7 +12,7 @@ use chitchat::{ChitchatConfig, ChitchatEnvelope, ChitchatHandle, ChitchatId, Pro
 
 use crate::{Member, address, keys};
 
-pub(crate) struct Theirs {
+pub(crate) struct ChitchatMember {
     handle: ChitchatHandle,
     /// The number of bytes that the member has sent.
     sent: Arc<AtomicU64>,
@@ -22,7 +22,7 @@ fn id(index: usize) -> ChitchatId {
     ChitchatId::new(format!("n{index}"), 0, address(index))
 }
 
-impl Member for Theirs {
+impl Member for ChitchatMember {
     async fn start(index: usize) -> anyhow::Result<Self> {
         let config = ChitchatConfig {
             chitchat_id: id(index),
@@ -41,7 +41,7 @@ impl Member for Theirs {
         let handle = spawn_chitchat(
             config,
             keys(index).collect(),
-            &Counting(UdpTransport, Arc::clone(&sent)),
+            &ByteCounter(UdpTransport, Arc::clone(&sent)),
         )
         .await?;
         Ok(Self { handle, sent })
@@ -54,18 +54,24 @@ impl Member for Theirs {
         Ok(())
     }
 
-    async fn has(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
+    async fn has_value(&self, owner: usize, key: &str, value: &str) -> anyhow::Result<bool> {
         let owner = id(owner);
         Ok(self
             .handle
-            .with_chitchat(|it| it.node_state(&owner).and_then(|state| state.get(key)) == Some(value))
+            .with_chitchat(|chitchat| chitchat.node_state(&owner).and_then(|state| state.get(key)) == Some(value))
             .await)
     }
 
-    async fn count(&self) -> anyhow::Result<usize> {
+    async fn key_count(&self) -> anyhow::Result<usize> {
         Ok(self
             .handle
-            .with_chitchat(|it| it.node_states().values().map(|state| state.num_key_values()).sum())
+            .with_chitchat(|chitchat| {
+                chitchat
+                    .node_states()
+                    .values()
+                    .map(|state| state.num_key_values())
+                    .sum()
+            })
             .await)
     }
 
@@ -79,17 +85,17 @@ impl Member for Theirs {
 }
 
 /// Counts the bytes that a transport or its socket sends.
-struct Counting<T>(T, Arc<AtomicU64>);
+struct ByteCounter<T>(T, Arc<AtomicU64>);
 
 #[async_trait]
-impl Transport for Counting<UdpTransport> {
+impl Transport for ByteCounter<UdpTransport> {
     async fn open(&self, address: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        Ok(Box::new(Counting(self.0.open(address).await?, Arc::clone(&self.1))))
+        Ok(Box::new(ByteCounter(self.0.open(address).await?, Arc::clone(&self.1))))
     }
 }
 
 #[async_trait]
-impl Socket for Counting<Box<dyn Socket>> {
+impl Socket for ByteCounter<Box<dyn Socket>> {
     fn local_addr(&self) -> anyhow::Result<SocketAddr> {
         self.0.local_addr()
     }

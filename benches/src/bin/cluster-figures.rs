@@ -32,16 +32,16 @@ fn main() {
     println!("|---:|---:|---:|---:|---:|---:|---:|");
     for &size in &sizes {
         let mut cluster = joining(size, 1, &Config::lan());
-        let joined = cluster.run_until(Duration::from_secs(300), Watched::is_full);
+        let join_time = cluster.run_until(Duration::from_secs(300), Watched::is_full);
         let join_bytes = cluster.stats().bytes / u64::from(size);
 
         cluster.run_for(Duration::from_secs(30));
         cluster.clear_stats();
         cluster.run_for(Duration::from_secs(60));
-        let idle = cluster.stats().bytes as f64 / 60.0 / f64::from(size);
+        let idle_rate = cluster.stats().bytes as f64 / 60.0 / f64::from(size);
 
         let event = cluster.start_event(0, &PAYLOAD);
-        let spread = cluster.run_until(Duration::from_secs(60), |cluster| {
+        let spread_time = cluster.run_until(Duration::from_secs(60), |cluster| {
             cluster.observer().delivered(event) == size - 1
         });
 
@@ -52,14 +52,14 @@ fn main() {
         let rest = cluster.run_until(Duration::from_secs(60), |cluster| {
             cluster.observer().deaths.len() as u32 == size - 1
         });
-        let all = first.zip(rest).map(|(first, rest)| first + rest);
+        let known_to_all = first.zip(rest).map(|(first, rest)| first + rest);
 
         println!(
-            "| {size} | {} | {join_bytes} | {idle:.1} | {} | {} / {} | {} |",
-            show(joined),
-            show(spread),
+            "| {size} | {} | {join_bytes} | {idle_rate:.1} | {} | {} / {} | {} |",
+            show(join_time),
+            show(spread_time),
             show(first),
-            show(all),
+            show(known_to_all),
             cluster.observer().false_deaths()
         );
     }
@@ -112,16 +112,22 @@ fn crashes() {
                 let mut cluster = Watched::with_members(seed, &Config::lan(), size, Watch::default());
                 cluster.run_for(Duration::from_millis(5_000 + seed * 37 % 1_000));
                 cluster.crash(size - 1);
-                let all = |cluster: &Watched| cluster.observer().deaths_of(size - 1).count() as u32 == size - 1;
+                let is_known_to_all =
+                    |cluster: &Watched| cluster.observer().deaths_of(size - 1).count() as u32 == size - 1;
                 cluster
-                    .run_until(Duration::from_secs(120), all)
+                    .run_until(Duration::from_secs(120), is_known_to_all)
                     .expect("all detect the crash")
             })
             .collect();
 
         times.sort_unstable();
-        let at = |share: usize| show(Some(times[(times.len() - 1) * share / 100]));
-        println!("| {size} | {count} | {} | {} | {} |", at(50), at(90), at(100));
+        let percentile = |percent: usize| show(Some(times[(times.len() - 1) * percent / 100]));
+        println!(
+            "| {size} | {count} | {} | {} | {} |",
+            percentile(50),
+            percentile(90),
+            percentile(100)
+        );
     }
 }
 
@@ -135,13 +141,16 @@ fn events_under_loss(sizes: &[u32]) {
     );
     println!("|---:|---|---:|---:|---:|---:|---:|---:|");
 
-    let rounds = Config {
+    let push_pull = Config {
         strategy: Strategy::PushPull,
         fanout: Fanout::Fixed(3),
         ..Config::lan()
     };
     for &size in sizes.iter().filter(|&&size| size <= 256) {
-        for (name, config) in [("push-pull 3", &rounds), ("eager ln N + 1, the preset", &Config::lan())] {
+        for (name, config) in [
+            ("push-pull 3", &push_pull),
+            ("eager ln N + 1, the preset", &Config::lan()),
+        ] {
             for percent in [0_u32, 10, 25, 50] {
                 let mut cluster = converged(size, 4, config);
                 cluster.set_loss(f64::from(percent) / 100.0);
@@ -151,7 +160,7 @@ fn events_under_loss(sizes: &[u32]) {
                 cluster.run_for(Duration::from_secs(10));
                 cluster.clear_stats();
                 cluster.run_for(Duration::from_secs(30));
-                let without = cluster.stats().bytes;
+                let baseline_bytes = cluster.stats().bytes;
 
                 cluster.clear_stats();
                 let mut events = Vec::new();
@@ -166,20 +175,20 @@ fn events_under_loss(sizes: &[u32]) {
                     .map(|&(_, id)| size - 1 - cluster.observer().delivered(id))
                     .sum();
                 let repeated: u32 = events.iter().map(|&(_, id)| cluster.observer().repeated(id)).sum();
-                let took = |&(start, id)| {
+                let spread_time = |&(start, id)| {
                     cluster
                         .observer()
                         .last_delivery(id)
                         .map_or(Duration::ZERO, |last| last - start)
                 };
-                let mut times: Vec<_> = events.iter().map(took).collect();
+                let mut times: Vec<_> = events.iter().map(spread_time).collect();
                 times.sort_unstable();
 
                 println!(
                     "| {size} | {name} | {percent} % | {missing} | {repeated} | {} | {} | {} |",
                     show(Some(times[times.len() / 2])),
                     show(times.last().copied()),
-                    cluster.stats().bytes.saturating_sub(without) / u64::from(EVENTS * size),
+                    cluster.stats().bytes.saturating_sub(baseline_bytes) / u64::from(EVENTS * size),
                 );
             }
         }
@@ -253,19 +262,19 @@ fn strategies(sizes: &[u32]) {
             cluster.run_for(Duration::from_secs(30));
             cluster.clear_stats();
 
-            let mut most = Vec::new();
-            let mut all = Vec::new();
+            let mut times_to_most = Vec::new();
+            let mut times_to_all = Vec::new();
             for origin in 0..20 {
                 let event = cluster.start_event(origin % size, &PAYLOAD);
-                let at = |cluster: &mut Watched, goal| {
+                let run_until_delivered = |cluster: &mut Watched, goal| {
                     cluster.run_until(Duration::from_secs(5), |cluster| {
                         cluster.observer().delivered(event) >= goal
                     })
                 };
-                let first = at(&mut cluster, (size * 99).div_ceil(100) - 1);
-                let rest = at(&mut cluster, size - 1);
-                most.push(first);
-                all.push(first.zip(rest).map(|(first, rest)| first + rest));
+                let first = run_until_delivered(&mut cluster, (size * 99).div_ceil(100) - 1);
+                let rest = run_until_delivered(&mut cluster, size - 1);
+                times_to_most.push(first);
+                times_to_all.push(first.zip(rest).map(|(first, rest)| first + rest));
                 cluster.run_for(Duration::from_secs(5));
             }
 
@@ -278,8 +287,8 @@ fn strategies(sizes: &[u32]) {
             let bytes = cluster.stats().bytes / 20 / u64::from(size);
             println!(
                 "| {size} | {name} | {} | {} | {bytes} |",
-                median(&mut most),
-                median(&mut all)
+                median(&mut times_to_most),
+                median(&mut times_to_all)
             );
         }
     }

@@ -34,19 +34,22 @@ const PAUSE: Duration = Duration::from_secs(1);
 type Times = Arc<Mutex<[u64; EVENTS]>>;
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match words.first().map(String::as_str) {
-        Some("--baseline") => baseline(),
-        Some("--tokio") => baseline_on_tokio(),
-        Some("--agent") => agent(),
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.first().map(String::as_str) {
+        Some("--baseline") => run_baseline(),
+        Some("--tokio") => run_tokio_baseline(),
+        Some("--agent") => run_agent(),
         _ => {
             println!("| nodes | baseline: median, 90 %, 99 % | on tokio | agents | ratios of the medians |");
             println!("|---:|---:|---:|---:|---:|");
-            let sizes = words
+            let mut sizes: Vec<usize> = arguments
                 .iter()
-                .map(|word| word.parse().expect("usage: forwarding [NODES]..."));
-            let sizes = Some(sizes.collect::<Vec<_>>()).filter(|sizes| !sizes.is_empty());
-            sizes.unwrap_or_else(|| vec![50, 150]).into_iter().for_each(compare);
+                .map(|argument| argument.parse().expect("usage: forwarding [NODES]..."))
+                .collect();
+            if sizes.is_empty() {
+                sizes = vec![50, 150];
+            }
+            sizes.into_iter().for_each(compare);
         }
     }
 }
@@ -70,9 +73,9 @@ fn compare(size: usize) {
             .map(|percent| format!("{:.2}", quantile(times, percent)))
             .join(", ")
     };
-    let [tokio, agents] = [1, 2].map(|kind| quantile(&times[kind], 50) / quantile(&times[0], 50));
+    let [tokio_ratio, agent_ratio] = [1, 2].map(|kind| quantile(&times[kind], 50) / quantile(&times[0], 50));
     println!(
-        "| {size} | {} ms | {tokio:.2}, {agents:.2} |",
+        "| {size} | {} ms | {tokio_ratio:.2}, {agent_ratio:.2} |",
         times.each_ref().map(cell).join(" ms | ")
     );
 }
@@ -100,7 +103,7 @@ impl Process {
 
 /// Starts `size` nodes with the flag `kind`, and waits until all are ready.
 fn start(kind: &str, size: usize) -> Vec<Process> {
-    let start = |_| {
+    let spawn_node = |_| {
         let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
         let mut child = command
             .arg(kind)
@@ -111,7 +114,7 @@ fn start(kind: &str, size: usize) -> Vec<Process> {
         let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
         Process(child, lines)
     };
-    let mut nodes: Vec<_> = (0..size).map(start).collect();
+    let mut nodes: Vec<_> = (0..size).map(spawn_node).collect();
 
     let addresses = nodes.iter_mut().map(Process::read).collect::<Vec<_>>().join(" ");
     nodes.iter_mut().for_each(|node| node.write(&addresses));
@@ -130,7 +133,8 @@ fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
                 .ok()
                 .filter(|&time| time > 0)
                 .expect("each node has each event");
-            (*first, *last) = (time.min(*first), time.max(*last));
+            *first = time.min(*first);
+            *last = time.max(*last);
         }
         node.0.wait().expect("the node ends");
     }
@@ -152,8 +156,8 @@ fn note(times: &Times, event: u8) -> bool {
 }
 
 /// Prints this node's address for the parent process, and reads the addresses of all nodes from it.
-fn exchange_addresses(own: SocketAddr) -> Vec<SocketAddr> {
-    println!("{own}");
+fn exchange_addresses(local_address: SocketAddr) -> Vec<SocketAddr> {
+    println!("{local_address}");
     let line = stdin().lines().next().and_then(Result::ok).expect("the addresses");
     line.split(' ')
         .map(|address| address.parse().expect("an address"))
@@ -182,20 +186,21 @@ fn obey(times: &Times, mut start: impl FnMut(u8)) {
 /// then to random other nodes.
 fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    let own = socket.local_addr().expect("it is bound");
-    let mut others = exchange_addresses(own);
-    let fanout = Fanout::Logarithmic.calls(&own, others.len() as u32) as usize;
+    let local_address = socket.local_addr().expect("it is bound");
+    let mut others = exchange_addresses(local_address);
+    let fanout = Fanout::Logarithmic.calls(&local_address, others.len() as u32) as usize;
 
-    others.retain(|&other| other != own);
+    others.retain(|&other| other != local_address);
     // This order puts the successor on the ring first.
-    others.sort_by_key(|&other| (other < own, other));
+    others.sort_by_key(|&other| (other < local_address, other));
 
     let sender = share(&socket);
-    let mut rng = Xoshiro256PlusPlus::seed_from_u64(own.port().into());
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(local_address.port().into());
     let forward = move |datagram: &[u8]| {
         for place in 0..fanout.min(others.len()) {
             // A partial Fisher-Yates shuffle that leaves the successor in the first place.
-            let chosen = place + rng.next_u32() as usize % if place == 0 { 1 } else { others.len() - place };
+            let candidates = if place == 0 { 1 } else { others.len() - place };
+            let chosen = place + rng.next_u32() as usize % candidates;
             others.swap(place, chosen);
             sender.send_to(datagram, others[place]).expect("loopback takes it");
         }
@@ -210,21 +215,23 @@ fn share(socket: &UdpSocket) -> UdpSocket {
 
 /// Starts each requested event of a baseline node by sending it to the node's own socket.
 fn start_events(times: &Times, socket: &UdpSocket) {
-    let own = socket.local_addr().expect("it is bound");
-    obey(times, |event| drop(socket.send_to(&[event; PAYLOAD_LEN], own)));
+    let local_address = socket.local_addr().expect("it is bound");
+    obey(times, |event| {
+        drop(socket.send_to(&[event; PAYLOAD_LEN], local_address));
+    });
 }
 
 /// Runs a node that only forwards new datagrams, on a blocking thread.
-fn baseline() {
+fn run_baseline() {
     let times = Arc::new(Mutex::new([0; EVENTS]));
     let (socket, mut forward) = forwarder();
-    let shared = Arc::clone(&times);
+    let receiver_times = Arc::clone(&times);
     let receiver = share(&socket);
     let mut datagram = [0; PAYLOAD_LEN];
 
     spawn(move || {
         while receiver.recv(&mut datagram).is_ok() {
-            if note(&shared, datagram[0]) {
+            if note(&receiver_times, datagram[0]) {
                 forward(&datagram);
             }
         }
@@ -236,14 +243,14 @@ fn baseline() {
 /// Runs the baseline node on tokio, which is the least work that any library on this runtime must do. As in an agent,
 /// the socket is registered only for reading.
 #[tokio::main(flavor = "current_thread")]
-async fn baseline_on_tokio() {
+async fn run_tokio_baseline() {
     let times = Arc::new(Mutex::new([0; EVENTS]));
     let (socket, mut forward) = forwarder();
     socket.set_nonblocking(true).expect("it is a socket");
     #[allow(deprecated, reason = "its successor is unsafe")]
     let receiver = AsyncFd::with_interest(share(&socket), Interest::READABLE).expect("the runtime takes it");
 
-    let shared = Arc::clone(&times);
+    let receiver_times = Arc::clone(&times);
     let mut datagram = [0; PAYLOAD_LEN];
     tokio::spawn(async move {
         while receiver
@@ -251,7 +258,7 @@ async fn baseline_on_tokio() {
             .await
             .is_ok()
         {
-            if note(&shared, datagram[0]) {
+            if note(&receiver_times, datagram[0]) {
                 forward(&datagram);
             }
         }
@@ -264,7 +271,7 @@ async fn baseline_on_tokio() {
 
 /// Runs a node that is a real agent. An event counts as received when the application has read it.
 #[tokio::main(flavor = "current_thread")]
-async fn agent() {
+async fn run_agent() {
     let builder = Agent::builder().bind(([127, 0, 0, 1], 0).into());
     let (agent, mut events) = builder.start().await.expect("an agent starts");
 
@@ -278,28 +285,32 @@ async fn agent() {
 
     let times = Arc::new(Mutex::new([0; EVENTS]));
     let runtime = tokio::runtime::Handle::current();
-    let shared = Arc::clone(&times);
-    let all = Arc::clone(&times);
+    let receiver_times = Arc::clone(&times);
+    let reported_times = Arc::clone(&times);
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             if let EventKind::Event { payload, .. } = event.what {
-                note(&shared, payload[0]);
+                note(&receiver_times, payload[0]);
             }
         }
     });
 
-    let start = move |event| {
+    let start_event = move |event| {
         let agent = agent.clone();
         let times = Arc::clone(&times);
         runtime.spawn(async move {
-            let start = move |driver: &mut gossip_node::Driver| {
+            let record_and_send = move |driver: &mut gossip_node::Driver| {
                 note(&times, event);
                 driver.event("e".to_owned(), vec![event; PAYLOAD_LEN].into())
             };
-            agent.with(start).await.flatten().expect("the agent takes an event")
+            agent
+                .with(record_and_send)
+                .await
+                .flatten()
+                .expect("the agent takes an event")
         });
     };
-    tokio::task::spawn_blocking(move || obey(&all, start))
+    tokio::task::spawn_blocking(move || obey(&reported_times, start_event))
         .await
         .expect("no thread panics");
 }

@@ -58,17 +58,17 @@ fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
 fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let mut now = Instant::from_millis(1);
     let victim = address(STRANGER);
-    let all = (0..members).map(address).chain(has_left.then_some(victim));
-    let table = MemberTable::new(all.map(|addr| (addr, 0, &b""[..])));
+    let addresses = (0..members).map(address).chain(has_left.then_some(victim));
+    let table = MemberTable::new(addresses.map(|addr| (addr, 0, &b""[..])));
     let config = Config { members_max: 100_000, ..Config::lan() };
     let mut node = Node::with_members(now, config, &Setup::new(address(0)), &table).expect("a preset");
 
     let sender = Sender { incarnation: 0, digest: 0 };
     if has_left {
-        let gone = Claim { incarnation: 0, state: MemberState::Left };
+        let left_claim = Claim { incarnation: 0, state: MemberState::Left };
         let update = Update {
             addr: victim,
-            claim: gone,
+            claim: left_claim,
             accuser: None,
             metadata: None,
         };
@@ -104,10 +104,10 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
 /// The result is the maximum over two incarnations of the sender, of which the second is above the known one. A node
 /// contacts former members now and then in any case, and that traffic is subtracted.
 fn reflected(members: u32, message: &Message<'static, SocketAddr>, has_left: bool) -> f64 {
-    let usual = sent(members, None, has_left);
+    let baseline_bytes = sent(members, None, has_left);
     let ratios = [0, 1].map(|incarnation| {
         let (forged, _) = datagram(Sender { incarnation, digest: 0 }, message, []);
-        f64::from(sent(members, Some(&forged), has_left) - usual) / forged.len() as f64
+        f64::from(sent(members, Some(&forged), has_left) - baseline_bytes) / forged.len() as f64
     });
     ratios[0].max(ratios[1])
 }
@@ -116,13 +116,16 @@ fn main() {
     println!("| one forged datagram | 10 members | 1,000 | 65,000 | of a former member, 1,000 |");
     println!("|---|---:|---:|---:|---:|");
 
-    let mut most: f64 = 0.0;
+    let mut worst_ratio: f64 = 0.0;
     for (name, message) in messages() {
         let ratios = [(10, false), (1_000, false), (65_000, false), (1_000, true)]
-            .map(|(size, left)| reflected(size, &message, left));
+            .map(|(size, has_left)| reflected(size, &message, has_left));
         println!("| {name} | {} |", ratios.map(|ratio| format!("{ratio:.1}")).join(" | "));
-        most = ratios.into_iter().fold(most, f64::max);
+        worst_ratio = ratios.into_iter().fold(worst_ratio, f64::max);
     }
 
-    assert!(most <= 3.0, "a forged datagram draws {most:.1} times its length");
+    assert!(
+        worst_ratio <= 3.0,
+        "a forged datagram draws {worst_ratio:.1} times its length"
+    );
 }

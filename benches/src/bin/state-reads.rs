@@ -18,17 +18,20 @@ async fn main() {
     println!("| members | `get_state` | `set_state` | the same beside 100 watches that do not match |");
     println!("|---:|---:|---:|---:|");
     for size in [100, 1_000] {
-        let agents = cluster(size).await;
+        let agents = start_cluster(size).await;
         let reader = &agents[1];
 
-        let get = median(async |_| drop(reader.get_state("n7", "key").await.expect("it is alive"))).await;
+        let get_time = median_micros(async |_| drop(reader.get_state("n7", "key").await.expect("it is alive"))).await;
         let set = async |number: u32| reader.set_state("key", number.to_be_bytes()).await.expect("it fits");
-        let alone = median(set).await;
+        let set_time = median_micros(set).await;
 
         for mut watch in (0..100).map(|_| reader.watch_state("other/")) {
             tokio::spawn(async move { watch.next().await });
         }
-        println!("| {size} | {get:.1} µs | {alone:.1} µs | {:.1} µs |", median(set).await);
+        println!(
+            "| {size} | {get_time:.1} µs | {set_time:.1} µs | {:.1} µs |",
+            median_micros(set).await
+        );
 
         for agent in agents {
             agent.stop().await.expect("it runs");
@@ -37,23 +40,17 @@ async fn main() {
 }
 
 /// Starts `size` agents on an in-memory network, and waits until agent 1 has the keys of all of them.
-async fn cluster(size: u16) -> Vec<Agent> {
+async fn start_cluster(size: u16) -> Vec<Agent> {
     let network = MemoryNetwork::new();
     let mut agents = Vec::new();
     let address = |number: u16| SocketAddr::from(([10, 0, 0, 1], 1 + number));
     for number in 0..size {
         let builder = Agent::builder()
             .transport(network.bind(address(number)).expect("it is free"))
-            .join(address(0));
-        agents.push(
-            builder
-                .name(format!("n{number}"))
-                .state("key", "value")
-                .start()
-                .await
-                .expect("it starts")
-                .0,
-        );
+            .join(address(0))
+            .name(format!("n{number}"))
+            .state("key", "value");
+        agents.push(builder.start().await.expect("it starts").0);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 
@@ -65,7 +62,7 @@ async fn cluster(size: u16) -> Vec<Agent> {
 }
 
 /// Returns the median time of a call in microseconds.
-async fn median(call: impl AsyncFn(u32)) -> f64 {
+async fn median_micros(call: impl AsyncFn(u32)) -> f64 {
     let mut times = Vec::new();
     for number in 0..20_000 {
         let start = Instant::now();

@@ -87,9 +87,8 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
     assert_eq!(saved.tasks[6].reason.as_deref(), Some("skipped: h1 failed in stage 1"));
 
     let options = world.server.store.options[&1].clone();
-    call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options })
-        .0
-        .unwrap();
+    let (response, _) = call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options });
+    response.unwrap();
     let tasks = world.server.store.job(2).tasks;
     let tasks: Vec<_> = tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
     assert_eq!(tasks, [(1, "h1"), (2, "h1"), (3, "h1")]);
@@ -153,16 +152,13 @@ fn relabelling_keeps_the_other_labels() {
         let changes = changes
             .map(|(name, value)| (name.to_owned(), value.map(str::to_owned)))
             .into();
-        call(
-            &mut world,
-            Call::Relabel {
-                who: "olga".to_owned(),
-                host: "h1".to_owned(),
-                changes,
-            },
-        )
-        .0
-        .unwrap();
+        let relabel = Call::Relabel {
+            who: "olga".to_owned(),
+            host: "h1".to_owned(),
+            changes,
+        };
+        let (response, _) = call(&mut world, relabel);
+        response.unwrap();
     }
 
     let labels = serde_json::to_string(&world.server.store.hosts["h1"].labels).unwrap();

@@ -29,12 +29,12 @@ impl Dice {
 }
 
 /// Performs one random action, which is either a fault or normal progress. `job` is the job of the change.
-fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
-    let host = HOSTS[dice.below(3)];
-    let order = (!world.orders.is_empty()).then(|| dice.below(world.orders.len()));
+fn disturb(world: &mut World, rng: &mut Dice, job: u64) {
+    let host = HOSTS[rng.below(3)];
+    let order = (!world.orders.is_empty()).then(|| rng.below(world.orders.len()));
 
     // The ranges are the probabilities in percent.
-    match (dice.below(100), order) {
+    match (rng.below(100), order) {
         (0..4, _) => world.restart(),
         (4..7, _) if world.absent.is_empty() => world.disconnect(host),
         (7..15, _) => world.absent.clone().iter().for_each(|host| world.connect(host)),
@@ -44,7 +44,7 @@ fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
             .iter()
             .for_each(|host| world.machines.of("zk", host).is_broken = false),
         // The step is killed partway, after a random number of calls to its host.
-        (30..36, Some(order)) => world.work(order, dice.below(12) as u32),
+        (30..36, Some(order)) => world.work(order, rng.below(12) as u32),
         (36, _) => world.sleep(1000),
         (_, Some(order)) => world.work(order, u32::MAX),
         _ => world.sleep(5),
@@ -55,18 +55,18 @@ fn disturb(world: &mut World, dice: &mut Dice, job: u64) {
 fn all_members_end_with_the_current_version_or_are_named() {
     let default_seeds = test_support::size(100, 300);
     let seeds: u64 = std::env::var("HEARSAY_SERVICE_SEEDS").map_or(default_seeds, |count| count.parse().unwrap());
-    let mut ends = BTreeMap::<&str, u64>::new();
+    let mut end_states = BTreeMap::<&str, u64>::new();
 
     for seed in 0..seeds {
         let mut world = World::new();
-        let mut dice = Dice(seed);
+        let mut rng = Dice(seed);
         // In half of the runs, the new settings make the member on one host unhealthy.
-        let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][dice.below(6)];
+        let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][rng.below(6)];
         let id = world
             .begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood})))
             .unwrap();
 
-        (0..dice.below(80)).for_each(|_| disturb(&mut world, &mut dice, id));
+        (0..rng.below(80)).for_each(|_| disturb(&mut world, &mut rng, id));
 
         // With all faults repaired, the operation must come to an end.
         HOSTS
@@ -96,16 +96,16 @@ fn all_members_end_with_the_current_version_or_are_named() {
             );
         }
 
-        *ends.entry(operation.state.name()).or_default() += 1;
+        *end_states.entry(operation.state.name()).or_default() += 1;
     }
 
     // Both usual outcomes must occur often enough for the runs to test them.
     assert!(
-        ends["SUCCESSFUL"] > seeds / 20 && ends["ROLLED_BACK"] > seeds / 4,
-        "{ends:?}"
+        end_states["SUCCESSFUL"] > seeds / 20 && end_states["ROLLED_BACK"] > seeds / 4,
+        "{end_states:?}"
     );
     assert!(
-        ends.get("INCONSISTENT").is_none_or(|&count| count < seeds / 20),
-        "{ends:?}"
+        end_states.get("INCONSISTENT").is_none_or(|&count| count < seeds / 20),
+        "{end_states:?}"
     );
 }

@@ -68,11 +68,11 @@ impl Machines {
         !member.is_broken && member.running.as_ref().is_some_and(is_good)
     }
 
-    /// Counts the working members of the same service, without `own`.
-    fn others(&self, own: &Key) -> usize {
+    /// Counts the working members of the same service, without `excluded`.
+    fn others(&self, excluded: &Key) -> usize {
         self.members
             .keys()
-            .filter(|key| key.0 == own.0 && *key != own && self.works(key))
+            .filter(|key| key.0 == excluded.0 && *key != excluded && self.works(key))
             .count()
     }
 
@@ -83,7 +83,7 @@ impl Machines {
 }
 
 impl Site<'_> {
-    /// Returns the step's member, and uses up one of `calls`. If none is left, it kills the step by unwinding with the
+    /// Returns the step's member, and uses up one access. If none is left, it kills the step by unwinding with the
     /// payload `()`, which `World::work` catches.
     fn member(&mut self) -> &mut Member {
         self.calls = self
@@ -134,10 +134,8 @@ impl member::Site for Site<'_> {
     }
 
     fn init(&mut self, _: &Release, _: Duration) -> Result<(), String> {
-        assert!(
-            !std::mem::replace(&mut self.member().has_data, true),
-            "data was formatted"
-        );
+        let had_data = std::mem::replace(&mut self.member().has_data, true);
+        assert!(!had_data, "data was formatted");
         self.member().formats += 1;
         Ok(())
     }

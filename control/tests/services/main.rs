@@ -32,7 +32,7 @@ fn refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, pro
 
 /// Returns a condition for `World::until`, which holds when `host` has a waiting step with this verb.
 fn at(host: &'static str, verb: Verb) -> impl Fn(&World) -> bool {
-    move |world| world.orders.iter().any(|(at, _, step)| at == host && step.verb == verb)
+    move |world| world.orders.iter().any(|(to, _, step)| to == host && step.verb == verb)
 }
 
 /// Returns a request that gives the role `server` to `hosts`, a comma-separated list.
@@ -531,12 +531,12 @@ fn bad_and_outdated_requests_start_nothing() {
         "is not a name",
     );
 
-    let mut many = stack("web", &[]);
-    many.manifest.roles[0].min = 3;
+    let mut needs_three_hosts = stack("web", &[]);
+    needs_three_hosts.manifest.roles[0].min = 3;
     refused(
         &mut world,
         (Kind::Add, "w"),
-        &new(many, "h1"),
+        &new(needs_three_hosts, "h1"),
         Problem::Invalid,
         "has 1 hosts, and needs at least 3",
     );
@@ -545,11 +545,6 @@ fn bad_and_outdated_requests_start_nothing() {
         .draft(Kind::Set, "zk", &settings(json!({"mood": "fine"})))
         .unwrap();
     assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
-    assert!(
-        world
-            .submit(outdated)
-            .unwrap_err()
-            .detail
-            .contains("changed by another request")
-    );
+    let refusal = world.submit(outdated).unwrap_err();
+    assert!(refusal.detail.contains("changed by another request"));
 }

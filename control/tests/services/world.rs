@@ -75,10 +75,11 @@ pub(crate) fn settings(settings: Value) -> Request {
     request
 }
 
-/// Returns a request for a new service of `stack` on the hosts `on`.
-pub(crate) fn new(stack: Stack, on: &str) -> Request {
+/// Returns a request for a new service of `stack` on `hosts`, a comma-separated list.
+pub(crate) fn new(stack: Stack, hosts: &str) -> Request {
     let mut request = Request::default();
-    (request.stack, request.placement.on) = (Some(stack), Some(on.to_owned().try_into().unwrap()));
+    request.stack = Some(stack);
+    request.placement.on = Some(hosts.to_owned().try_into().unwrap());
     request
 }
 
@@ -87,19 +88,16 @@ impl World {
     pub(crate) fn new() -> Self {
         let mut world = Self::default();
         for host in ["h1", "h2", "h3", "h4"].map(str::to_owned) {
-            let cluster = "c".to_owned();
-            let machine = host.clone();
-            let key_hash = host.clone();
-            let new = Enrolment {
+            let enrolment = Enrolment {
                 host: host.clone(),
-                cluster,
-                machine,
-                key_hash,
+                cluster: "c".to_owned(),
+                machine: host.clone(),
+                key_hash: host.clone(),
                 last_order: 0,
                 used_order: 0,
                 replaces: true,
             };
-            world.ask(engine::Request::Enrol(new));
+            world.ask(engine::Request::Enrol(enrolment));
             world.connect(&host);
         }
 
@@ -120,15 +118,15 @@ impl World {
     /// Saves the fleet's changes in the tables and delivers its orders. Returns the last answer to a request, or
     /// `Answer::Done` if there was none.
     fn flush(&mut self) -> Result<Answer, Refusal> {
-        let mut last = Ok(Answer::Done);
+        let mut last_answer = Ok(Answer::Done);
         while let Some(effect) = self.fleet.poll_effect() {
             match effect {
                 Effect::Save(engine::Change::Host(row)) => drop(self.hosts.insert(row.name.clone(), row)),
                 Effect::Save(engine::Change::RemoveHost(name)) => drop(self.hosts.remove(&name)),
                 Effect::Save(engine::Change::Job(row)) => drop(self.jobs.insert(row.id, row)),
                 Effect::Save(engine::Change::Stage(row)) => drop(self.stages.insert((row.job, row.number), row)),
-                Effect::Save(engine::Change::Task(it)) => {
-                    drop(self.tasks.insert((it.job, it.stage, it.host.clone()), it));
+                Effect::Save(engine::Change::Task(task)) => {
+                    drop(self.tasks.insert((task.job, task.stage, task.host.clone()), task));
                 }
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let step = Step::from_action(&Work::from_json(&order.action).unwrap().action);
@@ -137,7 +135,7 @@ impl World {
                     };
                     self.orders.push((host, order.number, *step));
                 }
-                Effect::Answer { answer, .. } => last = answer,
+                Effect::Answer { answer, .. } => last_answer = answer,
                 _ => {}
             }
         }
@@ -156,7 +154,7 @@ impl World {
             }
         }
 
-        last
+        last_answer
     }
 
     fn handle(&mut self, input: Input) {
@@ -185,18 +183,21 @@ impl World {
     pub(crate) fn connect(&mut self, host: &str) {
         self.absent.retain(|absent| absent != host);
 
-        let open_orders: Vec<u64> = self.orders.iter().filter(|it| it.0 == host).map(|it| it.1).collect();
+        let open_orders: Vec<u64> = self
+            .orders
+            .iter()
+            .filter(|(to, ..)| to == host)
+            .map(|&(_, number, _)| number)
+            .collect();
         let former = open_orders
             .iter()
             .filter_map(|&order| self.former(host, order))
             .collect();
-        let last_order = self.hosts[host].next_order - 1;
-        let gossip_address = "192.0.2.1:1".to_owned();
         let hello = Hello {
             version: VERSION,
-            last_order,
+            last_order: self.hosts[host].next_order - 1,
             open_orders,
-            gossip_address,
+            gossip_address: "192.0.2.1:1".to_owned(),
         };
 
         self.ask(engine::Request::Open {
@@ -215,9 +216,13 @@ impl World {
 
     /// Makes `host` report its facts, which include the state of its members.
     pub(crate) fn tell_facts(&mut self, host: &str) {
-        let own = self.machines.members.iter().filter(|((_, at), _)| at == host);
-        let reports: Vec<_> = own
-            .map(|((service, _), it)| it.record.report(service, "server", &it.verdict))
+        let members_on_host = self
+            .machines
+            .members
+            .iter()
+            .filter(|((_, member_host), _)| member_host == host);
+        let reports: Vec<_> = members_on_host
+            .map(|((service, _), member)| member.record.report(service, "server", &member.verdict))
             .collect();
         self.handle(Input::Facts {
             host: host.to_owned(),
@@ -227,7 +232,7 @@ impl World {
 
     /// Loads a new fleet from the tables, as after a crash of the server. The hosts that were connected connect again.
     pub(crate) fn restart(&mut self) {
-        let job = |job: &Job| SavedJob {
+        let saved_job = |job: &Job| SavedJob {
             job: job.clone(),
             stages: self
                 .stages
@@ -237,29 +242,34 @@ impl World {
                 .collect(),
             tasks: self.tasks.values().filter(|task| task.job == job.id).cloned().collect(),
         };
-        let jobs = self.jobs.values().filter(|job| job.state.is_open()).map(job).collect();
+        let jobs = self
+            .jobs
+            .values()
+            .filter(|job| job.state.is_open())
+            .map(saved_job)
+            .collect();
         let hosts = self.hosts.values().cloned().collect();
         let last_job = self.jobs.len() as u64;
         // The world does not record the ids of events, so `last_event` is simply a large number.
         let engine = Engine::load(self.now(), Saved { hosts, jobs, last_job, last_event: 1 << 20 });
 
-        let open = self
+        let open_operations = self
             .operations
             .values()
             .filter(|operation| operation.state.is_open())
             .cloned()
             .collect();
-        let services = (self.services.values().cloned().collect(), open);
+        let services = (self.services.values().cloned().collect(), open_operations);
         self.fleet = Fleet::load_with_services(self.now(), engine, Vec::new(), Vec::new(), services);
         let _ = self.flush();
 
-        let present: Vec<String> = self
+        let connected: Vec<String> = self
             .hosts
             .keys()
             .filter(|host| !self.absent.contains(host))
             .cloned()
             .collect();
-        present.iter().for_each(|host| self.connect(host));
+        connected.iter().for_each(|host| self.connect(host));
     }
 
     /// Advances the clock in one jump, and fires the fleet's timer if it is due.
@@ -300,7 +310,12 @@ impl World {
         };
         let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
 
-        let fingerprint = |it: &Rendered| (member_key(&it.host, &it.role), it.release.fingerprint.to_string());
+        let fingerprint = |member: &Rendered| {
+            (
+                member_key(&member.host, &member.role),
+                member.release.fingerprint.to_string(),
+            )
+        };
         let config = hash(json!(members).to_string().as_bytes());
         let rendered = draft.deployment(config.clone(), members.iter().map(fingerprint).collect());
 
@@ -311,11 +326,8 @@ impl World {
         self.bundles.insert(config, members);
 
         let deployment = draft.kept.clone().unwrap_or(rendered);
-        self.fleet.begin_operation(
-            self.now(),
-            1,
-            Begin::new(draft, deployment, (self.jobs.len() as u64).into()),
-        );
+        let begin = Begin::new(draft, deployment, (self.jobs.len() as u64).into());
+        self.fleet.begin_operation(self.now(), 1, begin);
         self.flush().map(|answer| {
             if let Answer::Job(id) = answer {
                 id
@@ -342,11 +354,11 @@ impl World {
         self.operations[&id].state
     }
 
-    /// Runs the orders of connected hosts, oldest first, until `is_so` holds. While there are none, it lets time pass.
-    /// It panics if the condition is not reached.
-    pub(crate) fn until(&mut self, is_so: impl Fn(&Self) -> bool) {
+    /// Runs the orders of connected hosts, oldest first, until `condition` holds. While there are none, it lets time
+    /// pass. It panics if the condition is not reached.
+    pub(crate) fn until(&mut self, condition: impl Fn(&Self) -> bool) {
         for _ in 0..5000 {
-            if is_so(self) {
+            if condition(self) {
                 return;
             }
             match self.orders.iter().position(|(host, ..)| !self.absent.contains(host)) {
@@ -359,8 +371,8 @@ impl World {
     }
 
     /// Runs the order at `index` in `orders`, and reports the result if its host is connected. The step is killed after
-    /// `calls` accesses to its member's state, so `u32::MAX` lets it finish.
-    pub(crate) fn work(&mut self, index: usize, calls: u32) {
+    /// `accesses_max` accesses to its member's state, so `u32::MAX` lets it finish.
+    pub(crate) fn work(&mut self, index: usize, accesses_max: u32) {
         let (host, order, step) = self.orders.remove(index);
         let key = (step.service.clone(), host.clone());
         let mut record = self.machines.members.entry(key.clone()).or_default().record.clone();
@@ -374,10 +386,10 @@ impl World {
             key,
             step: &step,
             is_cancelled,
-            calls,
+            calls: accesses_max,
             now: Duration::ZERO,
         };
-        let ended = catch_unwind(AssertUnwindSafe(|| {
+        let step_result = catch_unwind(AssertUnwindSafe(|| {
             if step.verb == Verb::Prepare {
                 record.prepared = Some((step.config.clone(), site.install(release.unwrap())?));
                 member::Site::write(&mut site, &record)?;
@@ -385,7 +397,7 @@ impl World {
             member::run(&mut site, record, &step)
         }));
 
-        let (outcome, exit_code, reason) = match ended {
+        let (outcome, exit_code, reason) = match step_result {
             Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
             Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
@@ -404,12 +416,12 @@ impl World {
     /// Returns one character for each member of a service, in the order of the hosts: the settings version that the
     /// member runs, or `-` if it is not running.
     pub(crate) fn versions(&self, service: &str) -> String {
-        let own = self.machines.members.iter().filter(|((name, _), _)| name == service);
+        let service_members = self.machines.members.iter().filter(|((name, _), _)| name == service);
         let version = |running: &Option<Release>| {
             running
                 .as_ref()
-                .map_or("-".into(), |it| it.settings_version.to_string())
+                .map_or("-".into(), |release| release.settings_version.to_string())
         };
-        own.map(|(_, member)| version(&member.running)).collect()
+        service_members.map(|(_, member)| version(&member.running)).collect()
     }
 }

@@ -29,12 +29,8 @@ impl Store {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Host(row) => {
-                let others = self.hosts.values().filter(|host| host.name != row.name);
-                assert!(
-                    others
-                        .into_iter()
-                        .all(|host| host.machine != row.machine && host.key_hash != row.key_hash)
-                );
+                let mut others = self.hosts.values().filter(|host| host.name != row.name);
+                assert!(others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash));
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => assert!(self.hosts.remove(&name).is_some(), "{name} is not in the table"),
@@ -69,9 +65,9 @@ impl Store {
                 }
 
                 let old = self.tasks.insert(key, row.clone());
-                let stays =
+                let is_allowed =
                     |old: Task| old.state.is_open() || (old.state, old.reason) == (row.state, row.reason.clone());
-                assert!(old.is_none_or(stays), "an ended task changed: {row:?}");
+                assert!(old.is_none_or(is_allowed), "an ended task changed: {row:?}");
             }
 
             Change::Event(row) => {
@@ -149,18 +145,18 @@ impl Server {
             self.engine.handle(self.now, input);
         }
 
-        let mut others = Vec::new();
+        let mut effects = Vec::new();
         while let Some(effect) = self.engine.poll_effect() {
             match effect {
                 Effect::Save(change) => self.store.apply(change),
-                other => others.push(other),
+                other => effects.push(other),
             }
         }
 
         self.store
             .options
             .extend(std::iter::from_fn(|| self.engine.poll_options()));
-        others
+        effects
     }
 
     /// Loads the engine from the store, as after a crash.

@@ -24,7 +24,7 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
         caption,
         (1600, 1000),
         |area| {
-            let rest = titled(
+            let plot_area = titled(
                 area,
                 "Anti-entropy costs what differs",
                 "UDP payload of both directions until two nodes agree; dashed: memberlist's full state, both directions",
@@ -33,11 +33,11 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
                 .iter()
                 .zip(QUALITATIVE)
                 .map(|((size, _), color)| (format!("N = {size}"), color, Mark::Line(4)));
-            let rest = legend(&rest, &marks.collect::<Vec<_>>())?;
+            let plot_area = legend(&plot_area, &marks.collect::<Vec<_>>())?;
 
-            let place = |d: u32| if d == 0 { NOTHING } else { f64::from(d).log10() };
+            let x_position = |d: u32| if d == 0 { NOTHING } else { f64::from(d).log10() };
             // Both axes hold logarithms. Only powers of ten and the position of zero get a label.
-            let decade = |value: &f64| {
+            let decade_label = |value: &f64| {
                 if (value - NOTHING).abs() < 0.01 {
                     "0".to_owned()
                 } else if (value - value.round()).abs() < 0.01 && *value > -0.01 {
@@ -48,30 +48,34 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
             };
 
             let mut chart = chart(
-                &rest,
+                &plot_area,
                 &Axis {
                     range: -0.8..4.15,
                     title: "members that differ, d (log scale; leftmost: none)",
-                    label: &decade,
+                    label: &decade_label,
                     labels: 6,
                 },
                 &Axis {
                     range: 1.0..6.3,
                     title: "bytes (log scale)",
-                    label: &decade,
+                    label: &decade_label,
                     labels: 6,
                 },
             )?;
 
             for ((_, points), color) in curves.iter().zip(QUALITATIVE) {
-                let ours = points.iter().map(|&(d, bytes, _)| (place(d), (bytes as f64).log10()));
-                let full = points.iter().map(|&(d, _, full)| (place(d), (full as f64).log10()));
+                let ours = points
+                    .iter()
+                    .map(|&(d, bytes, _)| (x_position(d), (bytes as f64).log10()));
+                let full = points
+                    .iter()
+                    .map(|&(d, _, full)| (x_position(d), (full as f64).log10()));
                 chart.draw_series(DashedLineSeries::new(full, 10, 8, stroke(color, 3)))?;
                 chart.draw_series(LineSeries::new(
                     ours.clone().filter(|(x, _)| *x >= 0.0),
                     stroke(color, 4),
                 ))?;
-                chart.draw_series(ours.map(|at| Circle::new(at, 7, color.filled())))?;
+                chart.draw_series(ours.map(|point| Circle::new(point, 7, color.filled())))?;
             }
             Ok(())
         },

@@ -48,21 +48,21 @@ fn main() {
         let mut points = Vec::new();
         for difference in differences {
             let cost = Cost::of(size, difference);
-            let full = 2 * full_state(size - difference / 2);
-            let each = if difference == 0 {
+            let full_bytes = 2 * full_state(size - difference / 2);
+            let bytes_per_item = if difference == 0 {
                 "–".to_owned()
             } else {
                 format!("{:.1}", cost.bytes as f64 / f64::from(difference))
             };
 
             println!(
-                "| {size} | {difference} | {} | {} | {} | {each} | {full} | {:.4} |",
+                "| {size} | {difference} | {} | {} | {} | {bytes_per_item} | {full_bytes} | {:.4} |",
                 cost.bytes,
                 cost.datagrams,
                 cost.rounds,
-                cost.bytes as f64 / full as f64
+                cost.bytes as f64 / full_bytes as f64
             );
-            points.push((difference, cost.bytes, full));
+            points.push((difference, cost.bytes, full_bytes));
         }
         curves.push((size, points));
     }
@@ -122,10 +122,10 @@ impl Cost {
     fn exchange(&mut self, now: Instant, one: &mut Node<SocketAddr>, other: &mut Node<SocketAddr>) {
         // Any datagram would do, because each contains its sender's digest.
         let sender = Sender { incarnation: 0, digest: other.digest() };
-        let (call, _) = datagram(sender, &Message::Gossip { answer: false }, []);
-        self.count(&call);
+        let (first_datagram, _) = datagram(sender, &Message::Gossip { answer: false }, []);
+        self.count(&first_datagram);
 
-        let mut to_one = vec![call];
+        let mut to_one = vec![first_datagram];
         loop {
             let to_other = deliver(one, now, address(1), &to_one);
             to_one = deliver(other, now, address(0), &to_other);
@@ -176,13 +176,13 @@ fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<Socke
     // The node runs until it has sent nothing for 50 steps in a row.
     let mut buffer = [0; 1400];
     let mut now = start;
-    let mut silent = 0;
-    while silent < 50 {
+    let mut silent_steps = 0;
+    while silent_steps < 50 {
         now += Duration::from_millis(200);
         let _ = node.handle(now, Input::Timeout);
-        silent += 1;
+        silent_steps += 1;
         while node.poll_transmit(now, &mut buffer).is_some() {
-            silent = 0;
+            silent_steps = 0;
         }
         while node.poll_event().is_some() {}
     }
@@ -217,16 +217,14 @@ fn full_state(members: u32) -> usize {
         .sum();
     let values = (1 + 10) + (2 + 4) + 3 + 1 + 1 + 1 + (2 + 6);
 
-    // Each node is a map of seven fields. The header comes once: a map of three fields, and the type of the
-    // message.
-    let header = 1
-        + 1
-        + ["Nodes", "UserStateLen", "Join"]
-            .iter()
-            .map(|name| 1 + name.len())
-            .sum::<usize>()
-        + 3
-        + 1
-        + 1;
+    // The header comes once: the type of the message, and a map of three fields.
+    let header_names: usize = ["Nodes", "UserStateLen", "Join"]
+        .iter()
+        .map(|name| 1 + name.len())
+        .sum();
+    let header_values = 3 + 1 + 1;
+    let header = 1 + 1 + header_names + header_values;
+
+    // Each node is a map of seven fields.
     header + members as usize * (1 + names + values)
 }
