@@ -3,10 +3,11 @@
 /// Returns `text` if it is a valid destination. A destination must not look like an option, and must have no character
 /// that a shell or systemd would interpret.
 pub(crate) fn check(text: &str) -> Result<String, String> {
-    let is_part = |character: char| character.is_ascii_alphanumeric() || "@._-:/[]%+".contains(character);
+    let is_allowed = |character: char| character.is_ascii_alphanumeric() || "@._-:/[]%+".contains(character);
     let host = text.rsplit('@').next().unwrap_or_default();
+    let has_bad_start = [text, host].iter().any(|part| part.starts_with(['-', '@']));
 
-    if host.is_empty() || [text, host].iter().any(|it| it.starts_with(['-', '@'])) || !text.chars().all(is_part) {
+    if host.is_empty() || has_bad_start || !text.chars().all(is_allowed) {
         return Err(format!(
             "{text:?} is not a destination: write HOST, USER@HOST or ssh://USER@HOST:PORT. Options belong in a file \
              for --ssh-config"

@@ -77,11 +77,8 @@ impl Payload {
     }
 
     pub(crate) fn bytes(&self) -> Vec<u8> {
-        let coded = self
-            .payload_base64
-            .as_ref()
-            .and_then(|coded| STANDARD.decode(coded).ok());
-        coded.unwrap_or_else(|| self.payload.clone().unwrap_or_default().into_bytes())
+        let decoded = self.payload_base64.as_ref().and_then(|text| STANDARD.decode(text).ok());
+        decoded.unwrap_or_else(|| self.payload.clone().unwrap_or_default().into_bytes())
     }
 }
 
@@ -131,10 +128,7 @@ impl fmt::Display for Event {
             _ => self.payload.to_string(),
         };
 
-        write!(
-            f,
-            "{}",
-            format!("{time}  {}  {}  {contents}", escape(&self.who), self.what).trim_end()
-        )
+        let line = format!("{time}  {}  {}  {contents}", escape(&self.who), self.what);
+        f.write_str(line.trim_end())
     }
 }

@@ -78,8 +78,8 @@ pub(crate) fn parse() -> Arguments {
 
     // The layout by topic is built only if the first attempt fails, which means that help or an error will be printed.
     Arguments::try_parse().unwrap_or_else(|_| {
-        Arguments::from_arg_matches(&with_topics(Arguments::command()).get_matches())
-            .unwrap_or_else(|error| error.exit())
+        let matches = with_topics(Arguments::command()).get_matches();
+        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     })
 }
 

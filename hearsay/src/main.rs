@@ -66,10 +66,10 @@ fn run() -> Result<ExitCode, Error> {
     // An agent starts this program again for each task (as a runner) and for each step of an update. These internal
     // commands are recognised first, because they need neither the argument parser nor the runtime.
     #[cfg(feature = "tasks")]
-    if let Some(end) = host::steps::from_agent() {
-        return Ok(end?);
-    } else if let Some(end) = host::runner::from_agent() {
-        return Ok(end.map(|()| ExitCode::SUCCESS)?);
+    if let Some(outcome) = host::steps::from_agent() {
+        return Ok(outcome?);
+    } else if let Some(outcome) = host::runner::from_agent() {
+        return Ok(outcome.map(|()| ExitCode::SUCCESS)?);
     }
 
     let Arguments { api, json, command } = help::parse();

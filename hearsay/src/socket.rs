@@ -26,15 +26,15 @@ pub(crate) fn place() -> Result<PathBuf, Error> {
     }
 
     let folder = own_folder();
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    let made = made.and_then(|()| {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+    let created = created.and_then(|()| {
         if is_safe(&folder) {
             Ok(())
         } else {
             Err(io::Error::other("others can change it"))
         }
     });
-    made.map_err(|error| {
+    created.map_err(|error| {
         Error::Failed(format!(
             "cannot use {}: {error}. Name a socket with --api",
             folder.display()
@@ -46,20 +46,20 @@ pub(crate) fn place() -> Result<PathBuf, Error> {
 
 /// Returns the socket for a command that names none: the first default socket that accepts a connection, if one does.
 pub(crate) fn find() -> PathBuf {
-    let own = Some(own_folder()).filter(|folder| is_safe(folder));
-    let places: Vec<_> = [Some(SERVICE.into()), own]
+    let private_folder = Some(own_folder()).filter(|folder| is_safe(folder));
+    let sockets: Vec<_> = [Some(SERVICE.into()), private_folder]
         .into_iter()
         .flatten()
         .map(|folder| folder.join(FILE))
         .collect();
 
-    let answers = |place: &&PathBuf| UnixStream::connect(place).is_ok();
+    let answers = |socket: &&PathBuf| UnixStream::connect(socket).is_ok();
     // If no socket answers, prefer one that exists, so that the caller's error message names that file.
-    let found = places
+    let found = sockets
         .iter()
         .find(answers)
-        .or_else(|| places.iter().find(|place| place.exists()));
-    found.unwrap_or(&places[0]).clone()
+        .or_else(|| sockets.iter().find(|socket| socket.exists()));
+    found.unwrap_or(&sockets[0]).clone()
 }
 
 /// Returns the socket's folder for an agent that a user starts by hand.
@@ -73,5 +73,5 @@ fn own_folder() -> PathBuf {
 /// create a folder of the expected name in `/tmp`, and put a socket there.
 fn is_safe(folder: &Path) -> bool {
     fs::symlink_metadata(folder)
-        .is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw() && found.mode() & 0o022 == 0)
+        .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw() && metadata.mode() & 0o022 == 0)
 }

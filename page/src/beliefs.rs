@@ -145,9 +145,9 @@ impl Cluster {
     pub(crate) fn add(&mut self, name: String, addr: SocketAddr, run: u32, at: i64) {
         if let Some(earlier) = self.nodes.remove(&name) {
             for observer in self.nodes.values_mut() {
-                observer
-                    .beliefs
-                    .extend(observer.believes(&earlier).map(|belief| (earlier.addr, belief)));
+                if let Some(belief) = observer.believes(&earlier) {
+                    observer.beliefs.insert(earlier.addr, belief);
+                }
             }
         }
 
@@ -171,7 +171,8 @@ impl Cluster {
     pub(crate) fn converged(&mut self, at: i64) {
         self.nodes.retain(|_, node| node.truth.runs());
         for node in self.nodes.values_mut() {
-            (node.converged, node.heard) = (true, at);
+            node.converged = true;
+            node.heard = at;
             node.beliefs.clear();
         }
     }
@@ -200,7 +201,7 @@ impl Cluster {
         if members.len() > MATRIX_MAX {
             let oldest_s = observers().map(|(_, node)| age(node)).fold(0.0, f64::max);
             let mut counted = count(&members);
-            let wrong = counted.iter().map(|it| it.wrong).sum();
+            let wrong = counted.iter().map(|member| member.wrong).sum();
             let hidden = counted.len().saturating_sub(COUNTED_MAX);
             counted.sort_by_key(|member| (std::cmp::Reverse(member.wrong), member.truth == Truth::Alive));
             counted.truncate(COUNTED_MAX);
@@ -245,30 +246,30 @@ impl Cluster {
 /// exceptions, so its time is proportional to the number of members plus the number of exceptions.
 fn count(members: &[(&String, &Node)]) -> Vec<Counted> {
     let observers = || members.iter().map(|(_, node)| *node).filter(|node| node.truth.runs());
-    let all = observers().count();
+    let observer_count = observers().count();
     let converged = observers().filter(|node| node.converged).count();
-    let assumed = |(name, member): &(&String, &Node)| {
+    let default_counts = |(name, member): &(&String, &Node)| {
         let itself = usize::from(member.truth.runs());
         let alive = if member.converged { converged - itself } else { 0 };
         Counted {
             name: (*name).clone(),
             truth: member.truth,
-            counts: [alive, 0, 0, 0, 0, all - itself - alive],
+            counts: [alive, 0, 0, 0, 0, observer_count - itself - alive],
             wrong: 0,
         }
     };
-    let mut counted: Vec<Counted> = members.iter().map(assumed).collect();
+    let mut counted: Vec<Counted> = members.iter().map(default_counts).collect();
 
-    let places: BTreeMap<SocketAddr, usize> = members
+    let indexes: BTreeMap<SocketAddr, usize> = members
         .iter()
         .enumerate()
-        .map(|(place, (_, node))| (node.addr, place))
+        .map(|(index, (_, node))| (node.addr, index))
         .collect();
     for observer in observers() {
         for (addr, state) in observer.beliefs.iter().filter(|(addr, _)| **addr != observer.addr) {
-            let Some(&place) = places.get(addr) else { continue };
-            counted[place].counts[place_of(observer.assumes(members[place].1))] -= 1;
-            counted[place].counts[place_of(Some(*state))] += 1;
+            let Some(&index) = indexes.get(addr) else { continue };
+            counted[index].counts[place_of(observer.assumes(members[index].1))] -= 1;
+            counted[index].counts[place_of(Some(*state))] += 1;
         }
     }
 

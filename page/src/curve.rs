@@ -53,11 +53,12 @@ impl Curves {
         let started = Started { key, index, origin: origin.to_owned(), at, nodes };
         // Starts may appear out of order too. Only the later event is kept.
         let is_older = self.last.as_ref().is_some_and(|last| last.at > at);
-        if let Some(older) = if is_older {
+        let older = if is_older {
             Some(started)
         } else {
             self.last.replace(started)
-        } {
+        };
+        if let Some(older) = older {
             self.receipts.remove(&older.key);
             self.earlier.insert(older.key);
         }

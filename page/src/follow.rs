@@ -94,37 +94,37 @@ impl Follower {
             return Answer::default();
         };
 
-        let mut answer = Answer {
+        let mut response = Answer {
             report: self.report().is_some(),
             ..Answer::default()
         };
-        let failure = self.log.read(&path, &mut answer).err();
-        answer.problem = failure.or_else(|| self.log.skipped.clone());
-        answer.result = self.log.state.as_ref().map(State::view);
-        answer
+        let failure = self.log.read(&path, &mut response).err();
+        response.problem = failure.or_else(|| self.log.skipped.clone());
+        response.result = self.log.state.as_ref().map(State::view);
+        response
     }
 }
 
 impl Log {
     /// Applies the complete lines that were added to the log, up to about `BYTES_PER_POLL` bytes, and fills in the
-    /// log's age and the reading progress in `answer`. Starts again from the beginning if the file was replaced or
+    /// log's age and the reading progress in `response`. Starts again from the beginning if the file was replaced or
     /// rewritten.
-    fn read(&mut self, path: &Path, answer: &mut Answer) -> Result<(), String> {
+    fn read(&mut self, path: &Path, response: &mut Answer) -> Result<(), String> {
         let name = path.display().to_string();
         let fail = |error: io::Error| format!("{name}: {error}");
         let mut file = event_log::file::open(path).map_err(fail)?;
         let metadata = file.metadata().map_err(fail)?;
 
-        answer.unchanged_s = metadata
+        response.unchanged_s = metadata
             .modified()
             .ok()
             .and_then(|at| at.elapsed().ok())
             .unwrap_or_default()
             .as_secs_f64();
 
-        let identity = (metadata.dev(), metadata.ino());
-        if identity != self.identity || !self.is_beginning_of(&file) {
-            *self = Self { identity, ..Self::default() };
+        let file_id = (metadata.dev(), metadata.ino());
+        if file_id != self.identity || !self.is_beginning_of(&file) {
+            *self = Self { identity: file_id, ..Self::default() };
         }
 
         file.seek(SeekFrom::Start(self.bytes)).map_err(fail)?;
@@ -150,29 +150,28 @@ impl Log {
             }
 
             self.take(&name, &line)?;
-            (self.bytes, self.lines) = (self.bytes + line.len() as u64, self.lines + 1);
+            self.bytes += line.len() as u64;
+            self.lines += 1;
             std::mem::swap(&mut self.last, &mut line);
         }
 
-        answer.reading = (self.bytes < metadata.len()).then(|| self.bytes as f64 / metadata.len() as f64);
+        response.reading = (self.bytes < metadata.len()).then(|| self.bytes as f64 / metadata.len() as f64);
         Ok(())
     }
 
     /// Returns true if the last line that was read is still at its position in `file`.
     fn is_beginning_of(&self, file: &File) -> bool {
-        let mut there = vec![0; self.last.len()];
-        file.read_exact_at(&mut there, self.bytes - self.last.len() as u64)
-            .is_ok()
-            && there == self.last
+        let mut in_file = vec![0; self.last.len()];
+        let offset = self.bytes - self.last.len() as u64;
+        file.read_exact_at(&mut in_file, offset).is_ok() && in_file == self.last
     }
 
     /// Applies one line of the log called `name`. An invalid manifest is an error, whereas an invalid record is
     /// skipped.
     fn take(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
         let Some(state) = &mut self.state else {
-            self.state = Some(State::new(
-                extended_manifest_from(name, line).map_err(|error| error.to_string())?,
-            ));
+            let manifest = extended_manifest_from(name, line).map_err(|error| error.to_string())?;
+            self.state = Some(State::new(manifest));
             return Ok(());
         };
 

@@ -88,10 +88,8 @@ async fn state(State(shared): State<Shared>) -> Response {
 }
 
 async fn report(State(shared): State<Shared>) -> Response {
-    match lock(&shared)
-        .report()
-        .and_then(|path| event_log::file::read(&path).ok())
-    {
+    let follower = lock(&shared);
+    match follower.report().and_then(|path| event_log::file::read(&path).ok()) {
         Some(page) => ([(CONTENT_SECURITY_POLICY, REPORT_POLICY)], Html(page)).into_response(),
         None => (
             StatusCode::NOT_FOUND,

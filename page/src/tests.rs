@@ -112,7 +112,7 @@ impl Log {
 
 #[test]
 fn other_programs_have_no_beliefs_unless_they_record_some() {
-    let with = |from: &str, to: &str| {
+    let with_replaced = |from: &str, to: &str| {
         let text = include_str!("../tests/manifest.json").replace(from, to);
         let manifest = extended_manifest_from("manifest", text.as_bytes()).expect("a manifest");
         Log { state: State::new(manifest), run: 0, ms: 0 }
@@ -120,13 +120,13 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
 
     assert!(Log::begun(3).state.view().has_membership);
     assert!(
-        !with(r#""repeat":2"#, r#""program":["./node"]"#)
+        !with_replaced(r#""repeat":2"#, r#""program":["./node"]"#)
             .state
             .view()
             .has_membership
     );
 
-    let mut log = with(r#""seed""#, r#""node_program":{"name":"mine","sha256":""},"seed""#);
+    let mut log = with_replaced(r#""seed""#, r#""node_program":{"name":"mine","sha256":""},"seed""#);
     assert!(!log.state.view().has_membership);
     log.believe(0, 1, MemberState::Alive);
     assert!(log.state.view().has_membership);
@@ -308,7 +308,7 @@ fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
     };
     let first: Vec<_> = members[..3]
         .iter()
-        .map(|it| (it.name.as_str(), it.truth, it.counts, it.wrong))
+        .map(|member| (member.name.as_str(), member.truth, member.counts, member.wrong))
         .collect();
     // The counts are those of the beliefs alive, suspect, dead, left, forgotten and unknown.
     let expected = [

@@ -34,17 +34,13 @@ impl Arguments {
             .since
             .map(|since| format!("&since={}", encode(&since)))
             .unwrap_or_default();
-        let text = client
-            .get(&format!(
-                "/api/statistics?by={}{since}",
-                encode(&self.by.to_lowercase())
-            ))
-            .await?;
+        let by = encode(&self.by.to_lowercase());
+        let text = client.get(&format!("/api/statistics?by={by}{since}")).await?;
         if json {
             return output::print_json(&text);
         }
 
-        let rows: Vec<Statistic> = parse(&text)?;
+        let statistics: Vec<Statistic> = parse(&text)?;
         let row = |Statistic { name, count, failures, median_ms }: Statistic| {
             let median = median_ms.map(|median| format!("{:.1} s", Duration::from_millis(median).as_secs_f64()));
             [
@@ -60,10 +56,7 @@ impl Arguments {
             "FAILED".to_owned(),
             "MEDIAN".to_owned(),
         ];
-        output::print(output::table(
-            &std::iter::once(head)
-                .chain(rows.into_iter().map(row))
-                .collect::<Vec<_>>(),
-        ))
+        let rows: Vec<_> = std::iter::once(head).chain(statistics.into_iter().map(row)).collect();
+        output::print(output::table(&rows))
     }
 }

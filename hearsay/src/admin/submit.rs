@@ -43,13 +43,13 @@ pub(crate) struct Submit {
 impl Submit {
     /// Submits a job and, unless `--detach` is given, follows it to its end.
     ///
-    /// `private` lists the local files that the job copies and that not all users may read. The user is warned if a
-    /// copy may be readable by more users than its original.
+    /// `private_files` lists the local files that the job copies and that not all users may read. The user is warned
+    /// if a copy may be readable by more users than its original.
     pub(super) async fn run(
         self,
         client: &Client,
         spec: &JobSpec,
-        private: &[PrivateFile],
+        private_files: &[PrivateFile],
         json: bool,
     ) -> Result<(), Error> {
         let Self { key, detach, cancel_on_close, mut style } = self;
@@ -71,7 +71,7 @@ impl Submit {
         }
 
         if interrupts.is_none() {
-            private.iter().for_each(PrivateFile::warn_in_advance);
+            private_files.iter().for_each(PrivateFile::warn_in_advance);
             return if json {
                 output::print_json(&text)
             } else {
@@ -82,8 +82,8 @@ impl Submit {
         let result = follow::run(client, &job, style, json, interrupts).await;
         match &result {
             // The server is unreachable, so it cannot be asked what became of the copies.
-            Err(Error::Lost(_) | Error::NoServer(..)) => private.iter().for_each(PrivateFile::warn_in_advance),
-            _ => exposure::warn(client, job.id, private).await,
+            Err(Error::Lost(_) | Error::NoServer(..)) => private_files.iter().for_each(PrivateFile::warn_in_advance),
+            _ => exposure::warn(client, job.id, private_files).await,
         }
         result
     }
@@ -96,8 +96,8 @@ impl Submit {
                 "--cancel-on-close needs a login: leave out --via".to_owned(),
             ));
         }
-        via.submit(spec, self.key.map_or_else(draw_key, Ok)?, self.detach, json)
-            .await
+        let key = self.key.map_or_else(draw_key, Ok)?;
+        via.submit(spec, key, self.detach, json).await
     }
 }
 
@@ -118,13 +118,8 @@ pub(super) fn key(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
-    send(
-        client,
-        "/api/jobs",
-        &serde_json::to_string(spec).map_err(Error::failed)?,
-        key,
-    )
-    .await
+    let body = serde_json::to_string(spec).map_err(Error::failed)?;
+    send(client, "/api/jobs", &body, key).await
 }
 
 /// Sends a POST request that starts some work, and returns the body of the response.
@@ -166,7 +161,7 @@ pub(super) async fn send_as(
 /// Fails if the server is too old to stream the progress of a job. Without this check, the job would run there although
 /// the command fails.
 pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
-    let begin = Instant::now();
+    let started_at = Instant::now();
     loop {
         // No job has the number 0. A server that has the route therefore refuses too, but not with `Outdated`.
         match client.get("/api/jobs/0/stream").await {
@@ -176,7 +171,7 @@ pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
                      upgrade the server, or use the command line of its release"
                 )));
             }
-            Err(Error::Lost(_)) if begin.elapsed() < RETRY_TIME => sleep(RETRY_PAUSE).await,
+            Err(Error::Lost(_)) if started_at.elapsed() < RETRY_TIME => sleep(RETRY_PAUSE).await,
             Err(error @ (Error::Lost(_) | Error::NoServer(..))) => return Err(error),
             _ => return Ok(()),
         }
@@ -205,13 +200,8 @@ pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> 
 
 /// Submits a job as a dry run, and returns the server's plan as JSON text.
 pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
-    client
-        .send(
-            "POST",
-            "/api/jobs?dry_run=true",
-            &serde_json::to_string(spec).map_err(Error::failed)?,
-        )
-        .await
+    let body = serde_json::to_string(spec).map_err(Error::failed)?;
+    client.send("POST", "/api/jobs?dry_run=true", &body).await
 }
 
 /// Prints the hosts of each stage, and what the job would wait for.

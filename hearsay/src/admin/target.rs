@@ -53,25 +53,26 @@ impl Target {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
         let on = Select::try_from(read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
 
-        let usual = NewStage::new(on, action);
-        let mut options = JobOptions::default();
-        let mut stage_options = StageOptions::default();
         let (parallel, percent) = parallel.split();
-        (stage_options.parallel_percent, stage_options.host) = (percent, host);
-        (options.keep_going, options.stages) = (keep_going, vec![stage_options]);
+        let defaults = NewStage::new(on, action);
         let stage = NewStage {
             parallel,
             tolerate,
             wait,
-            timeout: timeout.unwrap_or(usual.timeout),
-            ..usual
+            timeout: timeout.unwrap_or(defaults.timeout),
+            ..defaults
         };
 
+        let mut stage_options = StageOptions::default();
+        stage_options.parallel_percent = percent;
+        stage_options.host = host;
+        let mut options = JobOptions::default();
+        options.keep_going = keep_going;
+        options.stages = vec![stage_options];
+
         let name = name.chars().take(NAME_MAX).collect();
-        Ok(JobSpec::new(
-            NewJob { name, exclusive: None, stage: vec![stage] },
-            options,
-        ))
+        let job = NewJob { name, exclusive: None, stage: vec![stage] };
+        Ok(JobSpec::new(job, options))
     }
 }
 
@@ -121,8 +122,6 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
 /// Reads the terms in a file. They are separated by line ends, spaces, commas or semicolons, and `#` begins a comment.
 fn read_list(path: &Path) -> Result<Vec<String>, Error> {
     let text = input::text(path, input::FILE_MAX)?;
-    let mut terms = Vec::new();
-    let mut commented = None;
     if is_yaml(&text) || text.lines().any(is_of_inventory) {
         let path = path.display();
         return Err(Error::Usage(format!(
@@ -131,6 +130,8 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
         )));
     }
 
+    let mut terms = Vec::new();
+    let mut semicolon_warning = None;
     for (line, number) in text.lines().zip(1..) {
         let line = line.split('#').next().unwrap_or_default();
         // A separator inside a range such as `h[2,3]` does not end the term.
@@ -150,8 +151,8 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
             terms.push(term.to_owned());
             // A line that begins with `;` looks like a comment, but its terms count. The first such line gets a
             // warning.
-            if commented.is_none() && line.trim_start().starts_with(';') {
-                commented = Some(format!(
+            if semicolon_warning.is_none() && line.trim_start().starts_with(';') {
+                semicolon_warning = Some(format!(
                     "{}:{number}: `;` separates hosts, so `{term}` counts",
                     path.display()
                 ));
@@ -159,7 +160,7 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
         }
     }
 
-    if let Some(warning) = commented {
+    if let Some(warning) = semicolon_warning {
         output::complain(format_args!(
             "warning: {}. A comment begins with `#`",
             output::escape(&warning)
@@ -177,7 +178,7 @@ fn is_of_inventory(line: &str) -> bool {
     let is_variable = |word: &str| {
         ["ansible_host=", "ansible_port=", "ansible_user="]
             .iter()
-            .any(|it| word.starts_with(it))
+            .any(|prefix| word.starts_with(prefix))
     };
 
     line.strip_prefix('[')

@@ -72,9 +72,6 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
         ]
     };
     let head = ["TOKEN", "PURPOSE", "FOR", "VALID UNTIL"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(tokens.into_iter().map(row))
-            .collect::<Vec<_>>(),
-    ))
+    let rows: Vec<_> = std::iter::once(head).chain(tokens.into_iter().map(row)).collect();
+    output::print(output::table(&rows))
 }

@@ -109,8 +109,8 @@ impl Task {
             .reason
             .clone()
             .or_else(|| self.exit_code.map(|code| format!("exit code {code}")));
-        let is_over = !self.state.is_open() && self.state != State::Successful;
-        is_over.then(|| {
+        let has_failed = !self.state.is_open() && self.state != State::Successful;
+        has_failed.then(|| {
             format!("{}  {}", self.state.name(), reason.unwrap_or_default())
                 .trim_end()
                 .to_owned()
@@ -121,16 +121,16 @@ impl Task {
 impl Stage {
     /// Describes a task of this stage: since when it runs, what it waits for, or how it ended.
     pub(super) fn describe(&self, task: &Task) -> String {
-        let waits = match (task.state, task.started_at, task.start_by) {
-            (State::Running, Some(begin), _) => format!("  since {begin}"),
-            (State::Pending, _, Some(end)) => format!("  waits for {} until {end}", task.host),
+        let detail = match (task.state, task.started_at, task.start_by) {
+            (State::Running, Some(started_at), _) => format!("  since {started_at}"),
+            (State::Pending, _, Some(deadline)) => format!("  waits for {} until {deadline}", task.host),
             (State::Pending, ..) if self.state == State::Running => "  waits for another host".to_owned(),
             (State::Pending, ..) if self.number > 1 => format!("  waits for stage {}", self.number - 1),
             _ => String::new(),
         };
 
         task.failure()
-            .unwrap_or_else(|| format!("{}{waits}", task.state.name()))
+            .unwrap_or_else(|| format!("{}{detail}", task.state.name()))
     }
 
     /// Returns the kind of the stage's action as one word.

@@ -96,10 +96,8 @@ impl Settings {
         let url = match url {
             Some(url) if url == "-" => {
                 let name = Path::new("standard input");
-                Some(input::decode(
-                    &input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?,
-                    name,
-                )?)
+                let bytes = input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?;
+                Some(input::decode(&bytes, name)?)
             }
             url => url,
         };
@@ -107,7 +105,7 @@ impl Settings {
         let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
         let events: Option<Vec<_>> = self
             .events
-            .map(|events| events.iter().map(|it| it.to_lowercase()).collect());
+            .map(|events| events.iter().map(|event| event.to_lowercase()).collect());
         let secret = read(self.secret_file)?;
         let ca = read(self.ca)?;
         Ok(json!({ "url": url, "events": events, "secret": secret, "ca": ca, "text_only": self.text_only }))
@@ -119,7 +117,7 @@ impl Command {
         let path = |name: &str| format!("/api/webhooks/{}", encode(name));
         match self {
             Self::Add { name, url, settings } => {
-                let is_drawn = settings.secret_file.is_none();
+                let is_secret_generated = settings.secret_file.is_none();
                 let mut body = settings.body(Some(url))?;
                 body["name"] = name.as_str().into();
                 let text = client.send("POST", "/api/webhooks", &body.to_string()).await?;
@@ -128,23 +126,27 @@ impl Command {
                     return output::print_json(&text);
                 }
 
-                let note = if is_drawn { " Its secret is shown only now." } else { "" };
+                let note = if is_secret_generated {
+                    " Its secret is shown only now."
+                } else {
+                    ""
+                };
                 output::complain(format_args!(
                     "added the webhook {name}: `hearsay webhook test {name}` tries it.{note}"
                 ));
                 // The secret is printed only if the server has generated it.
                 parse::<Webhook>(&text)?
                     .secret
-                    .filter(|_| is_drawn)
+                    .filter(|_| is_secret_generated)
                     .map_or(Ok(()), output::print)
             }
 
             Self::Set { name, url, settings } => {
                 let body = settings.body(url)?;
-                if body
+                let changes_nothing = body
                     .as_object()
-                    .is_some_and(|fields| fields.values().all(Value::is_null))
-                {
+                    .is_some_and(|fields| fields.values().all(Value::is_null));
+                if changes_nothing {
                     return Err(Error::Usage(
                         "name what to change, such as --url or --events".to_owned(),
                     ));
@@ -192,11 +194,8 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
         [name.clone(), origin.clone(), state.clone(), events]
     };
     let head = ["WEBHOOK", "TO", "STATE", "EVENTS"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(webhooks.iter().map(row))
-            .collect::<Vec<_>>(),
-    ))?;
+    let rows: Vec<_> = std::iter::once(head).chain(webhooks.iter().map(row)).collect();
+    output::print(output::table(&rows))?;
 
     for Webhook { name, problem, .. } in &webhooks {
         if let Some(Note { at, detail }) = problem {

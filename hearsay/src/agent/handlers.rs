@@ -41,12 +41,13 @@ pub(super) struct Handlers {
 impl Handlers {
     /// Prepares the handlers without running any. Call this before the agent starts, because it records the start time
     /// and checks for the snapshot of an earlier run.
-    pub(super) fn new(socket: PathBuf, Settings { config, own, .. }: &Settings) -> Self {
+    pub(super) fn new(socket: PathBuf, settings: &Settings) -> Self {
+        let data = &settings.config.data;
         // An agent with a snapshot receives only events that it has not seen, so none has to be skipped.
-        let is_restart = config.data.as_ref().is_some_and(|data| data.join("snapshot").exists());
-        let replay = (!own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
+        let is_restart = data.as_ref().is_some_and(|data| data.join("snapshot").exists());
+        let replay = (!settings.own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
 
-        let (marker, was_busy) = Marker::take(config.data.clone());
+        let (marker, was_busy) = Marker::take(data.clone());
         if was_busy {
             warn!(
                 "the agent was killed while its handlers had work: they may never run for the last events before that"
@@ -57,7 +58,7 @@ impl Handlers {
             socket,
             replay,
             marker,
-            parallel: own.parallel_handlers.get().into(),
+            parallel: settings.own.parallel_handlers.get().into(),
             handlers: watch::Sender::default(),
             has_left: watch::Sender::default(),
             task: Mutex::default(),
@@ -73,20 +74,17 @@ impl Handlers {
         self.handlers.send_replace(handlers.to_vec());
 
         if task.is_empty() && !handlers.is_empty() {
-            let replay = self.replay.clone().filter(|_| is_agent_new);
-            let marker = self.marker.clone();
-            let parallel = self.parallel;
-            let start = Start {
+            let options = Start {
                 what: String::new(),
                 with_members: true,
                 is_agent_new,
-                replay,
-                marker,
-                parallel,
+                replay: self.replay.clone().filter(|_| is_agent_new),
+                marker: self.marker.clone(),
+                parallel: self.parallel,
             };
             let client = Client::Agent(self.socket.clone());
             let has_left = self.has_left.subscribe();
-            let runner = Runner::connect(client, start, self.handlers.subscribe(), |text| warn!("{text}")).await;
+            let runner = Runner::connect(client, options, self.handlers.subscribe(), |text| warn!("{text}")).await;
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
             task.spawn(run(runner, has_left));
         }

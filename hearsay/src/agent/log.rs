@@ -53,16 +53,16 @@ enum Order {
 impl Log {
     /// Starts the writing thread, and installs the log as the global subscriber of `tracing`.
     pub(crate) fn start(filter: Targets) -> Result<Self, Error> {
-        let (orders, receiver) = sync_channel(LINES_MAX);
+        let (sender, receiver) = sync_channel(LINES_MAX);
         let lines = Lines {
-            orders,
+            orders: sender,
             lost: Arc::default(),
             recent: Arc::default(),
         };
-        let lost = Arc::clone(&lines.lost);
+        let dropped = Arc::clone(&lines.lost);
         std::thread::Builder::new()
             .name("log".to_owned())
-            .spawn(move || write(&receiver, &lost))
+            .spawn(move || write(&receiver, &dropped))
             .map_err(Error::failed)?;
 
         let (filter, handle) = reload::Layer::new(filter);
@@ -89,9 +89,9 @@ impl Log {
 
     /// Waits briefly until the queued lines are written. It returns at once if the queue is full.
     pub(crate) fn flush(&self) {
-        let (done, wait) = sync_channel(1);
+        let (done, flushed) = sync_channel(1);
         if self.lines.orders.try_send(Order::Flush(done)).is_ok() {
-            let _ = wait.recv_timeout(PATIENCE);
+            let _ = flushed.recv_timeout(PATIENCE);
         }
     }
 }
@@ -116,14 +116,14 @@ pub(crate) fn parse(filter: &str) -> Result<Targets, Error> {
 
 /// Writes the queued lines to standard error until all senders are gone. Errors are ignored, because there is no other
 /// place to report them.
-fn write(orders: &Receiver<Order>, lost: &AtomicU64) {
-    for order in orders {
-        match order {
+fn write(queue: &Receiver<Order>, dropped: &AtomicU64) {
+    for message in queue {
+        match message {
             Order::Write(line) => {
                 let _ = io::stderr().write_all(&line);
-                let lost = lost.swap(0, Ordering::Relaxed);
-                if lost > 0 {
-                    let _ = io::stderr().write_all(format!("{lost} lines of the log were lost here\n").as_bytes());
+                let count = dropped.swap(0, Ordering::Relaxed);
+                if count > 0 {
+                    let _ = io::stderr().write_all(format!("{count} lines of the log were lost here\n").as_bytes());
                 }
             }
             Order::Flush(done) => drop(done.send(())),

@@ -132,7 +132,7 @@ async fn start(
 
     let handlers = Arc::new(Handlers::new(socket.clone(), &settings));
     let (agent, events) = Agent::start(settings.config.clone()).await.map_err(explain)?;
-    let program = Program {
+    let running = Program {
         agent: agent.clone(),
         sources: sources.clone(),
         log: Arc::clone(log),
@@ -141,7 +141,7 @@ async fn start(
         handlers,
     };
 
-    let (api, serf) = match program.listen(&socket).await {
+    let (api, serf) = match running.listen(&socket).await {
         Ok(servers) => servers,
         Err(error) => {
             let _ = agent.leave().await;
@@ -157,25 +157,26 @@ async fn start(
     // Errors are ignored, because without systemd there is nobody to notify.
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
-    let end = program.serve(signals, events).await;
-    if end != End::Restart {
+    let shutdown = running.serve(signals, events).await;
+    if shutdown != End::Restart {
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
     }
 
-    let ended = match end {
-        End::Leave | End::Stop => program.end(end == End::Leave).await,
-        // The restart goes ahead even if no member has confirmed the last events. `end` has logged that error.
-        End::Restart => program.end(true).await.or(Ok(())),
+    let result = match shutdown {
+        End::Leave | End::Stop => running.end(shutdown == End::Leave).await,
+        // The restart goes ahead even if no member has confirmed the last events. That error has been logged.
+        End::Restart => running.end(true).await.or(Ok(())),
         End::Left => Ok(()),
     };
 
-    program.handlers.end(matches!(end, End::Leave | End::Left)).await;
+    running.handlers.end(matches!(shutdown, End::Leave | End::Left)).await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;
     }
 
-    ended.map(|()| (end == End::Restart).then(|| program.settings.borrow().clone()))
+    result?;
+    Ok((shutdown == End::Restart).then(|| running.settings.borrow().clone()))
 }
 
 /// Logs an event if it says that a member has joined, failed, left or restarted.
@@ -195,8 +196,8 @@ fn log_membership(event: &Event) {
 }
 
 /// Handles `POST /api/reload`.
-async fn reload(State(program): State<Program>) -> Result<Json<Value>, Problem> {
-    match program.reload().await {
+async fn reload(State(running): State<Program>) -> Result<Json<Value>, Problem> {
+    match running.reload().await {
         Ok(Reloaded { changed, restart, .. }) => Ok(Json(json!({ "changed": changed, "restart": restart }))),
         Err(error) => Err(Problem::new(400, "nothing was reloaded", error)),
     }
@@ -225,28 +226,31 @@ impl Signals {
 impl Program {
     /// Starts the HTTP API, Serf's RPC server if it is configured, and the event handlers.
     async fn listen(&self, socket: &Path) -> Result<(http::Server, Option<rpc::Server>), Error> {
-        let own = self.settings.borrow().own.clone();
+        let settings = self.settings.borrow().own.clone();
 
         let mut listen = Listen::new(socket);
-        (listen.http, listen.token) = (own.http, own.token.clone());
+        listen.http = settings.http;
+        listen.token.clone_from(&settings.token);
         let routes = Router::new()
             .route("/api/reload", post(reload))
             .with_state(self.clone());
         #[cfg(feature = "tasks")]
         let routes = routes.merge(host::relay::routes(
-            own.server.as_ref().and(self.settings.borrow().config.data.clone()),
+            settings.server.as_ref().and(self.settings.borrow().config.data.clone()),
         ));
         let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
 
         let mut access = rpc::Access::default();
-        (access.token, access.keys_without_token) = (own.rpc_auth.or(own.token), own.serf_keys);
-        (access.ignore_unknown, access.log) = (own.serf_ignore_unknown, own.serf_rpc.map(|_| self.log.recent()));
-        let serf = match own.serf_rpc {
+        access.token = settings.rpc_auth.or(settings.token);
+        access.keys_without_token = settings.serf_keys;
+        access.ignore_unknown = settings.serf_ignore_unknown;
+        access.log = settings.serf_rpc.map(|_| self.log.recent());
+        let serf = match settings.serf_rpc {
             Some(address) => Some(rpc::serve_with(&self.agent, address, access).await.map_err(explain)?),
             None => None,
         };
 
-        self.handlers.set(&own.event_handlers, true).await?;
+        self.handlers.set(&settings.event_handlers, true).await?;
         Ok((api, serf))
     }
 
@@ -254,7 +258,7 @@ impl Program {
     async fn serve(&self, signals: &mut Signals, mut events: Events) -> End {
         let mut watchdog = watchdog();
         let mut outdated = std::pin::pin!(self.address_outdated());
-        let end = |leaves| if leaves { End::Leave } else { End::Stop };
+        let leave_or_stop = |leaves| if leaves { End::Leave } else { End::Stop };
 
         loop {
             tokio::select! {
@@ -266,8 +270,10 @@ impl Program {
                 // The reload runs in a task of its own, because a disk or a name server may be slow.
                 _ = signals.hangup.recv() => drop(tokio::spawn(self.clone().reload_and_log())),
                 _ = signals.user.recv() => self.log_counters().await,
-                _ = signals.interrupt.recv() => return end(!self.settings.borrow().own.skip_leave_on_interrupt),
-                _ = signals.terminate.recv() => return end(self.settings.borrow().own.leave_on_terminate),
+                _ = signals.interrupt.recv() => {
+                    return leave_or_stop(!self.settings.borrow().own.skip_leave_on_interrupt);
+                }
+                _ = signals.terminate.recv() => return leave_or_stop(self.settings.borrow().own.leave_on_terminate),
                 () = tick(&mut watchdog) => {
                     // The watchdog is notified only if the agent's own loop still responds.
                     if self.agent.with(|_| ()).await.is_ok() {
@@ -297,11 +303,13 @@ impl Program {
     async fn end(&self, leaves: bool) -> Result<(), Error> {
         let agent = self.agent.clone();
         info!(goodbye = leaves, "ending");
-        match if leaves {
+        let result = if leaves {
             agent.leave().await
         } else {
             agent.stop().await
-        } {
+        };
+
+        match result {
             // The agent may already have ended by itself.
             Ok(()) | Err(gossip_node::Error::Ended) => Ok(()),
             Err(reason) => {
@@ -315,7 +323,7 @@ impl Program {
     /// need a restart.
     async fn reload(&self) -> Result<Reloaded, Error> {
         let _reloading = self.reloading.lock().await;
-        let settings = self.settings.borrow().clone();
+        let old = self.settings.borrow().clone();
         let sources = self.sources.clone();
 
         // The files are read on another thread, because a slow disk must not delay the agent's responses to other
@@ -335,9 +343,9 @@ impl Program {
 
         new.warnings
             .iter()
-            .filter(|warning| !settings.warnings.contains(warning))
-            .for_each(|new| warn!("{new}"));
-        let (changed, restart) = new.own.differences(&settings.own);
+            .filter(|warning| !old.warnings.contains(warning))
+            .for_each(|warning| warn!("{warning}"));
+        let (changed, restart) = new.own.differences(&old.own);
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
 
@@ -352,8 +360,8 @@ impl Program {
             token,
             rpc_auth,
             ..
-        } = settings.own;
-        let own = Own {
+        } = old.own;
+        let in_use = Own {
             api,
             http,
             serf_rpc,
@@ -364,7 +372,7 @@ impl Program {
             rpc_auth,
             ..new.own
         };
-        self.settings.send_replace(Settings { own, ..new });
+        self.settings.send_replace(Settings { own: in_use, ..new });
 
         info!(
             changed = reloaded.changed.join(","),
@@ -377,14 +385,14 @@ impl Program {
     /// Drops tag changes that were made at run time, as Serf does on reload. Returns whether there were any.
     async fn restore_tags(&self, tags: &Tags) -> Result<bool, gossip_node::Error> {
         let members = self.agent.members().await?;
-        let differ = members
+        let has_changes = members
             .iter()
             .any(|member| member.address == self.agent.address() && member.tags != *tags);
 
-        if differ {
+        if has_changes {
             self.agent.set_tags(tags.clone()).await?;
         }
-        Ok(differ)
+        Ok(has_changes)
     }
 
     async fn reload_and_log(self) {
@@ -406,8 +414,8 @@ impl Program {
 /// Returns the interval at which to notify systemd's watchdog, which is half its timeout, or `None` if the watchdog is
 /// off.
 fn watchdog() -> Option<Interval> {
-    let limit = sd_notify::watchdog_enabled()?;
-    Some(interval((limit / 2).max(Duration::from_millis(1))))
+    let timeout = sd_notify::watchdog_enabled()?;
+    Some(interval((timeout / 2).max(Duration::from_millis(1))))
 }
 
 /// Waits for the next tick of the watchdog's interval, or forever if there is no watchdog.

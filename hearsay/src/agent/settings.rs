@@ -180,27 +180,27 @@ impl clap::Args for Sources {
         let file = file.help("File with settings (TOML). Its keys are the names of these flags, with _ for -.");
 
         // `--api` is left out here, because it is a global flag of all commands.
-        let keys = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
-            let value = Arg::new(key)
+        let flags = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
+            let arg = Arg::new(key)
                 .long(flag(key))
                 .env(variable(key))
                 .value_name("VALUE")
-                .hide_env_values(true);
-            let value = value.help(about);
+                .hide_env_values(true)
+                .help(about);
             match key {
-                "join" | "initial_state" => value.action(ArgAction::Append),
-                "tags" => value.action(ArgAction::Append).alias("tag"),
-                "serf_config" => value.action(ArgAction::Append).value_name("FILE_OR_DIR"),
+                "join" | "initial_state" => arg.action(ArgAction::Append),
+                "tags" => arg.action(ArgAction::Append).alias("tag"),
+                "serf_config" => arg.action(ArgAction::Append).value_name("FILE_OR_DIR"),
                 "serf_keys"
                 | "serf_ignore_unknown"
                 | "leave_on_terminate"
                 | "long_messages"
-                | "keep_departed_state" => value.num_args(0..=1).default_missing_value("true"),
-                _ => value,
+                | "keep_departed_state" => arg.num_args(0..=1).default_missing_value("true"),
+                _ => arg,
             }
         });
 
-        command.arg(file.env("HEARSAY_CONFIG")).args(keys)
+        command.arg(file.env("HEARSAY_CONFIG")).args(flags)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -246,12 +246,12 @@ impl Sources {
                 continue;
             }
             settings.set(value.key, &value.texts.join(",")).map_err(|reason| {
-                let place = if value.is_flag {
+                let source = if value.is_flag {
                     format!("--{}", flag(value.key))
                 } else {
                     variable(value.key)
                 };
-                Error::Usage(format!("{place}: {reason}"))
+                Error::Usage(format!("{source}: {reason}"))
             })?;
         }
 
@@ -373,37 +373,36 @@ impl Own {
                 .collect()
         };
 
-        (
-            names(&[
-                ("log", self.log != other.log),
-                (
-                    "leave_on_terminate",
-                    self.leave_on_terminate != other.leave_on_terminate,
-                ),
-                (
-                    "skip_leave_on_interrupt",
-                    self.skip_leave_on_interrupt != other.skip_leave_on_interrupt,
-                ),
-                ("event_handlers", self.event_handlers != other.event_handlers),
-            ]),
-            names(&[
-                ("api", self.api != other.api),
-                ("http", self.http != other.http),
-                ("serf_rpc", self.serf_rpc != other.serf_rpc),
-                ("token", self.token != other.token),
-                ("rpc_auth", self.rpc_auth != other.rpc_auth),
-                ("serf_keys", self.serf_keys != other.serf_keys),
-                (
-                    "serf_ignore_unknown",
-                    self.serf_ignore_unknown != other.serf_ignore_unknown,
-                ),
-                ("parallel_handlers", self.parallel_handlers != other.parallel_handlers),
-                #[cfg(feature = "tasks")]
-                ("server", self.server != other.server),
-                #[cfg(feature = "ssh")]
-                ("ssh", self.ssh != other.ssh),
-            ]),
-        )
+        let applied_at_once = names(&[
+            ("log", self.log != other.log),
+            (
+                "leave_on_terminate",
+                self.leave_on_terminate != other.leave_on_terminate,
+            ),
+            (
+                "skip_leave_on_interrupt",
+                self.skip_leave_on_interrupt != other.skip_leave_on_interrupt,
+            ),
+            ("event_handlers", self.event_handlers != other.event_handlers),
+        ]);
+        let need_restart = names(&[
+            ("api", self.api != other.api),
+            ("http", self.http != other.http),
+            ("serf_rpc", self.serf_rpc != other.serf_rpc),
+            ("token", self.token != other.token),
+            ("rpc_auth", self.rpc_auth != other.rpc_auth),
+            ("serf_keys", self.serf_keys != other.serf_keys),
+            (
+                "serf_ignore_unknown",
+                self.serf_ignore_unknown != other.serf_ignore_unknown,
+            ),
+            ("parallel_handlers", self.parallel_handlers != other.parallel_handlers),
+            #[cfg(feature = "tasks")]
+            ("server", self.server != other.server),
+            #[cfg(feature = "ssh")]
+            ("ssh", self.ssh != other.ssh),
+        ]);
+        (applied_at_once, need_restart)
     }
 }
 

@@ -46,91 +46,99 @@ pub(super) fn read(path: &Path) -> Result<Settings, Error> {
         )));
     }
 
-    let locate = |(at, reason): Mistake| {
-        let line = at.map(|at| format!(":{}", 1 + text.bytes().take(at).filter(|&byte| byte == b'\n').count()));
+    let line_number = |offset: usize| 1 + text.bytes().take(offset).filter(|&byte| byte == b'\n').count();
+    let locate = |(offset, reason): Mistake| {
+        let line = offset.map(|offset| format!(":{}", line_number(offset)));
         format!("{name}{}: {}", line.unwrap_or_default(), reason.replace('\n', " "))
     };
 
-    let (mut settings, doubts) = parse(&text).map_err(|mistake| Error::Usage(locate(mistake)))?;
-    settings.warnings.extend(doubts.into_iter().map(locate));
+    let (mut settings, warnings) = parse(&text).map_err(|problem| Error::Usage(locate(problem)))?;
+    settings.warnings.extend(warnings.into_iter().map(locate));
     Ok(settings)
 }
 
 /// Parses the file's text. Returns the settings, and warnings about entries that are valid but probably mistakes.
 fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
-    let wrong = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
-    let table = DeTable::parse(text).map_err(|error| explain(wrong(error), text))?;
+    let to_problem = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
+    let table = DeTable::parse(text).map_err(|error| explain(to_problem(error), text))?;
     let span = table.span();
 
     // The program's own keys are separated from the rest, because the library refuses keys that it does not know.
-    let mut own = DeTable::new();
-    let mut rest = DeTable::new();
+    let mut program_table = DeTable::new();
+    let mut library_table = DeTable::new();
     let mut given = Vec::new();
-    let mut texts = Vec::new();
-    let mut doubts = Vec::new();
+    let mut flag_texts = Vec::new();
+    let mut warnings = Vec::new();
 
     for (key, mut value) in table.into_inner() {
-        let at = Some(key.span().start);
-        let name = setting(key.get_ref()).ok_or_else(|| (at, unknown(key.get_ref())))?;
+        let offset = Some(key.span().start);
+        let name = setting(key.get_ref()).ok_or_else(|| (offset, unknown(key.get_ref())))?;
         given.push(name);
 
         match (name, value.get_mut()) {
             ("tags" | "initial_state", DeValue::Table(tags)) => {
                 let role = if name == "tags" { "a tag" } else { "a key of the state" };
-                doubts.extend(misplaced(tags, role));
+                warnings.extend(misplaced(tags, role));
                 if let Some((key, _)) = tags.iter().find(|(_, value)| value.get_ref().is_table()) {
                     let reason = "is text, not a table: put a name with dots in quotes, as in \"a.b\" = \"c\"";
                     return Err((Some(key.span().start), format!("{role} {reason}")));
                 }
                 tags.iter_mut().for_each(|(_, value)| quote(value, text));
             }
-            ("protocol", DeValue::Table(table)) => misplaced(table, "part of [protocol]").next().map_or(Ok(()), Err)?,
+            ("protocol", DeValue::Table(table)) => {
+                if let Some(problem) = misplaced(table, "part of [protocol]").next() {
+                    return Err(problem);
+                }
+            }
             ("name" | "network" | "token", _) => quote(&mut value, text),
             _ => {}
         }
 
         if let Some(text) = as_flag(name, value.get_ref()) {
-            texts.push((at, name, text));
-        } else if OWN.iter().any(|(own, _)| *own == name) {
-            own.insert(key, value);
+            flag_texts.push((offset, name, text));
+        } else if OWN.iter().any(|(known, _)| *known == name) {
+            program_table.insert(key, value);
         } else {
-            rest.insert(key, value);
+            library_table.insert(key, value);
         }
     }
 
     let read = |table| Deserializer::from(Spanned::new(span.clone(), table));
     let mut settings = Settings {
-        own: Own::deserialize(read(own)).map_err(wrong)?,
-        config: Config::deserialize(read(rest)).map_err(wrong)?,
+        own: Own::deserialize(read(program_table)).map_err(to_problem)?,
+        config: Config::deserialize(read(library_table)).map_err(to_problem)?,
         given: given.into_iter().collect(),
         warnings: Vec::new(),
     };
 
-    for (at, name, text) in texts {
+    for (offset, name, text) in flag_texts {
         settings
             .set(name, &text)
-            .map_err(|reason| (at, format!("{name}: {reason}")))?;
+            .map_err(|reason| (offset, format!("{name}: {reason}")))?;
     }
-    Ok((settings, doubts))
+    Ok((settings, warnings))
 }
 
 /// Adds the likely cause to a syntax error, such as a character from a web page that looks like a space or a quote.
-fn explain((at, reason): Mistake, text: &str) -> Mistake {
-    let rest_of_line = at.and_then(|at| text.get(at..)?.lines().next()).unwrap_or_default();
-    match rest_of_line
+fn explain((offset, reason): Mistake, text: &str) -> Mistake {
+    let rest_of_line = offset
+        .and_then(|offset| text.get(offset..)?.lines().next())
+        .unwrap_or_default();
+    let lookalike = rest_of_line
         .chars()
-        .find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)))
-    {
+        .find(|&c| !c.is_ascii() && (c.is_whitespace() || "‘’“”„\u{200b}".contains(c)));
+
+    match lookalike {
         Some(c) => (
-            at,
+            offset,
             format!("{reason}: replace U+{:04X} with a plain space or quote", u32::from(c)),
         ),
-        None if reason.contains("leading zero") => (at, format!("{reason}: put the value in quotes")),
+        None if reason.contains("leading zero") => (offset, format!("{reason}: put the value in quotes")),
         None if text.lines().any(|line| line.starts_with("```")) => (
-            at,
+            offset,
             format!("{reason}: remove the lines with ```, which belong to Markdown"),
         ),
-        None => (at, reason),
+        None => (offset, reason),
     }
 }
 

@@ -96,14 +96,14 @@ impl Answer {
 
     /// Reads the next bytes of a body that does not consist of lines. Returns `None` at the end of the body.
     pub(crate) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
-        Ok(timeout(PATIENCE, self.fill())
-            .await??
-            .then(|| std::mem::take(&mut self.chunk)))
+        let has_bytes = timeout(PATIENCE, self.fill()).await??;
+        Ok(has_bytes.then(|| std::mem::take(&mut self.chunk)))
     }
 
     /// Reads the whole body as UTF-8 text.
     pub(super) async fn text(&mut self) -> io::Result<String> {
-        String::from_utf8(self.up_to(usize::MAX).await?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+        let body = self.up_to(usize::MAX).await?;
+        String::from_utf8(body).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
     }
 
     /// Reads the body until it ends, or until at least `length` bytes have arrived.

@@ -52,10 +52,11 @@ impl Remote {
 
     /// Opens a new connection.
     pub(super) async fn connect(&self) -> Result<Sender, Error> {
-        let until = Instant::now() + CONNECT_MAX;
-        let stream = dial(&self.url, until).await?;
+        let deadline = Instant::now() + CONNECT_MAX;
+        let stream = dial(&self.url, deadline).await?;
         if self.url.is_https {
-            begin(encrypt(stream, &self.url, Some(self.trust.clone()), until).await?).await
+            let stream = encrypt(stream, &self.url, Some(self.trust.clone()), deadline).await?;
+            begin(stream).await
         } else {
             begin(stream).await
         }
@@ -68,8 +69,8 @@ impl Remote {
 
     /// Takes the kept connection. Returns `None` if there is none, or if it has been idle for too long.
     pub(super) fn take(&self) -> Option<Sender> {
-        let (sender, since) = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take()?;
-        (since.elapsed() < IDLE_MAX).then_some(sender)
+        let (sender, idle_since) = self.idle.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        (idle_since.elapsed() < IDLE_MAX).then_some(sender)
     }
 }
 
@@ -89,15 +90,16 @@ pub(super) async fn to_agent(socket: &Path) -> Result<Sender, Error> {
 
 /// Fetches a server's certificate chain without verifying it.
 pub(crate) async fn certificates(url: &Url) -> Result<Chain, Error> {
-    let until = Instant::now() + CONNECT_MAX;
-    let stream = encrypt(dial(url, until).await?, url, None, until).await?;
+    let deadline = Instant::now() + CONNECT_MAX;
+    let stream = dial(url, deadline).await?;
+    let stream = encrypt(stream, url, None, deadline).await?;
     let chain = stream.get_ref().1.peer_certificates().and_then(Chain::new);
     chain.ok_or_else(|| Error::Failed(format!("{} has no certificate", url.address())))
 }
 
-/// Opens a TCP connection with keepalive probes, before the deadline `until`.
-async fn dial(url: &Url, until: Instant) -> Result<TcpStream, Error> {
-    let stream = timeout_at(until, TcpStream::connect(url.address()))
+/// Opens a TCP connection with keepalive probes, before the deadline `deadline`.
+async fn dial(url: &Url, deadline: Instant) -> Result<TcpStream, Error> {
+    let stream = timeout_at(deadline, TcpStream::connect(url.address()))
         .await
         .unwrap_or_else(|_| Err(too_slow()));
     let stream = stream.map_err(|error| Error::NoServer(url.place(), error))?;
@@ -112,14 +114,14 @@ async fn dial(url: &Url, until: Instant) -> Result<TcpStream, Error> {
     Ok(stream)
 }
 
-/// Performs the TLS handshake before the deadline `until`. Without `trust`, any certificate is accepted.
+/// Performs the TLS handshake before the deadline `deadline`. Without `trust`, any certificate is accepted.
 async fn encrypt(
     stream: TcpStream,
     url: &Url,
     trust: Option<Trust>,
-    until: Instant,
+    deadline: Instant,
 ) -> Result<TlsStream<TcpStream>, Error> {
-    match timeout_at(until, tls::encrypt(stream, url.name(), trust)).await {
+    match timeout_at(deadline, tls::encrypt(stream, url.name(), trust)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(match tls::refusal(&error) {
             Some(reason) => Error::Failed(format!("cannot use {url}: {reason}")),
@@ -154,10 +156,10 @@ async fn begin(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> 
 /// A server rejects an oversized request before it has read all of it, and a write error would hide that response.
 struct Lenient<S>(S);
 
-/// Replaces an error that means a closed connection by a success with the value `pretended`.
-fn unless_closed<T>(result: io::Result<T>, pretended: T) -> io::Result<T> {
+/// Replaces an error that means a closed connection by a success with the value `fallback`.
+fn unless_closed<T>(result: io::Result<T>, fallback: T) -> io::Result<T> {
     match result {
-        Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => Ok(pretended),
+        Err(error) if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) => Ok(fallback),
         result => result,
     }
 }

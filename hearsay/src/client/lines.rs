@@ -25,14 +25,14 @@ pub(crate) struct Lines<'a> {
 }
 
 impl<'a> Lines<'a> {
-    /// Opens a stream of the kinds of lines that `what` selects. It begins after the line with the number `after`, or
+    /// Opens a stream of the kinds of lines that `filter` selects. It begins after the line with the number `after`, or
     /// else with the next new line.
-    pub(crate) async fn open(client: &'a Client, what: &'a str, after: Option<u64>) -> Result<Self, Error> {
+    pub(crate) async fn open(client: &'a Client, filter: &'a str, after: Option<u64>) -> Result<Self, Error> {
         let after_text = after.map(|after| format!("&after={after}")).unwrap_or_default();
         let stream = client
-            .stream("GET", &format!("/api/events?what={}{after_text}", encode(what)), "")
+            .stream("GET", &format!("/api/events?what={}{after_text}", encode(filter)), "")
             .await?;
-        Ok(Self { client, what, stream, last: after })
+        Ok(Self { client, what: filter, stream, last: after })
     }
 
     /// Waits for the next line, and returns both its JSON text and the parsed event.

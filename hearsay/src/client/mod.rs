@@ -121,10 +121,9 @@ impl Client {
         let mut answer = self.lines(path).await?;
         let text = answer.text().await.map_err(|error| self.lost(&error))?;
         let position = answer.header("last-event-id").and_then(|number| number.parse().ok());
-        Ok((
-            parse(&text)?,
-            position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?,
-        ))
+        let value = parse(&text)?;
+        let position = position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?;
+        Ok((value, position))
     }
 
     /// Sends a request, and returns the body of the response.
@@ -226,18 +225,20 @@ impl Client {
 
         if method != "GET" {
             let is_file = method == "PUT" && matches!(self, Self::Server(_));
-            let kind = if is_file || path.starts_with(LONG_MESSAGES) {
+            let content_type = if is_file || path.starts_with(LONG_MESSAGES) {
                 "application/octet-stream"
             } else {
                 "application/json"
             };
-            request = request.header(CONTENT_TYPE, kind).header(CONTENT_LENGTH, body.len());
+            request = request
+                .header(CONTENT_TYPE, content_type)
+                .header(CONTENT_LENGTH, body.len());
         }
 
         request = request.header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")));
-        request = headers
-            .iter()
-            .fold(request, |request, &(name, value)| request.header(name, value));
+        for &(name, value) in headers {
+            request = request.header(name, value);
+        }
 
         request.body(Full::from(body)).map_err(|error| {
             let path = path.escape_debug();
@@ -251,7 +252,7 @@ impl Client {
     /// on.
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
         let is_safe = request.method().is_safe();
-        let too_slow = |_| {
+        let timed_out = |_| {
             self.lost(&format_args!(
                 "it takes too long{}",
                 if is_safe { "" } else { ", and may still act" }
@@ -260,7 +261,7 @@ impl Client {
 
         // The server accepts a part of a file only at one offset, so such a request can safely be repeated.
         let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
-        let patience = match request.uri().path() {
+        let time_limit = match request.uri().path() {
             // The agent acknowledges the message when it responds, so the response must be read however late it comes.
             TAKE_MESSAGE => Duration::MAX,
             path if is_file || [LONG_MESSAGES, REQUESTS, SYNC].contains(&path) => PATIENCE_PUT,
@@ -279,7 +280,7 @@ impl Client {
                 sender.ready().await?;
                 sender.send_request(request.clone()).await
             };
-            if let Ok(response) = timeout(patience, attempt).await.map_err(too_slow)? {
+            if let Ok(response) = timeout(time_limit, attempt).await.map_err(timed_out)? {
                 return Ok((response, sender));
             }
         }
@@ -288,10 +289,10 @@ impl Client {
             Self::Agent(socket) => connection::to_agent(socket).await?,
             Self::Server(remote) => remote.connect().await?,
         };
-        match timeout(patience, sender.send_request(request))
+        let result = timeout(time_limit, sender.send_request(request))
             .await
-            .map_err(too_slow)?
-        {
+            .map_err(timed_out)?;
+        match result {
             Ok(response) => Ok((response, sender)),
             Err(error) if error.is_parse() => Err(Error::Failed(format!(
                 "no answer from {self}: this is no HTTP. Does the address begin with https://?"

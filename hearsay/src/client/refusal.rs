@@ -34,7 +34,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
     let body = answer.up_to(BODY_MAX).await.unwrap_or_default();
     let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
-    let foreign = || {
+    let describe_foreign = || {
         format!(
             "{request}: {client} answers {status}{}",
             describe(status, &body, answer.is_html())
@@ -59,7 +59,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
         (_, 400, Some(reason)) if reason.contains("unknown field `") => {
             Error::Outdated(format!("{client} runs an older release: upgrade it ({reason})"))
         }
-        (_, _, reason) => Error::Failed(reason.unwrap_or_else(foreign)),
+        (_, _, reason) => Error::Failed(reason.unwrap_or_else(describe_foreign)),
     }
 }
 

@@ -68,11 +68,12 @@ impl Arguments {
             output::print(text)?;
         } else {
             print(&answer)?;
-            job.iter()
-                .try_for_each(|job| print(&format!("\nProposed job, which was not started:\n\n{job}")))?;
-            job_dropped
-                .iter()
-                .try_for_each(|reason| print(&format!("\nThe proposed job was dropped: {reason}")))?;
+            if let Some(job) = &job {
+                print(&format!("\nProposed job, which was not started:\n\n{job}"))?;
+            }
+            if let Some(reason) = job_dropped {
+                print(&format!("\nThe proposed job was dropped: {reason}"))?;
+            }
         }
 
         match (save, job) {

@@ -18,10 +18,10 @@ pub(super) fn print(text: &str, json: bool, is_wanted: impl Fn(&Value) -> bool) 
     }
 
     let fields: Map<String, Value> = parse(text)?;
-    let wanted = fields.iter().filter(|(_, value)| is_wanted(value));
-    wanted
-        .into_iter()
-        .try_for_each(|(key, value)| output::print(format!("{key}  {}", words(value)).trim_end()))
+    for (key, value) in fields.iter().filter(|(_, value)| is_wanted(value)) {
+        output::print(format!("{key}  {}", words(value)).trim_end())?;
+    }
+    Ok(())
 }
 
 /// Formats a JSON value as plain text: an object as `rack=7,zone=b`, and a list as `1,2`.

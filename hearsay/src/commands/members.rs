@@ -113,8 +113,8 @@ impl Arguments {
 
 /// Waits until the agent answers and knows at least `number` live members, and then waits briefly for their names.
 async fn wait(client: &Client, number: usize) -> Result<(), Error> {
-    let until = Instant::now() + WAIT_MAX;
-    let mut names_until = None;
+    let deadline = Instant::now() + WAIT_MAX;
+    let mut names_deadline = None;
 
     loop {
         let alive = client.read::<Vec<Member>>("/api/members?state=alive").await;
@@ -123,11 +123,11 @@ async fn wait(client: &Client, number: usize) -> Result<(), Error> {
             Ok(alive) if alive.len() >= number => {
                 // The agent lists a member's address as its name until the name has arrived.
                 let named = alive.iter().filter(|member| member.name != member.address).count();
-                if named >= number || now >= *names_until.get_or_insert(until.min(now + NAMES_WAIT_MAX)) {
+                if named >= number || now >= *names_deadline.get_or_insert(deadline.min(now + NAMES_WAIT_MAX)) {
                     return Ok(());
                 }
             }
-            _ if now >= until => {
+            _ if now >= deadline => {
                 let alive = alive?.len();
                 return Err(Error::Failed(format!(
                     "after 30 s {alive} of {number} members are alive"

@@ -47,8 +47,8 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) async fn run(self, api: Option<&Path>) -> Result<(), Error> {
-        let ends = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let [mut interrupt, mut terminate, mut hangup] = ends.map(signal);
+        let stop_signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+        let [mut interrupt, mut terminate, mut hangup] = stop_signals.map(signal);
         let [interrupt, terminate, hangup] = [&mut interrupt, &mut terminate, &mut hangup].map(|signal| async {
             match signal {
                 Ok(signal) => drop(signal.recv().await),
@@ -86,11 +86,10 @@ impl Arguments {
     /// Connects to the agent. If no agent answers, it retries for the time that `--wait` allows.
     async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
         let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
-        let parallel = self.parallel.get().into();
-        let mut start = Start {
+        let mut options = Start {
             what: filter.for_api(),
             with_members: self.current,
-            parallel,
+            parallel: self.parallel.get().into(),
             ..Start::default()
         };
         let action = Action::Program {
@@ -100,16 +99,17 @@ impl Arguments {
         };
         let (_, handlers) = watch::channel(vec![Handler { filter, action }]);
 
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
             // The client is created for each attempt, because the default socket is known only once an agent has
             // created it.
             let client = Client::new(api.map(Path::to_owned));
-            match Runner::connect(client, start.clone(), handlers.clone(), |text| output::complain(text)).await {
-                Err(error @ Error::NoAgent(_)) if begin.elapsed() < self.wait => {
+            match Runner::connect(client, options.clone(), handlers.clone(), |text| output::complain(text)).await {
+                Err(error @ Error::NoAgent(_)) if started_at.elapsed() < self.wait => {
                     // The agent has yet to start, so all of its history will be new. The flag also limits the message
                     // to the first attempt.
-                    if !std::mem::replace(&mut start.is_agent_new, true) {
+                    if !options.is_agent_new {
+                        options.is_agent_new = true;
                         output::complain(format_args!("{error}. Waiting {} for it", format_duration(self.wait)));
                     }
                     sleep(RETRY_INTERVAL).await;

@@ -23,7 +23,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_delimiter = ',', value_name = "MEMBERS")]
     to: Vec<String>,
     /// Ask only members whose tag has exactly this value. If it is repeated, all must match.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = tag)]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_tag)]
     tag: Vec<(String, String)>,
     /// Longest time to wait for answers.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
@@ -72,9 +72,9 @@ impl Arguments {
             ));
         }
 
-        let mut count = 0;
+        let mut answered = 0;
         while let Some(line) = answers.next().await {
-            count += 1;
+            answered += 1;
             if json {
                 output::print(line)?;
             } else {
@@ -83,19 +83,19 @@ impl Arguments {
             }
         }
 
-        let result = format!("{count} of {members} members answered");
-        if count == 0 {
-            return Err(Error::Failed(result));
+        let summary = format!("{answered} of {members} members answered");
+        if answered == 0 {
+            return Err(Error::Failed(summary));
         }
-        if count < members {
-            output::complain(result);
+        if answered < members {
+            output::complain(summary);
         }
         Ok(())
     }
 }
 
 /// Parses an argument of the form `KEY=VALUE`.
-fn tag(text: &str) -> Result<(String, String), &'static str> {
+fn parse_tag(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }

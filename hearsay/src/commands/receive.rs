@@ -43,13 +43,11 @@ async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
     }
 
     if json {
-        return output::print(body(
-            &payload,
-            [
-                ("who", json!(who)),
-                ("address", json!(answer.header("hearsay-address"))),
-            ],
-        ));
+        let fields = [
+            ("who", json!(who)),
+            ("address", json!(answer.header("hearsay-address"))),
+        ];
+        return output::print(body(&payload, fields));
     }
     output::write(&payload)
 }

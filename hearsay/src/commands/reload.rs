@@ -21,9 +21,9 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     }
 
     let Reloaded { changed, restart } = parse(&answer)?;
-    for (about, keys) in [("changed", changed), ("at the next start", restart)] {
+    for (label, keys) in [("changed", changed), ("at the next start", restart)] {
         if !keys.is_empty() {
-            output::print(format!("{about}: {}", keys.join(", ")))?;
+            output::print(format!("{label}: {}", keys.join(", ")))?;
         }
     }
     Ok(())

@@ -32,9 +32,9 @@ impl Arguments {
             ("name", json!(self.name)),
             ("timeout", json!(timeout)),
         ];
-        let response = client
-            .send("POST", REQUESTS, &body(&super::payload(self.payload)?, fields))
-            .await?;
+        let body = body(&super::payload(self.payload)?, fields);
+
+        let response = client.send("POST", REQUESTS, &body).await?;
         if json {
             output::print(response)
         } else {

@@ -126,7 +126,7 @@ struct Integrations {
 impl Integrations {
     /// Converts the flags and the variable `HEARSAY_LLM_KEY` into the server's options.
     fn options(self) -> Options {
-        let source = |place: Option<String>, account| place.zip(account).map(|(it, name)| Source::new(it, name));
+        let source = |place: Option<String>, account| place.zip(account).map(|(place, name)| Source::new(place, name));
         let mut options = Options::default();
         let key = std::env::var("HEARSAY_LLM_KEY").ok();
 
@@ -172,10 +172,10 @@ impl Arguments {
 
         // Raise the limit on open files as far as allowed, because each agent has a connection and the usual limit
         // is 1024.
-        let files = getrlimit(Resource::Nofile);
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
+        let open_files = getrlimit(Resource::Nofile);
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: open_files.maximum, ..open_files });
 
-        let password = data.join("first-password");
+        let password_file = data.join("first-password");
         let config = Config {
             data,
             database,
@@ -186,7 +186,8 @@ impl Arguments {
             keyring,
         };
         let mut options = self.integrations.options();
-        (options.advertise, options.plain_http) = (self.advertise, self.plain_http);
+        options.advertise = self.advertise;
+        options.plain_http = self.plain_http;
         options.erase_unreadable = self.erase_unreadable;
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
 
@@ -197,10 +198,10 @@ impl Arguments {
             Some(fingerprint) => info!(api = %format!("https://{http}"), fingerprint, agents, version, "serving"),
             None => info!(api = %format!("http://{http}"), agents, version, "serving"),
         }
-        if password.exists() {
+        if password_file.exists() {
             info!(
                 "the first account is admin, with its password in {}",
-                password.display()
+                password_file.display()
             );
         }
         // Errors are ignored, because without systemd there is nobody to notify.

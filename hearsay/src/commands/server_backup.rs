@@ -56,7 +56,7 @@ impl Command {
             true => server::restore(&file, &folder, database),
             false => server::back_up(&folder, database, &file),
         };
-        let done = spawn_blocking(work)
+        let backup = spawn_blocking(work)
             .await
             .map_err(Error::failed)?
             .map_err(Error::failed)?;
@@ -69,7 +69,7 @@ impl Command {
             files,
             warnings,
             ..
-        } = done;
+        } = backup;
         warnings
             .iter()
             .for_each(|warning| output::complain(format_args!("warning: {warning}")));

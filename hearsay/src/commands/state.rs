@@ -114,23 +114,26 @@ impl Entry {
 
 impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let of = |member: &Option<String>| {
+        let member_parameter = |member: &Option<String>| {
             member
                 .as_ref()
-                .map(|it| format!("member={}", encode(it)))
+                .map(|member| format!("member={}", encode(member)))
                 .unwrap_or_default()
         };
 
         match self {
             Self::Set { key, value } => {
-                let body = json!({ "value_base64": BASE64_STANDARD.encode(super::payload_up_to(value, VALUE_MAX)?) });
+                let value = super::payload_up_to(value, VALUE_MAX)?;
+                let body = json!({ "value_base64": BASE64_STANDARD.encode(value) });
                 client.send("PUT", &path(&key)?, &body.to_string()).await.map(drop)
             }
             Self::Rm { key } => client.send("DELETE", &path(&key)?, "").await.map(drop),
 
             Self::Get { key, member, sync } => {
                 sync.wait(client).await?;
-                let list = client.read(&format!("{}?{}", path(&key)?, of(&member))).await?;
+                let list = client
+                    .read(&format!("{}?{}", path(&key)?, member_parameter(&member)))
+                    .await?;
                 show(list, json, |entries| {
                     entries.iter().try_for_each(|entry| match member {
                         Some(_) => output::write(&entry.bytes().unwrap_or_default()),
@@ -142,7 +145,11 @@ impl Command {
             Self::Ls { prefix, member, sync } => {
                 sync.wait(client).await?;
                 let list = client
-                    .read(&format!("/api/state?prefix={}&{}", encode(&prefix), of(&member)))
+                    .read(&format!(
+                        "/api/state?prefix={}&{}",
+                        encode(&prefix),
+                        member_parameter(&member)
+                    ))
                     .await?;
                 show(list, json, |entries| {
                     let rows = entries
@@ -166,18 +173,17 @@ fn path(key: &str) -> Result<String, Error> {
     Ok(format!("/api/state/{}", encode(key)))
 }
 
-/// Prints the entries as JSON or with `as_text`, and then fails if the list is incomplete.
-fn show(list: List, json: bool, as_text: impl FnOnce(&[Entry]) -> Result<(), Error>) -> Result<(), Error> {
+/// Prints the entries as JSON or with `print_text`, and then fails if the list is incomplete.
+fn show(list: List, json: bool, print_text: impl FnOnce(&[Entry]) -> Result<(), Error>) -> Result<(), Error> {
     if json {
         list.entries.into_iter().try_for_each(output::print)?;
     } else {
-        as_text(
-            &list
-                .entries
-                .iter()
-                .map(|entry| parse(entry.get()))
-                .collect::<Result<Vec<_>, _>>()?,
-        )?;
+        let entries: Vec<Entry> = list
+            .entries
+            .iter()
+            .map(|entry| parse(entry.get()))
+            .collect::<Result<_, _>>()?;
+        print_text(&entries)?;
     }
 
     if list.missing.is_empty() {
@@ -198,17 +204,14 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
     // A line with a long value arrives in several pieces.
     while let Some(piece) = changes.bytes().await.ok().filter(|piece| !piece.is_empty()) {
         bytes.extend(piece);
-        let Some(text) = bytes
-            .ends_with(b"\n")
-            .then(|| String::from_utf8(std::mem::take(&mut bytes)))
-        else {
+        if !bytes.ends_with(b"\n") {
+            continue;
+        }
+
+        let Ok(text) = String::from_utf8(std::mem::take(&mut bytes)) else {
             continue;
         };
-        let Some(line) = text
-            .as_deref()
-            .ok()
-            .and_then(|text| text.trim_end().strip_prefix("data: "))
-        else {
+        let Some(line) = text.trim_end().strip_prefix("data: ") else {
             continue;
         };
 

@@ -24,11 +24,13 @@ pub(crate) struct Flag {
 impl Flag {
     /// Waits until the agent has synchronised with another member. Without `--sync` it returns at once.
     pub(super) async fn wait(&self, client: &Client) -> Result<(), Error> {
-        let until = Instant::now() + START_MAX;
-        while self.sync
-            && let Err(error) = client.send("POST", SYNC, "").await
-        {
-            if !matches!(error, Error::NoAgent(_)) || Instant::now() >= until {
+        if !self.sync {
+            return Ok(());
+        }
+
+        let deadline = Instant::now() + START_MAX;
+        while let Err(error) = client.send("POST", SYNC, "").await {
+            if !matches!(error, Error::NoAgent(_)) || Instant::now() >= deadline {
                 return Err(error);
             }
             sleep(RETRY_INTERVAL).await;

@@ -13,7 +13,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// Tags to set. An empty value deletes the tag.
-    #[arg(value_name = "KEY=VALUE", value_parser = tag)]
+    #[arg(value_name = "KEY=VALUE", value_parser = parse_tag)]
     tags: Vec<(String, String)>,
 }
 
@@ -47,7 +47,7 @@ impl Arguments {
 }
 
 /// Parses an argument of the form `KEY=VALUE`.
-fn tag(text: &str) -> Result<(String, String), String> {
+fn parse_tag(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE, and KEY= deletes it")?;
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -42,28 +42,26 @@ pub(super) fn input(event: &Event) -> Vec<u8> {
 }
 
 /// Returns the variables that Serf gives its event handlers.
-pub(super) fn variables(event: &Event, own: &Own) -> Vec<(String, String)> {
+pub(super) fn variables(event: &Event, agent: &Own) -> Vec<(String, String)> {
     let kind = serf_name(&event.what);
+    let role = agent.tags.get("role").cloned().unwrap_or_default();
     let mut variables = vec![
         ("SERF_EVENT".to_owned(), kind.to_owned()),
-        ("SERF_SELF_NAME".to_owned(), own.name.clone()),
+        ("SERF_SELF_NAME".to_owned(), agent.name.clone()),
+        ("SERF_SELF_ROLE".to_owned(), role),
     ];
-    variables.push((
-        "SERF_SELF_ROLE".to_owned(),
-        own.tags.get("role").cloned().unwrap_or_default(),
-    ));
 
-    let named = match kind {
+    let name_and_time_keys = match kind {
         "user" => Some(("SERF_USER_EVENT", "SERF_USER_LTIME")),
         "query" => Some(("SERF_QUERY_NAME", "SERF_QUERY_LTIME")),
         _ => None,
     };
-    if let Some((name, time)) = named {
-        variables.push((name.to_owned(), event.name.clone().unwrap_or_default()));
-        variables.push((time.to_owned(), event.ltime.unwrap_or(event.id).to_string()));
+    if let Some((name_key, time_key)) = name_and_time_keys {
+        variables.push((name_key.to_owned(), event.name.clone().unwrap_or_default()));
+        variables.push((time_key.to_owned(), event.ltime.unwrap_or(event.id).to_string()));
     }
 
-    variables.extend(own.tags.iter().map(|(key, value)| {
+    variables.extend(agent.tags.iter().map(|(key, value)| {
         let key = key.to_uppercase().replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         (format!("SERF_TAG_{key}"), value.clone())
     }));

@@ -25,17 +25,19 @@ impl Filter {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut patterns = Vec::new();
         for part in text.split(',').map(str::trim_start).filter(|part| !part.is_empty()) {
-            let (word, name) = match part.split_once(':') {
-                Some((word @ ("user" | "event" | "query"), name)) => (word, Some(name).filter(|name| !name.is_empty())),
+            let (selector, name) = match part.split_once(':') {
+                Some((selector @ ("user" | "event" | "query"), name)) => {
+                    (selector, Some(name).filter(|name| !name.is_empty()))
+                }
                 _ => (part.trim_end(), None),
             };
 
-            let is_meant = |&(kind, serf): &(&str, &str)| {
-                ["*", kind, serf].contains(&word) || kind.split('.').next() == Some(word)
+            let is_selected = |&(kind, serf): &(&str, &str)| {
+                ["*", kind, serf].contains(&selector) || kind.split('.').next() == Some(selector)
             };
-            let kinds = SERF_KINDS.into_iter().filter(is_meant).map(|(kind, _)| kind);
+            let kinds = SERF_KINDS.into_iter().filter(is_selected).map(|(kind, _)| kind);
             let kinds: Vec<_> = kinds
-                .chain(["message", "gap"].into_iter().filter(|kind| *kind == word))
+                .chain(["message", "gap"].into_iter().filter(|kind| *kind == selector))
                 .collect();
             if kinds.is_empty() {
                 return Err(format!(
@@ -65,15 +67,15 @@ impl Filter {
     /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
     /// `Runner` always has to follow.
     pub(crate) fn for_api(&self) -> String {
+        if self.0.is_empty() {
+            return String::new();
+        }
+
         let patterns = self.0.iter().map(|(kind, name)| match name {
             Some(name) => format!(",{kind}:{name}"),
             None => format!(",{kind}"),
         });
-        if self.0.is_empty() {
-            String::new()
-        } else {
-            format!("member{}", patterns.collect::<String>())
-        }
+        format!("member{}", patterns.collect::<String>())
     }
 }
 
@@ -81,7 +83,7 @@ impl Filter {
 pub(super) fn serf_name(kind: &str) -> &str {
     SERF_KINDS
         .iter()
-        .find(|(own, _)| *own == kind)
+        .find(|(hearsay, _)| *hearsay == kind)
         .map_or(kind, |(_, serf)| serf)
 }
 

@@ -30,9 +30,12 @@ impl Marker {
     /// Creates or removes the file when `is_busy` changes. Errors are ignored, because the agent already warns if it
     /// cannot write its snapshot to the same folder.
     pub(super) async fn set(&mut self, is_busy: bool) {
-        if std::mem::replace(&mut self.is_set, is_busy) != is_busy
-            && let Some(path) = self.path.clone()
-        {
+        if self.is_set == is_busy {
+            return;
+        }
+
+        self.is_set = is_busy;
+        if let Some(path) = self.path.clone() {
             let _ = spawn_blocking(move || {
                 if is_busy {
                     fs::write(path, "")

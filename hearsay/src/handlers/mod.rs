@@ -57,10 +57,8 @@ impl Handler {
             Ok(Self { filter, action: Action::Script(script.to_owned()) })
         };
 
-        if filters.is_empty() { "*" } else { filters }
-            .split(',')
-            .map(handler)
-            .collect()
+        let filters = if filters.is_empty() { "*" } else { filters };
+        filters.split(',').map(handler).collect()
     }
 }
 

@@ -75,15 +75,15 @@ impl Invocation<'_> {
     /// Runs the handler to its end. Returns the reply to send, or `None` if the entry needs none or the handler has
     /// none.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
-        let running = self
+        let process = self
             .start()
             .map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
 
         // For a request, two more bytes are kept: one for a final newline, and one to notice that the output is too
         // long.
         let is_request = matches!(self.reply, Reply::Response { .. });
-        let kept = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
-        let mut finish = std::pin::pin!(running.finish(&self.input, kept));
+        let output_max = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
+        let mut finish = std::pin::pin!(process.finish(&self.input, output_max));
         let finished = match *self.action {
             Action::Program { timeout: limit, .. } => {
                 let killed = |_| format!("killed after {}", humantime::format_duration(limit));
@@ -112,17 +112,14 @@ impl Invocation<'_> {
             return Ok(None);
         }
 
-        let is_cut = output.len() == kept;
+        let is_truncated = output.len() == output_max;
         if matches!(self.action, Action::Program { .. }) {
-            output.truncate(
-                output
-                    .iter()
-                    .rposition(|&byte| byte != b'\n')
-                    .map_or(0, |last| last + 1),
-            );
+            while output.ends_with(b"\n") {
+                output.pop();
+            }
         }
 
-        if is_request && (is_cut || output.len() > RESPONSE_MAX) {
+        if is_request && (is_truncated || output.len() > RESPONSE_MAX) {
             return Err(format!(
                 "it printed more than the {RESPONSE_MAX} bytes that a response can have"
             ));
@@ -169,11 +166,9 @@ impl Invocation<'_> {
             let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_MAX).read_to_end(&mut head));
         }
 
-        match String::from_utf8_lossy(&head)
-            .split('\n')
-            .next()
-            .and_then(|line| line.strip_prefix("#!"))
-        {
+        let head = String::from_utf8_lossy(&head);
+        let shebang = head.split('\n').next().and_then(|line| line.strip_prefix("#!"));
+        match shebang {
             Some(line) if line.ends_with('\r') => "it has Windows line endings (CRLF): save it with LF".to_owned(),
             Some(line) => format!("its interpreter {:?} does not exist", line.trim()),
             None => error.to_string(),
@@ -199,12 +194,12 @@ impl Invocation<'_> {
 
 impl Running {
     /// Writes the input to the process, and waits until it has closed its output and exited. Returns its exit status
-    /// and the last `kept` bytes of its output.
-    async fn finish(mut self, input: &[u8], kept: usize) -> io::Result<(ExitStatus, Vec<u8>)> {
+    /// and the last `output_max` bytes of its output.
+    async fn finish(mut self, input: &[u8], output_max: usize) -> io::Result<(ExitStatus, Vec<u8>)> {
         let stdin = self.child.stdin.take();
         // Write errors are ignored, because not every handler reads its input.
         let write = async { stdin?.write_all(input).await.ok() };
-        let (_, output) = tokio::join!(write, read_tail(self.output.take(), kept));
+        let (_, output) = tokio::join!(write, read_tail(self.output.take(), output_max));
         Ok((self.child.wait().await?, output?))
     }
 }
@@ -213,23 +208,24 @@ impl Drop for Running {
     fn drop(&mut self) {
         // A process that has been waited for has no ID any more, so its group is not killed. It may have left
         // background processes on purpose.
-        let group = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let _ = group.map(|group| kill_process_group(group, Signal::KILL));
+        if let Some(group) = self.child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
     }
 }
 
-/// Reads a pipe to its end, and returns the last `kept` bytes.
-async fn read_tail(pipe: Option<pipe::Receiver>, kept: usize) -> io::Result<Vec<u8>> {
+/// Reads a pipe to its end, and returns the last `bytes_max` bytes.
+async fn read_tail(pipe: Option<pipe::Receiver>, bytes_max: usize) -> io::Result<Vec<u8>> {
     let mut output = Vec::new();
     if let Some(mut pipe) = pipe {
         while pipe.read_buf(&mut output).await? > 0 {
-            if output.len() >= 2 * kept {
-                output.drain(..output.len() - kept);
+            if output.len() >= 2 * bytes_max {
+                output.drain(..output.len() - bytes_max);
             }
         }
     }
 
-    output.drain(..output.len().saturating_sub(kept));
+    output.drain(..output.len().saturating_sub(bytes_max));
     Ok(output)
 }
 

@@ -55,14 +55,14 @@ impl Roster {
         let name = event.who.clone();
         let tags = event.tags.clone();
         let generation = event.generation;
-        let mut news = self.set(Member { name, address, state, tags, generation });
+        let mut entries = self.set(Member { name, address, state, tags, generation });
 
         // If a restart has changed the tags, the history has a separate entry for that, so it is not reported here.
-        news.retain(|told| event.what != "member.restarted" || told.what != "member.tags");
-        if is_update && news.iter().all(|told| told.what != event.what) {
-            news.push(event);
+        entries.retain(|entry| event.what != "member.restarted" || entry.what != "member.tags");
+        if is_update && entries.iter().all(|entry| entry.what != event.what) {
+            entries.push(event);
         }
-        news
+        entries
     }
 
     /// Replaces the roster by the agent's member list, and returns entries for the differences.
@@ -80,31 +80,29 @@ impl Roster {
             .map(|member| (member.name.clone(), member))
             .collect();
 
-        let mut news = Vec::new();
+        let mut entries = Vec::new();
         for (_, gone) in self.0.extract_if(.., |name, _| !listed.contains_key(name)) {
-            news.extend((gone.state == State::Alive).then(|| gone.entry("member.dead")));
-            news.push(gone.entry("member.forgotten"));
+            if gone.state == State::Alive {
+                entries.push(gone.entry("member.dead"));
+            }
+            entries.push(gone.entry("member.forgotten"));
         }
 
         for (name, member) in listed {
             // The handlers are not told about a dead or departed member that they have never heard of.
             let is_of_interest = member.state == State::Alive || self.0.contains_key(&name);
-            let moved = self
-                .0
-                .get(&name)
-                .filter(|known| known.state == State::Alive && known.address != member.address);
-            news.extend(
-                moved
-                    .filter(|_| member.state == State::Alive)
-                    .map(|known| known.entry("member.dead")),
-            );
-            news.extend(
-                self.set(member)
-                    .into_iter()
-                    .filter(|told| is_of_interest || told.who != name),
-            );
+            if let Some(known) = self.0.get(&name)
+                && known.state == State::Alive
+                && member.state == State::Alive
+                && known.address != member.address
+            {
+                entries.push(known.entry("member.dead"));
+            }
+
+            let changes = self.set(member);
+            entries.extend(changes.into_iter().filter(|entry| is_of_interest || entry.who != name));
         }
-        news
+        entries
     }
 
     /// Returns a `member.alive` entry for each live member.
@@ -123,18 +121,19 @@ impl Roster {
             known.address == member.address && *name != member.name
         });
         let replaced = replaced.filter(|(_, known)| known.state == State::Alive);
-        let mut news: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
+        let mut entries: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
 
         match self.0.get(&member.name) {
             Some(known) if (known.state, &known.address) == (member.state, &member.address) => {
-                let is_updated = member.state == State::Alive && known.tags != member.tags;
-                news.extend(is_updated.then(|| member.entry("member.tags")));
+                if member.state == State::Alive && known.tags != member.tags {
+                    entries.push(member.entry("member.tags"));
+                }
             }
-            _ => news.push(member.state_entry()),
+            _ => entries.push(member.state_entry()),
         }
 
         self.0.insert(member.name.clone(), member);
-        news
+        entries
     }
 
     fn is_alive(&self, name: &str) -> bool {

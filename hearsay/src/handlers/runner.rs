@@ -75,41 +75,40 @@ impl Runner {
     /// Connects to the agent. From then on, no entry is missed without a warning, which is reported through `warn`.
     pub(crate) async fn connect(
         client: Client,
-        start: Start,
-        mut updates: watch::Receiver<Vec<Handler>>,
+        options: Start,
+        mut handler_updates: watch::Receiver<Vec<Handler>>,
         warn: fn(Arguments<'_>),
     ) -> Result<Self, Error> {
-        let (mut members, now): (Vec<Member>, _) = client.read_with_position("/api/members").await?;
-        let own: Own = client.read("/api/self").await?;
-        let position = if start.is_agent_new { 0 } else { now };
-        let stream = open(&client, &start.what, position).await?;
+        let (mut members, latest_position): (Vec<Member>, _) = client.read_with_position("/api/members").await?;
+        let agent: Own = client.read("/api/self").await?;
+        let position = if options.is_agent_new { 0 } else { latest_position };
+        let stream = open(&client, &options.what, position).await?;
 
         let mut schedule = Schedule::default();
-        if !start.with_members {
+        if !options.with_members {
             // Handlers get no join for these members. With a new agent, the joins of the others are still to come in
             // its history.
             members.retain(|member| {
-                if start.is_agent_new {
-                    member.address == own.address
+                if options.is_agent_new {
+                    member.address == agent.address
                 } else {
                     has_name(member)
                 }
             });
             schedule.assume(members);
         }
-        let reconcile_at = start.with_members.then(Instant::now);
+        let reconcile_at = options.with_members.then(Instant::now);
 
-        let handlers = updates.borrow_and_update().clone();
-        let running = JoinSet::new();
+        let handlers = handler_updates.borrow_and_update().clone();
         Ok(Self {
             client,
-            start,
+            start: options,
             handlers,
-            updates,
+            updates: handler_updates,
             warn,
-            own,
+            own: agent,
             schedule,
-            running,
+            running: JoinSet::new(),
             stream,
             position,
             reconcile_at,
@@ -172,16 +171,16 @@ impl Runner {
             .schedule
             .joins()
             .into_iter()
-            .find(|it| it.who == name)
-            .and_then(|it| it.generation);
-        let own = Member {
+            .find(|entry| entry.who == name)
+            .and_then(|entry| entry.generation);
+        let member = Member {
             name,
             address,
             state: State::Left,
             tags,
             generation,
         };
-        self.schedule.on_member(&own);
+        self.schedule.on_member(&member);
         self.run_ready().await;
     }
 
@@ -191,8 +190,8 @@ impl Runner {
         self.kill().await;
 
         // An agent closes its streams when it ends, so the limit is only a safeguard.
-        let until = Instant::now() + SKIP_TIMEOUT;
-        while let Ok(Some(line)) = timeout_at(until, self.stream.next()).await {
+        let deadline = Instant::now() + SKIP_TIMEOUT;
+        while let Ok(Some(line)) = timeout_at(deadline, self.stream.next()).await {
             if let Some(event) = self.read(&line) {
                 self.on_entry(event);
             }
@@ -243,9 +242,9 @@ impl Runner {
     /// Reads the agent's member list, and queues the changes that the handlers have missed. If the list cannot be read,
     /// it plans another attempt.
     async fn reconcile(&mut self) {
-        let until = Instant::now() + NAME_TIMEOUT;
+        let deadline = Instant::now() + NAME_TIMEOUT;
         while let Ok((members, position)) = self.client.read_with_position::<Vec<Member>>("/api/members").await {
-            if members.iter().all(has_name) || Instant::now() >= until {
+            if members.iter().all(has_name) || Instant::now() >= deadline {
                 self.reconcile_at = None;
                 return self.schedule.on_members(members, position);
             }
@@ -287,12 +286,12 @@ impl Runner {
 
             // If the agent has ended, the request fails, and the remaining entries are handled with its last known
             // tags.
-            if let Ok(own) = self.client.read("/api/self").await {
-                self.own = own;
+            if let Ok(agent) = self.client.read("/api/self").await {
+                self.own = agent;
             }
 
             let client = self.client.clone();
-            let own = self.own.clone();
+            let agent = self.own.clone();
             let warn = self.warn;
             let reply = match (event.what.as_str(), event.request) {
                 // If any handler selects the request by its name, only such handlers respond.
@@ -305,73 +304,66 @@ impl Runner {
             let handler = handler.clone();
             let event = event.clone();
             let task = async move {
-                if let Err(reason) = run(&client, &own, &handler, &event, reply).await {
+                if let Err(reason) = run(&client, &agent, &handler, &event, reply).await {
                     warn(format_args!("{}: {reason}", handler.action));
                 }
             };
             if is_parallel {
-                drop(self.running.spawn(task))
+                self.running.spawn(task);
             } else {
-                task.await
+                task.await;
             }
         }
     }
 }
 
 /// Runs a handler for an entry, and sends its reply if the entry is a query.
-async fn run(client: &Client, own: &Own, handler: &Handler, event: &Event, reply: Reply) -> Result<(), String> {
+async fn run(client: &Client, agent: &Own, handler: &Handler, event: &Event, reply: Reply) -> Result<(), String> {
     if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
         return Err("not run: the request timed out while it waited for other handlers".to_owned());
     }
 
-    let mut variables: Vec<_> = variables(event, own)
+    let mut variables: Vec<_> = variables(event, agent)
         .into_iter()
         .map(|(key, value)| (key, value.into()))
         .collect();
     if let Client::Agent(socket) = client {
         variables.push(("HEARSAY_API".to_owned(), socket.into()));
     }
-    variables.extend(event.from.clone().map(|from| ("HEARSAY_FROM".to_owned(), from.into())));
-    variables.extend(
-        event
-            .generation
-            .map(|number| ("HEARSAY_GENERATION".to_owned(), number.to_string().into())),
-    );
+    if let Some(from) = &event.from {
+        variables.push(("HEARSAY_FROM".to_owned(), from.into()));
+    }
+    if let Some(generation) = event.generation {
+        variables.push(("HEARSAY_GENERATION".to_owned(), generation.to_string().into()));
+    }
 
-    let path = format!("/api/queries/{}/answer", event.id);
-    match (Invocation {
+    let invocation = Invocation {
         action: &handler.action,
         variables,
         input: input(event),
         reply,
-    })
-    .run()
-    .await
-    {
+    };
+    let path = format!("/api/queries/{}/answer", event.id);
+    match invocation.run().await {
         Ok(Some(response)) => {
             let sent = client.send("POST", &path, &body(&response, [])).await;
             sent.map(drop)
                 .map_err(|error| format!("its response was not sent: {error}"))
         }
         Err(reason) if matches!(reply, Reply::Response { .. }) => {
+            let error = json!({ "error": format!("handler: {reason}") }).to_string();
             // A failure to send the error is ignored, because the caller logs the reason in any case.
-            let _ = client
-                .send(
-                    "POST",
-                    &path,
-                    &json!({ "error": format!("handler: {reason}") }).to_string(),
-                )
-                .await;
+            let _ = client.send("POST", &path, &error).await;
             Err(reason)
         }
         result => result.map(drop),
     }
 }
 
-/// Opens the stream of the entries that the filter `what` selects, beginning after the entry with the number `after`.
-async fn open(client: &Client, what: &str, after: u64) -> Result<Answer, Error> {
+/// Opens the stream of the entries that `filter` selects, beginning after the entry with the number `after`.
+async fn open(client: &Client, filter: &str, after: u64) -> Result<Answer, Error> {
     client
-        .stream("GET", &format!("/api/events?what={}&after={after}", encode(what)), "")
+        .stream("GET", &format!("/api/events?what={}&after={after}", encode(filter)), "")
         .await
 }
 

@@ -42,7 +42,7 @@ pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>)
 /// may succeed.
 pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref()? {
-        Error::Other(OtherError(distrust)) => distrust.to_string(),
+        Error::Other(OtherError(reason)) => reason.to_string(),
         Error::InvalidMessage(_) => "it does not speak HTTPS. Does the address begin with http://?".to_owned(),
         error @ Error::AlertReceived(_) => format!("it refuses HTTPS ({error}). Has it a certificate for this name?"),
         error => format!("HTTPS fails: {error}"),
@@ -71,14 +71,14 @@ struct Verifier {
 impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        leaf: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust {
-            let checked = trust.check(&Chain::of(own, issuers), &self.name);
+            let checked = trust.check(&Chain::of(leaf, issuers), &self.name);
             checked.map_err(|distrust| Error::Other(OtherError(Arc::new(distrust))))?;
         }
         Ok(ServerCertVerified::assertion())

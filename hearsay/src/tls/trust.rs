@@ -36,11 +36,14 @@ pub(crate) struct Chain {
 /// The reason why a certificate is not accepted. In the messages, "it" is the server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Distrust {
-    #[error("its certificate expired at {}: renew it, and reload the server or its proxy", date(*.0))]
+    #[error("its certificate expired at {}: renew it, and reload the server or its proxy", format_date(*.0))]
     Expired(UnixTime),
-    #[error("its certificate is not valid before {}: check this machine's clock", date(*.0))]
+    #[error("its certificate is not valid before {}: check this machine's clock", format_date(*.0))]
     Early(UnixTime),
-    #[error("its certificate is not for {name}, but for {}: use such a name", list(names))]
+    #[error(
+        "its certificate is not for {name}, but for {}: use such a name",
+        format_names(names)
+    )]
     Name { name: String, names: Vec<String> },
     #[error(
         "its certificate, {0}, is not from a trusted authority. Log in with --ca FILE, or with --fingerprint if the \
@@ -56,11 +59,11 @@ pub(crate) enum Distrust {
     Unusable(Error),
 }
 
-fn date(time: UnixTime) -> impl std::fmt::Display {
+fn format_date(time: UnixTime) -> impl std::fmt::Display {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()))
 }
 
-fn list(names: &[String]) -> String {
+fn format_names(names: &[String]) -> String {
     if names.is_empty() {
         "no DNS name".to_owned()
     } else {
@@ -84,13 +87,15 @@ impl Trust {
 impl Chain {
     /// Builds a chain from certificates in the order in which a server sends them. Returns `None` if there are none.
     pub(crate) fn new(certificates: &[CertificateDer<'_>]) -> Option<Self> {
-        certificates.split_first().map(|(own, issuers)| Self::of(own, issuers))
+        certificates
+            .split_first()
+            .map(|(leaf, issuers)| Self::of(leaf, issuers))
     }
 
-    pub(super) fn of(own: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
+    pub(super) fn of(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
         let copy = |certificate: &CertificateDer<'_>| certificate.clone().into_owned();
         Self {
-            own: copy(own),
+            own: copy(leaf),
             issuers: issuers.iter().map(copy).collect(),
         }
     }
@@ -116,12 +121,12 @@ impl Chain {
 
     /// Fails unless one of the authorities has issued the server's certificate for `name`.
     fn check_issued(&self, authorities: &[CertificateDer<'_>], name: &str) -> Result<(), Distrust> {
-        let own = self.parse()?;
-        match verify(&own, authorities, &self.issuers, UnixTime::now()) {
-            Ok(()) if is_for(&own, name) => Ok(()),
+        let leaf = self.parse()?;
+        match verify(&leaf, authorities, &self.issuers, UnixTime::now()) {
+            Ok(()) if is_for(&leaf, name) => Ok(()),
             Ok(()) => Err(Distrust::Name {
                 name: name.to_owned(),
-                names: own.valid_dns_names().map(str::to_owned).collect(),
+                names: leaf.valid_dns_names().map(str::to_owned).collect(),
             }),
             Err(_) => Err(Distrust::Authority(self.fingerprint())),
         }
@@ -133,10 +138,10 @@ impl Chain {
     /// must come either from one of the system's authorities or from the issuer of the pinned certificate. That issuer
     /// can be verified only if the server includes it in its chain.
     fn renews(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
-        let (Ok(own), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else {
+        let (Ok(leaf), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else {
             return false;
         };
-        if own.subject_public_key_info() == old.subject_public_key_info() {
+        if leaf.subject_public_key_info() == old.subject_public_key_info() {
             return true;
         }
 
@@ -147,18 +152,18 @@ impl Chain {
             && old.valid_dns_names().next().is_some()
             && old
                 .valid_dns_names()
-                .all(|old| own.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
+                .all(|old| leaf.valid_dns_names().any(|new| new.eq_ignore_ascii_case(old)));
 
         let now = UnixTime::now();
         // No intermediates are allowed here. `issuer` comes from the server, and anybody can issue an intermediate that
         // links the true issuer's key to their own.
         let issued_both = |issuer| {
             let issuer = std::slice::from_ref(issuer);
-            verify(&own, issuer, &[], now).is_ok() && verify(&old, issuer, &[], valid_from(&old)).is_ok()
+            verify(&leaf, issuer, &[], now).is_ok() && verify(&old, issuer, &[], valid_from(&old)).is_ok()
         };
 
-        (is_for(&own, name) || has_old_names)
-            && (self.issuers.iter().any(issued_both) || verify(&own, &SYSTEM, &self.issuers, now).is_ok())
+        (is_for(&leaf, name) || has_old_names)
+            && (self.issuers.iter().any(issued_both) || verify(&leaf, &SYSTEM, &self.issuers, now).is_ok())
     }
 
     fn parse(&self) -> Result<EndEntityCert<'_>, Distrust> {
@@ -176,7 +181,7 @@ fn verify(
 ) -> Result<(), Error> {
     let anchors: Vec<TrustAnchor<'_>> = authorities
         .iter()
-        .filter_map(|it| anchor_from_trusted_cert(it).ok())
+        .filter_map(|authority| anchor_from_trusted_cert(authority).ok())
         .collect();
     let algorithms = super::provider().signature_verification_algorithms.all;
     let usage = KeyUsage::server_auth();

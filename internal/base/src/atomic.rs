@@ -73,11 +73,8 @@ impl Drop for Draft {
 /// content is under one of the two names.
 pub fn rename(complete: &Path, target: &Path) -> io::Result<()> {
     // Windows syncs only a file that is open for writing.
-    move_into_place(
-        &File::options().read(true).write(cfg!(windows)).open(complete)?,
-        complete,
-        target,
-    )
+    let file = File::options().read(true).write(cfg!(windows)).open(complete)?;
+    move_into_place(&file, complete, target)
 }
 
 /// Syncs the entries of a folder to disk, if the system supports that.

@@ -19,13 +19,13 @@ pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>
 
 /// Returns all certificates in their order. It is an error if there is none.
 pub fn certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all: Vec<_> = CertificateDer::pem_slice_iter(normalise(bytes).as_bytes())
+    let parsed: Vec<_> = CertificateDer::pem_slice_iter(normalise(bytes).as_bytes())
         .collect::<Result<_, _>>()
         .map_err(invalid)?;
-    if all.is_empty() {
+    if parsed.is_empty() {
         Err(invalid("there is no certificate in it"))
     } else {
-        Ok(all)
+        Ok(parsed)
     }
 }
 
@@ -68,15 +68,15 @@ fn authorities_in(file: Option<PathBuf>, folders: &[PathBuf]) -> Vec<Certificate
         .filter(|path| path.is_file())
         .chain(file);
 
-    let mut all = Vec::new();
+    let mut authorities = Vec::new();
     for bytes in files.flat_map(fs::read) {
-        all.extend(CertificateDer::pem_reader_iter(normalise(&bytes).as_bytes()).flatten());
+        authorities.extend(CertificateDer::pem_reader_iter(normalise(&bytes).as_bytes()).flatten());
     }
 
     // An OpenSSL certificate folder has each certificate under several names.
-    all.sort_unstable_by(|one, other| one.as_ref().cmp(other.as_ref()));
-    all.dedup();
-    all
+    authorities.sort_unstable_by(|one, other| one.as_ref().cmp(other.as_ref()));
+    authorities.dedup();
+    authorities
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

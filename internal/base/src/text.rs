@@ -30,7 +30,8 @@ pub struct NotText {
 /// Reads and [decodes](decode) a source. It is an error if the source has more than `max` bytes.
 pub fn read(source: impl Read, max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    if source.take(max.saturating_add(1)).read_to_end(&mut bytes)? as u64 > max {
+    let length = source.take(max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if length as u64 > max {
         return Err(io::Error::other(format!("it is longer than {max} bytes")));
     }
     Ok(decode(&bytes)?)
@@ -57,14 +58,14 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
         }
     };
 
-    let after = |before: &str, reason| NotText {
+    let error_after = |before: &str, reason| NotText {
         line: unify_line_ends(before).matches('\n').count() + 1,
         reason,
     };
     match text.split_once('\0') {
-        Some((before, _)) => Err(after(before, NUL)),
+        Some((before, _)) => Err(error_after(before, NUL)),
         None if is_whole => Ok(strip_mark(&text).to_owned()),
-        None => Err(after(&text, NOT_UTF_8)),
+        None => Err(error_after(&text, NOT_UTF_8)),
     }
 }
 
@@ -101,11 +102,9 @@ pub fn check_script(name: &str, start: &[u8]) -> Result<(), String> {
             "{name} begins with a byte order mark: save it as UTF-8 without one"
         ));
     }
-    if start
-        .split(|&byte| byte == b'\n')
-        .next()
-        .is_some_and(|line| line.ends_with(b"\r"))
-    {
+
+    let first_line = start.split(|&byte| byte == b'\n').next();
+    if first_line.is_some_and(|line| line.ends_with(b"\r")) {
         return Err(format!(
             "{name} has Windows line endings (CRLF): convert it with `dos2unix`"
         ));

@@ -107,7 +107,7 @@ fn say(line: impl Display) {
 ///
 /// With `is_quiet`, only warnings are printed, and they go to standard error.
 async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
-    let begin = Instant::now();
+    let started_at = Instant::now();
     let mut saved = parse::<SavedUpdate>(&text)?;
     let id = saved.update.id;
     let release = &saved.update.release;
@@ -124,17 +124,17 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
             .await
             .ok()
             .filter(|job| job.state == job::State::Pending);
-        job.and_then(|job| job.reason)
-            .into_iter()
-            .for_each(|reason| say(escape(&reason)));
+        if let Some(reason) = job.and_then(|job| job.reason) {
+            say(escape(&reason));
+        }
     }
 
-    let mut told = BTreeMap::new();
+    let mut printed = BTreeMap::new();
     let mut has_failed = false;
-    let mut has_listed = saved.update.state != State::Running;
+    let mut has_listed_packages = saved.update.state != State::Running;
     // The warnings of an update that is no longer running count as printed, so that a rollback does not repeat them.
     let mut warned = BTreeSet::new();
-    if has_listed {
+    if has_listed_packages {
         new_warnings(&saved, &mut warned);
     }
 
@@ -150,61 +150,66 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
             .hosts
             .iter()
             .any(|row| !matches!(row.state, HostState::Untouched | HostState::Skipped));
-        if has_prepared && !std::mem::replace(&mut has_listed, true) && !is_quiet && !saved.update.packages.is_empty() {
-            say(parse::<Packages>(&text)?.table());
+        if has_prepared && !has_listed_packages {
+            has_listed_packages = true;
+            if !is_quiet && !saved.update.packages.is_empty() {
+                say(parse::<Packages>(&text)?.table());
+            }
         }
 
         // Hosts mostly have the same warnings, but finish preparing at different times. Waiting lets equal warnings be
         // printed as one line.
         if has_prepared || saved.is_settled() {
-            new_warnings(&saved, &mut warned)
-                .into_iter()
-                .for_each(|it| if is_quiet { output::complain(it) } else { say(it) });
+            for warning in new_warnings(&saved, &mut warned) {
+                if is_quiet {
+                    output::complain(warning);
+                } else {
+                    say(warning);
+                }
+            }
         }
 
         if !is_quiet {
             if let Some(reason) = saved.update.reason.as_ref().filter(|_| !has_failed) {
-                let doing = if saved.update.state == State::RollingBack {
+                let activity = if saved.update.state == State::RollingBack {
                     "rolling back"
                 } else {
                     "stopping"
                 };
-                saved
-                    .update
-                    .state
-                    .is_open()
-                    .then(|| say(format_args!("{doing}: {}", escape(reason))));
+                if saved.update.state.is_open() {
+                    say(format_args!("{activity}: {}", escape(reason)));
+                }
                 has_failed = true;
             }
-            tell_changes(&saved, &mut told);
+            tell_changes(&saved, &mut printed);
         }
 
         if saved.is_settled() {
             return Ok((saved, text));
         }
 
-        sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        sleep((started_at.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
         text = persist(client, "GET", &path).await?;
         saved = parse(&text)?;
     }
 }
 
-/// Returns the hosts' warnings that are not yet in `told`, grouped by their text, and adds them to `told`.
-fn new_warnings(saved: &SavedUpdate, told: &mut BTreeSet<(String, String)>) -> Vec<String> {
-    let all = saved
+/// Returns the hosts' warnings that are not yet in `warned`, grouped by their text, and adds them to `warned`.
+fn new_warnings(saved: &SavedUpdate, warned: &mut BTreeSet<(String, String)>) -> Vec<String> {
+    let warnings = saved
         .hosts
         .iter()
         .flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
-    notes::grouped(all.filter(|(host, line)| told.insert(((*host).to_owned(), line.clone()))))
+    notes::grouped(warnings.filter(|(host, line)| warned.insert(((*host).to_owned(), line.clone()))))
 }
 
-/// Prints a line for each host whose description has changed. `told` holds the last printed description of each host.
-fn tell_changes(saved: &SavedUpdate, told: &mut BTreeMap<String, String>) {
+/// Prints a line for each host whose description has changed. `printed` holds the last description of each host.
+fn tell_changes(saved: &SavedUpdate, printed: &mut BTreeMap<String, String>) {
     let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
     for row in &saved.hosts {
-        if let Some(line) = describe(row, &saved.update.release).filter(|it| told.get(&row.host) != Some(it)) {
+        if let Some(line) = describe(row, &saved.update.release).filter(|line| printed.get(&row.host) != Some(line)) {
             say(format_args!("{:width$}  {}", row.host, escape(&line)));
-            told.insert(row.host.clone(), line);
+            printed.insert(row.host.clone(), line);
         }
     }
 }
@@ -250,14 +255,14 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         Goal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
     };
 
-    if json.is_none() && !is_reached {
-        print_logs(client, saved).await;
-    }
     if json.is_none() {
+        if !is_reached {
+            print_logs(client, saved).await;
+        }
         let lines = saved
             .hosts
             .iter()
-            .flat_map(|row| notes::aftermath(row).into_iter().map(|it| (&*row.host, it)));
+            .flat_map(|row| notes::aftermath(row).into_iter().map(|line| (&*row.host, line)));
         notes::grouped(lines).into_iter().for_each(say);
     }
 
@@ -281,31 +286,25 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
     let inconsistent = saved.hosts.iter().filter(|row| row.state == HostState::Inconsistent);
     let restores = inconsistent.filter_map(|row| row.jobs.last().copied());
 
-    let mut left = LOGS_MAX;
+    let mut logs_left = LOGS_MAX;
     for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
         let Ok(job) = Job::read(client, id).await else { continue };
         let failed = job
             .tasks()
             .filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
         // No job uses up the whole limit, so that the update's own job leaves room for the log of a failed restore.
-        for (stage, task) in failed.take(left.min(LOGS_MAX - 1)) {
-            left -= 1;
-            let read = log_end(
-                client,
-                id,
-                &task.host,
-                stage.number,
-                task.log_bytes.saturating_sub(LOG_BYTES),
-            );
+        for (stage, task) in failed.take(logs_left.min(LOGS_MAX - 1)) {
+            logs_left -= 1;
             say(format_args!(
                 "--- hearsay job log {id} --host {} --stage {}",
                 task.host, stage.number
             ));
-            timeout(READ_TIMEOUT, read)
-                .await
-                .unwrap_or_default()
-                .iter()
-                .for_each(|line| say(escape(line)));
+
+            let offset = task.log_bytes.saturating_sub(LOG_BYTES);
+            let tail = log_end(client, id, &task.host, stage.number, offset);
+            for line in timeout(READ_TIMEOUT, tail).await.unwrap_or_default() {
+                say(escape(&line));
+            }
         }
     }
 }

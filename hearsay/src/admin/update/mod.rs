@@ -124,14 +124,8 @@ pub(super) async fn follow_new(
     json: bool,
     interrupts: Interrupts,
 ) -> Result<(), Error> {
-    follow::run(
-        client,
-        client.get(&format!("{}/{id}", family.path())).await?,
-        Goal::New,
-        json,
-        Some(interrupts),
-    )
-    .await
+    let text = client.get(&format!("{}/{id}", family.path())).await?;
+    follow::run(client, text, Goal::New, json, Some(interrupts)).await
 }
 
 impl Operation {

@@ -68,8 +68,10 @@ impl Rollout {
 
     /// Adds the choice of hosts and the pace to the JSON body of a request.
     pub(in crate::admin) fn add_to(&self, body: &mut Value) -> Result<(), Error> {
-        (body["on"], body["skip_absent"]) = (json!(self.on()?), json!(self.skip_absent));
-        (body["canary"], body["parallel"]) = (json!(self.canary), json!(self.parallel));
+        body["on"] = json!(self.on()?);
+        body["skip_absent"] = json!(self.skip_absent);
+        body["canary"] = json!(self.canary);
+        body["parallel"] = json!(self.parallel);
         Ok(())
     }
 
@@ -96,11 +98,13 @@ impl Rollout {
         body: &str,
     ) -> Result<(String, Option<Interrupts>), Error> {
         if self.dry_run {
-            return Ok((client.send("POST", &format!("{path}?dry_run=true"), body).await?, None));
+            let preview = client.send("POST", &format!("{path}?dry_run=true"), body).await?;
+            return Ok((preview, None));
         }
 
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
-        Ok((submit::send(client, path, body, self.key.clone()).await?, interrupts))
+        let text = submit::send(client, path, body, self.key.clone()).await?;
+        Ok((text, interrupts))
     }
 
     /// Handles the results of `send`. `text` is the JSON of the update or patch that was started, or of its preview.

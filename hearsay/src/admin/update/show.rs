@@ -52,11 +52,11 @@ pub(in crate::admin) async fn list(
     };
 
     let mut rows = vec![head.map(String::from)];
-    let mut position = String::new();
+    let mut cursor = String::new();
     'pages: loop {
         // One more entry than needed is requested, to find out whether the limit cuts the list short.
         let wanted = (limit - (rows.len() - 1)).saturating_add(1);
-        let page: Vec<Box<RawValue>> = client.read(&format!("{path}?{name}limit={wanted}{position}")).await?;
+        let page: Vec<Box<RawValue>> = client.read(&format!("{path}?{name}limit={wanted}{cursor}")).await?;
         if page.is_empty() {
             break;
         }
@@ -71,7 +71,7 @@ pub(in crate::admin) async fn list(
             }
 
             let saved: SavedUpdate = parse(text.get())?;
-            position = format!("&after={}", saved.update.id);
+            cursor = format!("&after={}", saved.update.id);
             rows.push(row(saved));
             if json {
                 output::print(text)?;
@@ -90,17 +90,19 @@ pub(in crate::admin) async fn list(
 fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     let release = update.release;
     let started = update.created_at.to_string().replace(" UTC", "");
-    let count = |only_security: bool| {
-        let upgrades = update
+    let count_packages = |only_security: bool| {
+        let names: BTreeSet<_> = update
             .packages
             .iter()
-            .map(|it| &it.upgrade)
-            .filter(|it| it.security || !only_security);
-        upgrades.map(|it| &it.name).collect::<BTreeSet<_>>().len().to_string()
+            .map(|package| &package.upgrade)
+            .filter(|upgrade| upgrade.security || !only_security)
+            .map(|upgrade| &upgrade.name)
+            .collect();
+        names.len().to_string()
     };
 
     let [first, second, third] = if release.is_patch() {
-        [release.version, count(false), count(true)]
+        [release.version, count_packages(false), count_packages(true)]
     } else {
         [release.name, release.version, release.kind.name().to_owned()]
     };
@@ -141,7 +143,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
         output::print(parse::<Packages>(text)?.table())?;
     }
 
-    let row = |row: &UpdateHost| {
+    let cells = |row: &UpdateHost| {
         let jobs = std::iter::once(&update.id)
             .chain(&row.jobs)
             .filter(|_| row.state != HostState::Skipped);
@@ -151,11 +153,8 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
         [row.host.clone(), state(row).to_owned(), previous, jobs, reason]
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(saved.hosts.iter().map(row))
-            .collect::<Vec<_>>(),
-    ))?;
+    let rows: Vec<_> = std::iter::once(head).chain(saved.hosts.iter().map(cells)).collect();
+    output::print(output::table(&rows))?;
 
     let lines = saved.hosts.iter().flat_map(|row| {
         notes::warnings(&row.notes)
@@ -203,23 +202,19 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let Preview { release, parallel, hosts, waits_for, .. } = parse(text)?;
-    let row = |row: &UpdateHost| {
-        let part = match row.state {
+    let has_canaries = hosts.iter().any(|row| row.canary);
+    let cells = |row: &UpdateHost| {
+        let plan = match row.state {
             HostState::Skipped => "skipped: not connected",
             _ if row.canary => "canary",
-            _ => "after the canaries",
+            _ if has_canaries => "after the canaries",
+            _ => "update",
         };
-        let part = if hosts.iter().any(|row| row.canary) || row.state == HostState::Skipped {
-            part
-        } else {
-            "update"
-        };
-        [row.host.clone(), previous(&release, row), part.to_owned()]
+        [row.host.clone(), previous(&release, row), plan.to_owned()]
     };
     let head = ["HOST", "VERSION", "PLAN"].map(String::from);
-    output::print(output::table(
-        &std::iter::once(head).chain(hosts.iter().map(row)).collect::<Vec<_>>(),
-    ))?;
+    let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(cells)).collect();
+    output::print(output::table(&rows))?;
 
     waits_for
         .iter()
@@ -252,22 +247,25 @@ pub(super) fn count(hosts: &[UpdateHost]) -> String {
 pub(super) fn summary(saved: &SavedUpdate) -> String {
     let mut groups: BTreeMap<(HostState, &str), Vec<&str>> = BTreeMap::new();
     for row in &saved.hosts {
-        let word = state(row);
+        let label = state(row);
         // Unchanged hosts form one group, whether their state is `Updated` or `Restored`.
-        let place = if word == "unchanged" {
+        let sort_state = if label == "unchanged" {
             HostState::Restored
         } else {
             row.state
         };
-        groups.entry((place, word)).or_default().push(&row.host);
+        groups.entry((sort_state, label)).or_default().push(&row.host);
     }
 
-    let part = |((place, word), hosts): (&(HostState, &str), &Vec<&str>)| {
-        let is_usual = matches!(place, HostState::Untouched | HostState::Updated | HostState::Restored);
-        if is_usual && *word != NOT_FULLY_RESTORED {
-            format!("{} {word}", hosts.len())
+    let part = |((sort_state, label), hosts): (&(HostState, &str), &Vec<&str>)| {
+        let is_usual = matches!(
+            sort_state,
+            HostState::Untouched | HostState::Updated | HostState::Restored
+        );
+        if is_usual && *label != NOT_FULLY_RESTORED {
+            format!("{} {label}", hosts.len())
         } else {
-            format!("{} {word} ({})", hosts.len(), some(hosts))
+            format!("{} {label} ({})", hosts.len(), some(hosts))
         }
     };
     let parts = groups.iter().map(part).collect::<Vec<_>>().join(", ");

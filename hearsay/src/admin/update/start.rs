@@ -20,7 +20,7 @@ use crate::error::Error;
 #[group(skip)]
 pub(crate) struct Arguments {
     /// The component and its new version. For a package these are its name and exact version.
-    #[arg(required = true, value_name = "NAME=VERSION", value_parser = component)]
+    #[arg(required = true, value_name = "NAME=VERSION", value_parser = parse_component)]
     component: Option<(String, String)>,
     #[command(flatten)]
     source: Source,
@@ -112,7 +112,7 @@ struct Health {
 }
 
 /// Parses the argument `NAME=VERSION` into the name and the version.
-fn component(text: &str) -> Result<(String, String), &'static str> {
+fn parse_component(text: &str) -> Result<(String, String), &'static str> {
     let remedy =
         "write NAME=VERSION, such as web=2.0. The commands ls, show, sync, cancel and rollback come before any flag";
     text.split_once('=')
@@ -127,18 +127,11 @@ impl Arguments {
         if let Some(file) = self.file() {
             update.release.artifact = Some(artifact::upload(client, file).await?);
         }
-        update
-            .release
-            .set_previous_files(artifact::upload_all(client, &self.details.previous).await?);
+        let previous_files = artifact::upload_all(client, &self.details.previous).await?;
+        update.release.set_previous_files(previous_files);
 
-        self.rollout
-            .run(
-                client,
-                Family::Updates,
-                &serde_json::to_string(&update).map_err(Error::failed)?,
-                json,
-            )
-            .await
+        let body = serde_json::to_string(&update).map_err(Error::failed)?;
+        self.rollout.run(client, Family::Updates, &body, json).await
     }
 
     /// Returns the local file with the software to install, if a flag names one.
@@ -171,23 +164,31 @@ impl Arguments {
         let mut release = Release::new(&name, &version, kind);
         release.artifact = self.file().map(|_| Digest::from([0; 32]));
         release.set_previous_files(vec![Digest::from([0; 32]); details.previous.len()]);
-        (release.into, release.keep_top) = (details.into.clone(), details.keep_top);
-        (release.outside_links, release.inherit, release.prune) =
-            (details.outside_links, details.inherit, details.prune);
-        (release.image, release.module) = (details.image.clone(), details.module.clone());
-        (release.arguments, release.services) = (details.arguments.clone(), health.services.clone());
+        release.into.clone_from(&details.into);
+        release.keep_top = details.keep_top;
+        release.outside_links = details.outside_links;
+        release.inherit = details.inherit;
+        release.prune = details.prune;
+        release.image.clone_from(&details.image);
+        release.module.clone_from(&details.module);
+        release.arguments.clone_from(&details.arguments);
+
+        release.services.clone_from(&health.services);
         release.check.clone_from(&health.check);
         release.ready = health.ready.unwrap_or(release.ready);
         release.soak = health.soak.unwrap_or(release.soak);
         release.every = health.every.unwrap_or(release.every);
+
         release.timeout = limits.timeout.unwrap_or(release.timeout);
-        (release.no_rollback, release.force) = (limits.no_rollback, limits.force);
+        release.no_rollback = limits.no_rollback;
+        release.force = limits.force;
 
         release.check().map_err(Error::Usage)?;
 
         let mut update = NewUpdate::new(release, rollout.on()?);
         update.canary = rollout.canary.unwrap_or(update.canary);
-        (update.parallel, update.skip_absent) = (rollout.parallel, rollout.skip_absent);
+        update.parallel = rollout.parallel;
+        update.skip_absent = rollout.skip_absent;
         Ok(update)
     }
 }

@@ -71,13 +71,16 @@ fn describe(name: &str, plan: &Plan) -> Vec<String> {
         }
         None => (&**host, format!("has {version} already")),
     });
-    let ahead = plan.ahead.iter().map(|(host, own)| match plan.rolled_back.get(own) {
-        Some(id) => (
-            &**host,
-            format!("keeps {own}, which is not spread since number {id} was rolled back"),
-        ),
-        None => (&**host, format!("keeps the newer {own}")),
-    });
+    let ahead = plan
+        .ahead
+        .iter()
+        .map(|(host, installed)| match plan.rolled_back.get(installed) {
+            Some(id) => (
+                &**host,
+                format!("keeps {installed}, which is not spread since number {id} was rolled back"),
+            ),
+            None => (&**host, format!("keeps the newer {installed}")),
+        });
 
     std::iter::once(heading)
         .chain(notes::grouped(current.chain(ahead)))

@@ -52,10 +52,8 @@ impl Files {
             vec![path.to_owned()]
         };
         for path in &paths {
-            for (key, value) in read_object(path)?
-                .into_iter()
-                .filter(|(_, value)| value.get() != "null")
-            {
+            let object = read_object(path)?;
+            for (key, value) in object.into_iter().filter(|(_, value)| value.get() != "null") {
                 let place = Place(format!("{}: {}", path.display(), key.escape_debug()));
                 self.values.entry(key.to_lowercase()).or_default().push((place, value));
             }

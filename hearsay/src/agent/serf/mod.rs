@@ -51,9 +51,8 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
 
     for (key, place) in import.files.rest() {
         let misspelled = || place.error("this key is not known: write encrypt_key, keyring_file or rpc_auth");
-        settings
-            .warnings
-            .push(place.no_effect(unused::reason(&key).ok_or_else(misspelled)?));
+        let reason = unused::reason(&key).ok_or_else(misspelled)?;
+        settings.warnings.push(place.no_effect(reason));
     }
     Ok(())
 }
@@ -121,20 +120,20 @@ impl Import<'_> {
     /// Imports the address and the token of the RPC server.
     fn rpc(&mut self) -> Result<(), Error> {
         let address = self.text("rpc_addr", "serf_rpc")?;
-        let own = &mut self.settings.own;
-        own.rpc_auth = self.files.text("rpc_auth")?.map(|(_, token)| token);
+        let program = &mut self.settings.own;
+        program.rpc_auth = self.files.text("rpc_auth")?.map(|(_, token)| token);
 
         if let Some((place, text)) = address {
             let address = resolve(&text).map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
-            if !address.ip().is_loopback() && own.rpc_auth.is_none() && own.token.is_none() {
+            if !address.ip().is_loopback() && program.rpc_auth.is_none() && program.token.is_none() {
                 return Err(place.error(format!(
                     "other machines reach {address}: set rpc_auth, or use 127.0.0.1"
                 )));
             }
-            own.serf_rpc = Some(address);
+            program.serf_rpc = Some(address);
         }
 
-        own.serf_rpc.get_or_insert(([127, 0, 0, 1], RPC_PORT).into());
+        program.serf_rpc.get_or_insert(([127, 0, 0, 1], RPC_PORT).into());
         Ok(())
     }
 
@@ -203,22 +202,22 @@ impl Import<'_> {
             self.settings.config.data = Some(format!("{path}.hearsay").into());
         }
 
-        let Settings { own, given, warnings, .. } = &mut *self.settings;
+        let program = &mut self.settings.own;
         let leaves = self.files.switch("leave_on_terminate")?;
-        if !given.contains("leave_on_terminate") {
-            own.leave_on_terminate = leaves.is_some();
+        if !self.settings.given.contains("leave_on_terminate") {
+            program.leave_on_terminate = leaves.is_some();
         }
-        warnings.extend(
-            leaves
-                .filter(|_| !own.leave_on_terminate)
-                .map(|at| overridden(&at, "leave_on_terminate")),
-        );
+        if let Some(place) = leaves
+            && !program.leave_on_terminate
+        {
+            self.settings.warnings.push(overridden(&place, "leave_on_terminate"));
+        }
 
-        own.replay_on_join = self.files.switch("replay_on_join")?.is_some();
-        own.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
+        program.replay_on_join = self.files.switch("replay_on_join")?.is_some();
+        program.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
         for (place, text) in self.files.list("event_handlers")? {
-            own.event_handlers
-                .extend(Handler::parse(&text).map_err(|reason| place.error(reason))?);
+            let handlers = Handler::parse(&text).map_err(|reason| place.error(reason))?;
+            program.event_handlers.extend(handlers);
         }
         Ok(())
     }
@@ -266,7 +265,8 @@ fn split(address: &str) -> (String, Option<&str>) {
         Some((host, port)) if !port.contains([']', '/']) => (host, Some(port)),
         _ => (address, None),
     };
-    (if host.is_empty() { "0.0.0.0" } else { host }.to_owned(), port)
+    let host = if host.is_empty() { "0.0.0.0" } else { host };
+    (host.to_owned(), port)
 }
 
 /// Resolves the address of the RPC server, whose port is optional. IPv4 is preferred, as it is in Serf.

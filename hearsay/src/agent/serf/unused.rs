@@ -31,11 +31,10 @@ fn is_protective(key: &str) -> bool {
     let is_typo = ["encryptkey", "keyringfile", "rpcauth"]
         .iter()
         .any(|key| strsim::osa_distance(key, &letters) <= 2);
-    !is_comment
-        && (is_typo
-            || ["encr", "keyring", "rpcauth"]
-                .iter()
-                .any(|start| letters.starts_with(start)))
+    let has_known_prefix = ["encr", "keyring", "rpcauth"]
+        .iter()
+        .any(|prefix| letters.starts_with(prefix));
+    !is_comment && (is_typo || has_known_prefix)
 }
 
 #[cfg(test)]
