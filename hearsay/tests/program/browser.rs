@@ -53,11 +53,9 @@ impl Browser {
         command.arg(format!("--user-data-dir={}", folder.path().display()));
 
         let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
-        let orders = process.0.stdin.take().unwrap();
-        let answers = BufReader::new(process.0.stdout.take().unwrap());
         let mut browser = Self {
-            orders,
-            answers,
+            orders: process.0.stdin.take().unwrap(),
+            answers: BufReader::new(process.0.stdout.take().unwrap()),
             session: None,
             last: 0,
             _process: process,
@@ -73,22 +71,22 @@ impl Browser {
     /// Sends a DevTools command, and returns its result. Events that arrive in the meantime are skipped.
     fn order(&mut self, method: &str, parameters: &Value) -> Value {
         self.last += 1;
-        let mut order = json!({ "id": self.last, "method": method, "params": parameters });
+        let mut command = json!({ "id": self.last, "method": method, "params": parameters });
         if let Some(session) = &self.session {
-            order["sessionId"] = session.as_str().into();
+            command["sessionId"] = session.as_str().into();
         }
         // A NUL byte ends each message, in both directions.
-        self.orders.write_all(format!("{order}\0").as_bytes()).unwrap();
+        self.orders.write_all(format!("{command}\0").as_bytes()).unwrap();
 
         loop {
-            let mut answer = Vec::new();
-            self.answers.read_until(0, &mut answer).unwrap();
-            assert_eq!(answer.pop(), Some(0), "the browser has ended");
+            let mut response = Vec::new();
+            self.answers.read_until(0, &mut response).unwrap();
+            assert_eq!(response.pop(), Some(0), "the browser has ended");
 
-            let mut answer: Value = serde_json::from_slice(&answer).unwrap();
-            if answer["id"] == self.last {
-                assert!(answer["error"].is_null(), "{method}: {answer}");
-                return answer["result"].take();
+            let mut response: Value = serde_json::from_slice(&response).unwrap();
+            if response["id"] == self.last {
+                assert!(response["error"].is_null(), "{method}: {response}");
+                return response["result"].take();
             }
         }
     }
@@ -96,21 +94,21 @@ impl Browser {
     /// Runs a script on the page, and returns its value.
     fn run(&mut self, script: &str) -> Value {
         let parameters = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
-        let mut answer = self.order("Runtime.evaluate", &parameters);
-        answer["result"]["value"].take()
+        let mut response = self.order("Runtime.evaluate", &parameters);
+        response["result"]["value"].take()
     }
 
-    /// Waits until the page shows `text`, or until it no longer does if `is_there` is false.
+    /// Waits until the page shows `text`, or until it no longer does if `is_present` is false.
     #[track_caller]
-    pub(crate) fn wait(&mut self, text: &str, is_there: bool) {
-        let what = format!("{text:?} {} the page", if is_there { "on" } else { "gone from" });
+    pub(crate) fn wait(&mut self, text: &str, is_present: bool) {
+        let what = format!("{text:?} {} the page", if is_present { "on" } else { "gone from" });
         let page = || {
             self.run("document.body.innerText")
                 .as_str()
                 .unwrap_or_default()
                 .to_owned()
         };
-        within(PAGE_TIMEOUT, &what, page, |page| page.contains(text) == is_there);
+        within(PAGE_TIMEOUT, &what, page, |page| page.contains(text) == is_present);
     }
 
     /// Waits until the page shows `text`.
@@ -145,9 +143,9 @@ struct Site(TempDir);
 
 impl Site {
     fn start() -> Self {
-        let site = Self(TempDir::new().unwrap());
-        site.demo(&["up", "1"]);
-        site
+        let demo = Self(TempDir::new().unwrap());
+        demo.demo(&["up", "1"]);
+        demo
     }
 
     /// Runs a subcommand of `hearsay demo`, which must succeed.
@@ -176,16 +174,16 @@ impl Drop for Site {
 
 #[test]
 fn every_file_that_the_page_names_is_served() {
-    let site = Site::start();
-    let mut waiting = vec![String::new()];
+    let demo = Site::start();
+    let mut pending = vec![String::new()];
     let mut served = BTreeSet::new();
 
-    while let Some(file) = waiting.pop() {
+    while let Some(file) = pending.pop() {
         if !served.insert(file.clone()) {
             continue;
         }
 
-        let response = Request::new("GET", &format!("/{file}")).send(http::connect(site.address()));
+        let response = Request::new("GET", &format!("/{file}")).send(http::connect(demo.address()));
         assert_eq!(
             response.status, 200,
             "/{file} is missing in server/src/page.rs: {response:?}"
@@ -197,7 +195,7 @@ fn every_file_that_the_page_names_is_served() {
             ("\"stylesheet\" href=\"", '"'),
             ("\"module\" src=\"", '"'),
         ] {
-            waiting.extend(
+            pending.extend(
                 response
                     .body
                     .split(before)
@@ -218,8 +216,8 @@ fn the_page_computes_sha256_in_pieces_of_any_size() {
         return;
     }
 
-    let site = Site::start();
-    let mut page = Browser::open(&format!("http://{}/", site.address()));
+    let demo = Site::start();
+    let mut page = Browser::open(&format!("http://{}/", demo.address()));
     page.see("Log in");
 
     // These are the example vectors of NIST. The padding of the third needs a block of its own.

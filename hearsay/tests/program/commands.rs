@@ -29,8 +29,8 @@ fn refused(agent: &Agent, arguments: &[&str]) -> String {
 
 #[test]
 fn all_members_see_an_event() {
-    let place = Place::new(60);
-    let agents = place.three();
+    let sandbox = Place::new(60);
+    let agents = sandbox.three();
 
     let table = "NAME  ADDRESS          STATE  TAGS\n\
                  n1    127.0.60.1:7400  alive\n\
@@ -67,8 +67,8 @@ fn all_members_see_an_event() {
 
 #[test]
 fn payloads_are_bytes_and_messages_reach_one_member() {
-    let place = Place::new(61);
-    let [n1, n2, _n3] = place.three();
+    let sandbox = Place::new(61);
+    let [n1, n2, _n3] = sandbox.three();
 
     let bytes = b"\xff\x00\n\x1b";
     let mut event = n1
@@ -91,8 +91,8 @@ fn payloads_are_bytes_and_messages_reach_one_member() {
 
 #[test]
 fn tags_change_and_vanish() {
-    let place = Place::new(62);
-    let [n1, n2, _n3] = place.three();
+    let sandbox = Place::new(62);
+    let [n1, n2, _n3] = sandbox.three();
 
     assert_eq!(n1.print(&["tags"]), "");
     assert_eq!(n1.print(&["tags", "rack=9", "zone=b"]), "rack=9\nzone=b\n");
@@ -120,12 +120,12 @@ fn tags_change_and_vanish() {
 
 #[test]
 fn members_join_leave_and_are_removed() {
-    let place = Place::new(63);
-    let [n1, mut n2, mut n3] = place.three();
+    let sandbox = Place::new(63);
+    let [n1, mut n2, mut n3] = sandbox.three();
 
-    let mut n4 = place.start(4, &["--join", ""]);
+    let mut n4 = sandbox.start(4, &["--join", ""]);
     n4.print(&["members", "--wait", "1"]);
-    assert_eq!(n4.print(&["join", &place.address(2)]), "");
+    assert_eq!(n4.print(&["join", &sandbox.address(2)]), "");
     n1.print(&["members", "--wait", "4"]);
     assert!(refused(&n4, &["join", "127.0.63.99"]).contains("no seed has answered"));
 
@@ -147,35 +147,36 @@ fn members_join_leave_and_are_removed() {
 
 #[test]
 fn a_join_names_the_seeds_that_it_did_not_reach() {
-    let place = Place::new(182);
-    let [n1, n2] = [1, 2].map(|number| place.start(number, &["--join", ""]));
+    let sandbox = Place::new(182);
+    let [n1, n2] = [1, 2].map(|number| sandbox.start(number, &["--join", ""]));
     n1.print(&["members", "--wait", "1"]);
     n2.print(&["members", "--wait", "1"]);
 
-    let ended = n2.run(&["join", &place.address(1), &place.address(2), &place.address(9)]);
+    let ended = n2.run(&["join", &sandbox.address(1), &sandbox.address(2), &sandbox.address(9)]);
     assert_eq!((ended.code, ended.error.lines().count()), (Some(0), 1), "{ended:?}");
     assert!(
         ended
             .error
-            .contains(&format!("not through all seeds: no answer from {}", place.address(9))),
+            .contains(&format!("not through all seeds: no answer from {}", sandbox.address(9))),
         "{ended:?}"
     );
 
-    assert_eq!(n2.print(&["join", &place.address(1), &place.address(2)]), "");
+    assert_eq!(n2.print(&["join", &sandbox.address(1), &sandbox.address(2)]), "");
 }
 
 #[test]
 fn members_waits_for_late_names_but_not_for_ever() {
     let address = "127.0.0.1:7400";
     for (responses_without_name, expected) in [(3, "n1"), (usize::MAX, address)] {
-        let place = Place::new(0);
-        let api = place.path("api.sock");
+        let sandbox = Place::new(0);
+        let api = sandbox.path("api.sock");
         let listener = UnixListener::bind(&api).unwrap();
 
         // This mock agent shows the member's address in place of its name in the first responses.
         std::thread::spawn(move || {
             for (index, stream) in listener.incoming().enumerate() {
                 let mut stream = stream.unwrap();
+                // Read the request up to the empty line that ends its head.
                 BufReader::new(&stream)
                     .lines()
                     .map(Result::unwrap)
@@ -199,7 +200,7 @@ fn members_waits_for_late_names_but_not_for_ever() {
 
 #[test]
 fn without_an_agent_a_command_says_how_to_start_one() {
-    let place = Place::new(64);
+    let sandbox = Place::new(64);
     for arguments in [
         &["members"][..],
         &["event", "x"],
@@ -213,10 +214,10 @@ fn without_an_agent_a_command_says_how_to_start_one() {
         assert_eq!((ended.code, ended.error.as_str()), (Some(3), expected), "{arguments:?}");
     }
 
-    let n1 = place.start(1, &[]);
+    let n1 = sandbox.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
     let api = n1.api.to_str().unwrap();
-    let second = run(&["agent", "--bind", &place.address(2), "--api", api]);
+    let second = run(&["agent", "--bind", &sandbox.address(2), "--api", api]);
     assert_eq!(second.code, Some(1), "{second:?}");
     assert!(second.error.contains(api), "{second:?}");
     n1.print(&["members"]);
@@ -224,8 +225,8 @@ fn without_an_agent_a_command_says_how_to_start_one() {
 
 #[test]
 fn output_that_nobody_takes() {
-    let place = Place::new(65);
-    let n1 = place.start(1, &[]);
+    let sandbox = Place::new(65);
+    let n1 = sandbox.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
 
     let full = n1
@@ -272,8 +273,8 @@ fn output_that_nobody_takes() {
 
 #[test]
 fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
-    let place = Place::new(66);
-    let n1 = place.start(
+    let sandbox = Place::new(66);
+    let n1 = sandbox.start(
         1,
         &[
             "--http",
@@ -288,15 +289,15 @@ fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
     assert_eq!(n1.print(&["page"]), "http://127.0.66.1:7402/#secret\n");
     until("Serf's port", || TcpStream::connect("127.0.66.1:7373").is_ok());
 
-    let n2 = place.start(2, &[]);
+    let n2 = sandbox.start(2, &[]);
     n2.print(&["members", "--wait", "1"]);
     assert_eq!(
         refused(&n2, &["page"]),
         "hearsay: the agent has no page: start it with --http 127.0.0.1:7402\n"
     );
 
-    let other = place.path("n3.sock");
-    let public = [
+    let n3_socket = sandbox.path("n3.sock");
+    let public_rpc_flags = [
         "agent",
         "--bind",
         "127.0.66.3",
@@ -306,7 +307,7 @@ fn browsers_and_clients_of_serf_reach_an_agent_that_wants_them() {
         "error",
         "--api",
     ];
-    let ended = run(&[&public[..], &[other.to_str().unwrap()]].concat());
+    let ended = run(&[&public_rpc_flags[..], &[n3_socket.to_str().unwrap()]].concat());
     assert!(
         ended.code == Some(2) && ended.error.starts_with("hearsay: serf_rpc: other machines reach"),
         "{ended:?}"

@@ -66,13 +66,15 @@ fn a_new_demo_draws_again_if_its_port_is_taken_before_the_server_starts() {
         }
 
         // The server creates its database before it listens, so it loses this race on all but a very busy machine.
-        let drawn = http_port(&demo).unwrap();
-        let requests = TcpListener::bind(("127.0.0.1", drawn)).ok().map(impersonate_server);
+        let first_port = http_port(&demo).unwrap();
+        let requests = TcpListener::bind(("127.0.0.1", first_port))
+            .ok()
+            .map(impersonate_server);
 
         let ended = up.join().unwrap();
         assert_eq!(ended.code, Some(0), "{ended:?}");
         if let Some(requests) = requests {
-            assert_ne!(http_port(&demo), Some(drawn));
+            assert_ne!(http_port(&demo), Some(first_port));
             assert_eq!(requests.try_recv().ok(), None);
         }
     });

@@ -32,9 +32,9 @@ fn labels_are_merged_and_choose_hosts() {
     );
 
     let list = format!("@{},!h1", demo.0.write("hosts", "\u{feff}h1\r\nh4 # spare\r\n"));
-    for (on, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {
+    for (selector, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {
         assert_eq!(
-            demo.print(&["exec", "--on", on, "--dry-run", "--", "false"]),
+            demo.print(&["exec", "--on", selector, "--dry-run", "--", "false"]),
             format!("1 exec  {expected}\n")
         );
     }
@@ -53,9 +53,8 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
     let demo = Demo::up("1");
     let ready = demo.0.path("ready");
     let go = demo.0.path("go");
+    // The script creates the file `ready` and then waits for `go`, so that the process list can be read while it runs.
     let script =
-        // The script creates the file `ready` and then waits for `go`, so that the process list can be read while it
-        // runs.
         "#!/bin/sh\r\n# hidden-7f3a\r\ntouch $1\r\nuntil [ -e $2 ]; do sleep 0.1; done\r\ncat; echo \"$A $PWD\"\r\n";
     let script = demo.0.write("run.sh", script);
 

@@ -47,9 +47,9 @@ fn first_line(source: impl std::io::Read) -> String {
 #[test]
 fn a_rollout_outlives_its_reader_and_exits_as_it_ended() {
     let demo = Demo::up("3");
-    for (end, code) in [("true", 0), ("test $HEARSAY_HOST != h3", 1)] {
+    for (last_command, code) in [("true", 0), ("test $HEARSAY_HOST != h3", 1)] {
         let trace = demo.0.write("trace", "");
-        let line = format!("echo a; sleep 0.7; echo b; echo $HEARSAY_HOST >> {trace}; {end}");
+        let line = format!("echo a; sleep 0.7; echo b; echo $HEARSAY_HOST >> {trace}; {last_command}");
 
         let mut exec = start(&demo, &["exec", "--on", "all", "--parallel", "1", "--shell", &line]);
         // Reading the first line also closes the pipe.
@@ -86,10 +86,10 @@ fn stages_are_in_order_and_output_is_intact() {
         ]
     );
 
-    let last = demo.run(&["job", "log", "1", "--host", "h2"]);
+    let last_stage_log = demo.run(&["job", "log", "1", "--host", "h2"]);
     assert!(
-        last.out == "a\tb\x1b[31m!\n1%\r2%" && last.error.contains("--stage"),
-        "{last:?}"
+        last_stage_log.out == "a\tb\x1b[31m!\n1%\r2%" && last_stage_log.error.contains("--stage"),
+        "{last_stage_log:?}"
     );
     assert_eq!(
         demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"])
@@ -183,13 +183,13 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
         "{tolerated:?}"
     );
 
-    let mended = demo.0.path("mended");
+    let fix_marker = demo.0.path("mended");
     let job = format!(
         "stage = [
             {{ on = 'all', parallel = 1, exec.shell = 'test $HEARSAY_HOST != h1 -o -e {}' }},
             {{ on = 'all', parallel = 1, name = 'second', exec.command = ['echo', 'done'] }},
         ]",
-        mended.display()
+        fix_marker.display()
     );
 
     let ended = demo.run(&["job", "submit", "--keep-going", &demo.0.write("job.toml", &job)]);
@@ -209,7 +209,7 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     );
 
     assert_eq!(demo.run(&["job", "retry", "2", "--follow"]).code, Some(1));
-    std::fs::write(mended, "").unwrap();
+    std::fs::write(fix_marker, "").unwrap();
     let out = demo.print(&["job", "retry", "3", "--follow"]);
     assert!(
         out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"),

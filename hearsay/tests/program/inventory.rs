@@ -7,7 +7,7 @@ use crate::jobs::Demo;
 
 /// Returns the labels of each host, such as `a=1,b=2`.
 fn labels(demo: &Demo) -> Vec<String> {
-    let of_host = |line: &str| {
+    let format_labels = |line: &str| {
         let host: Value = serde_json::from_str(line).unwrap();
         let labels = host["labels"].as_object().unwrap().iter();
         labels
@@ -16,7 +16,10 @@ fn labels(demo: &Demo) -> Vec<String> {
             .join(",")
     };
 
-    demo.print(&["host", "ls", "--json"]).lines().map(of_host).collect()
+    demo.print(&["host", "ls", "--json"])
+        .lines()
+        .map(format_labels)
+        .collect()
 }
 
 #[test]
@@ -25,35 +28,37 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
     demo.print(&["host", "label", "h1", "rack=7"]);
 
     let import =
-        |text: &str, more: &[&str]| demo.run(&[&["host", "import", &demo.0.write("hosts", text)], more].concat());
+        |text: &str, flags: &[&str]| demo.run(&[&["host", "import", &demo.0.write("hosts", text)], flags].concat());
     // The file has a byte order mark and CRLF, as from a Windows editor. The demo has no host h9.
-    let first = "\u{feff}[web]\r\nh[1:3]\r\n[db]\r\n;h1\r\npg ansible_host=h9\r\n[prod:children]\r\nweb\r\n[_x]\r\n";
+    let ini_inventory =
+        "\u{feff}[web]\r\nh[1:3]\r\n[db]\r\n;h1\r\npg ansible_host=h9\r\n[prod:children]\r\nweb\r\n[_x]\r\n";
 
-    let dry = import(first, &["--dry-run"]);
+    let dry_run = import(ini_inventory, &["--dry-run"]);
     assert!(
-        dry.out
+        dry_run
+            .out
             .ends_with("h3  +prod +web\nhosts: 3 would change, 0 unchanged, 1 not enrolled\n"),
-        "{dry:?}"
+        "{dry_run:?}"
     );
     assert!(
-        dry.error.contains("not enrolled: pg.") && dry.error.contains("`_x` is skipped"),
-        "{dry:?}"
+        dry_run.error.contains("not enrolled: pg.") && dry_run.error.contains("`_x` is skipped"),
+        "{dry_run:?}"
     );
     assert_eq!(labels(&demo), ["rack=7", "", ""]);
 
-    assert_eq!(import(first, &[]).code, Some(0));
+    assert_eq!(import(ini_inventory, &[]).code, Some(0));
     assert_eq!(
         labels(&demo),
         ["prod=true,rack=7,web=true", "prod=true,web=true", "prod=true,web=true"]
     );
     assert_eq!(
-        import(first, &[]).out,
+        import(ini_inventory, &[]).out,
         "hosts: 0 changed, 3 unchanged, 1 not enrolled\n"
     );
 
     // In the second inventory, h2 moves to another group, and the host h3 and the group prod are gone.
-    let second = "web:\n  hosts:\n    h1:\ndb:\n  hosts:\n    pg: {ansible_host: h2}\n";
-    let ended = import(second, &[]);
+    let yaml_inventory = "web:\n  hosts:\n    h1:\ndb:\n  hosts:\n    pg: {ansible_host: h2}\n";
+    let ended = import(yaml_inventory, &[]);
     assert!(ended.out.starts_with("h2 (pg)  +db -web\n"), "{ended:?}");
     assert!(
         ended
@@ -72,7 +77,7 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
         );
     }
 
-    assert_eq!(import(second, &["--prune", "--on", "!h2"]).code, Some(0));
+    assert_eq!(import(yaml_inventory, &["--prune", "--on", "!h2"]).code, Some(0));
     assert_eq!(labels(&demo), ["rack=7,web=true", "db=true,prod=true", ""]);
 }
 

@@ -77,7 +77,7 @@ fn hosts_share_a_computation_and_get_files() {
 
     for entry in fs::read_dir(EXAMPLES).unwrap() {
         let path = entry.unwrap().path();
-        if path.extension().is_some_and(|end| end == "toml") {
+        if path.extension().is_some_and(|extension| extension == "toml") {
             demo.print(&["job", "submit", "--dry-run", path.to_str().unwrap()]);
         }
     }
@@ -101,12 +101,11 @@ fn hosts_share_a_computation_and_get_files() {
 
     // This check appends to the target before it fails. The rollback must keep that edit in another file.
     let raced = demo.run(&[&put[..6], &[format!("echo theirs >>{old}; false").as_str()]].concat());
-    let kept = raced
+    let (_, kept) = raced
         .out
         .lines()
         .find_map(|line| line.split_once("during the check is in "))
-        .unwrap()
-        .1;
+        .unwrap();
     assert_eq!(
         [kept, &old].map(|file| fs::read_to_string(file).unwrap()),
         ["a\nB\ntheirs\n", "a\nb\n"]
@@ -171,7 +170,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
             .unwrap()
     };
 
-    let json = start(&["--json", "job", "submit", &job]);
+    let json_submit = start(&["--json", "job", "submit", &job]);
     until("the job", || demo.run(&["job", "show", "2"]).out.contains("RUNNING"));
     let mut log = start(&["job", "log", "2", "--follow"]);
     let mut beginning = [0; 4];
@@ -182,7 +181,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     demo.print(&["demo", "up", "1"]);
 
     assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "3\n4\n5\n6\n7\n8\n");
-    let ended = Ended::from(json.wait_with_output().unwrap());
+    let ended = Ended::from(json_submit.wait_with_output().unwrap());
     let job: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
     assert_eq!(
         (&job["id"], &job["state"], ended.code),
@@ -193,7 +192,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
 #[test]
 fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let demo = Demo::up("2");
-    let file = demo.0.path("ready");
+    let ready_file = demo.0.path("ready");
     // Stage 2 blocks until the file `ready.1` exists, and then succeeds only if the file `ready` exists too.
     let job = format!(
         "exclusive = true
@@ -207,13 +206,13 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
         [[stage]]
         on = 'h1'
         exec.command = ['echo', 'end']\n",
-        file.display()
+        ready_file.display()
     );
     let job = demo.0.write("job.toml", &job);
     let path = job.clone();
     let login = demo.0.path("login.toml");
 
-    let first = std::thread::spawn(move || {
+    let first_submit = std::thread::spawn(move || {
         Ended::from(
             hearsay(&["job", "submit", &path])
                 .env("HEARSAY_LOGIN", login)
@@ -244,7 +243,7 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
 
     demo.0.write("ready.1", "");
     assert_eq!(
-        first.join().unwrap().error,
+        first_submit.join().unwrap().error,
         "hearsay: job 1 FAILED: 2 of 5 tasks succeeded\n"
     );
 

@@ -31,16 +31,16 @@ fn events_until(agent: &Agent, event: &[&str], file: &Path, text: &str) {
 
 #[test]
 fn a_command_has_the_variables_and_the_input_of_serf() {
-    let place = Place::new(70);
-    let n1 = place.start(1, &["--tags", "role=web,data-center=x"]);
+    let sandbox = Place::new(70);
+    let n1 = sandbox.start(1, &["--tags", "role=web,data-center=x"]);
     n1.print(&["members", "--wait", "1"]);
 
-    let out = place.path("out");
+    let out = sandbox.path("out");
     let script = format!(
         "{{ env | grep ^SERF | sort; cat; }} > {0}.new; mv {0}.new {0}",
         out.display()
     );
-    let mut child = on(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
+    let mut handler = on(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
 
     events_until(&n1, &["deploy", "v2"], &out, "v2\n");
     n1.print(&["event", "other"]);
@@ -61,7 +61,7 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
         [&["SERF_EVENT=user"], &common[..], &["SERF_USER_EVENT=deploy", "v2"]].concat()
     );
 
-    let _n2 = place.start(2, &["--tags", "role=db"]);
+    let _n2 = sandbox.start(2, &["--tags", "role=db"]);
     wait_for(&out, "n2\t127.0.70.2\tdb\trole=db\n");
     assert!(
         fs::read_to_string(&out)
@@ -69,14 +69,14 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
             .starts_with("SERF_EVENT=member-join\n")
     );
 
-    child.terminate();
+    handler.terminate();
 }
 
 #[test]
 fn what_a_command_prints_answers_a_query() {
-    let place = Place::new(71);
-    let [n1, n2, n3] = place.three();
-    let mut children = [
+    let sandbox = Place::new(71);
+    let [n1, n2, n3] = sandbox.three();
+    let mut handlers = [
         on(&n2, &["query:load", "--", "echo", "0.3"]),
         on(&n3, &["query:load", "--", "false"]),
     ];
@@ -87,31 +87,31 @@ fn what_a_command_prints_answers_a_query() {
 
     until("the first answer", || ask("n2", "500ms").0 == Some(0));
     assert_eq!(ask("n2", "5s"), (Some(0), "n2  0.3\n".to_owned(), String::new()));
-    let some = (
+    let one_of_two = (
         Some(0),
         "n2  0.3\n".to_owned(),
         "hearsay: 1 of 2 members answered\n".to_owned(),
     );
-    assert_eq!(ask("n2,n3", "1s"), some);
+    assert_eq!(ask("n2,n3", "1s"), one_of_two);
     assert_eq!(
         ask("n3", "1s"),
         (Some(1), String::new(), "hearsay: 0 of 1 members answered\n".to_owned())
     );
     assert!(ask("n9", "1s").2.contains("there is no member n9"));
 
-    for child in &mut children {
-        child.terminate();
+    for handler in &mut handlers {
+        handler.terminate();
     }
 }
 
 #[test]
 fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
-    let place = Place::new(72);
-    let n1 = place.start(1, &[]);
+    let sandbox = Place::new(72);
+    let n1 = sandbox.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
 
-    for (limit, what_ends_it) in [("300ms", None), ("1h", Some(Signal::TERM)), ("1h", Some(Signal::INT))] {
-        let pid = place.path(&format!("{what_ends_it:?}"));
+    for (timeout, stop_signal) in [("300ms", None), ("1h", Some(Signal::TERM)), ("1h", Some(Signal::INT))] {
+        let pid = sandbox.path(&format!("{stop_signal:?}"));
         let script = format!(
             "sleep 1000 & echo $! > '{0}.new'; mv '{0}.new' '{0}'; wait",
             pid.display()
@@ -123,9 +123,9 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
             state.is_empty() || state.contains(") Z ")
         };
 
-        let mut child = on(&n1, &["event", "--timeout", limit, "--", "sh", "-c", &script]);
+        let mut handler = on(&n1, &["event", "--timeout", timeout, "--", "sh", "-c", &script]);
         events_until(&n1, &["go"], &pid, "\n");
-        if what_ends_it.is_none() {
+        if stop_signal.is_none() {
             until("the time limit", is_gone);
         } else {
             assert!(!is_gone());
@@ -133,38 +133,38 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
 
         // After the time limit, the command may already be running again for a later event, so its end is awaited once
         // more.
-        child.signal(what_ends_it.unwrap_or(Signal::TERM));
-        assert_eq!(child.end(), Some(0));
+        handler.signal(stop_signal.unwrap_or(Signal::TERM));
+        assert_eq!(handler.end(), Some(0));
         until("the end of the command", is_gone);
     }
 }
 
 #[test]
 fn it_goes_on_after_a_restart_of_the_agent() {
-    let place = Place::new(73);
-    let mut n1 = place.start(1, &[]);
+    let sandbox = Place::new(73);
+    let mut n1 = sandbox.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
 
-    let out = place.path("out");
+    let out = sandbox.path("out");
     let script = format!("cat >> {}", out.display());
-    let mut child = on(&n1, &["event", "--", "sh", "-c", &script]);
+    let mut handler = on(&n1, &["event", "--", "sh", "-c", &script]);
     events_until(&n1, &["one", "1"], &out, "1\n");
 
     n1.process.signal(Signal::TERM);
     n1.process.end();
-    let n1 = place.start(1, &[]);
+    let n1 = sandbox.start(1, &[]);
     n1.print(&["members", "--wait", "1"]);
 
     n1.print(&["event", "two", "2"]);
     wait_for(&out, "1\n2\n");
-    child.terminate();
+    handler.terminate();
 }
 
 #[test]
 fn a_script_without_an_interpreter_line_responds_as_under_serf() {
-    let place = Place::new(175);
-    let n1 = place.start(1, &[]);
-    let script = place.write(
+    let sandbox = Place::new(175);
+    let n1 = sandbox.start(1, &[]);
+    let script = sandbox.write(
         "script",
         "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n",
     );
@@ -179,8 +179,8 @@ fn a_script_without_an_interpreter_line_responds_as_under_serf() {
 
 #[test]
 fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
-    let place = Place::new(176);
-    let out = place.path("out");
+    let sandbox = Place::new(176);
+    let out = sandbox.path("out");
     let script = format!("echo $SERF_EVENT $(cut -f1) >> {}", out.display());
     let mut command = hearsay(&[
         "on",
@@ -193,13 +193,13 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
     ]);
     let _child = Process(
         command
-            .env("HEARSAY_API", place.path("n2.sock"))
+            .env("HEARSAY_API", sandbox.path("n2.sock"))
             .stderr(Stdio::null())
             .spawn()
             .unwrap(),
     );
 
-    let [_n1, mut n2, mut n3] = place.three();
+    let [_n1, mut n2, mut n3] = sandbox.three();
     let lines = || {
         fs::read_to_string(&out)
             .unwrap_or_default()
@@ -211,7 +211,7 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
 
     n2.process.terminate();
     n3.process.terminate();
-    let _n2 = place.start(2, &[]);
+    let _n2 = sandbox.start(2, &[]);
     until("the end of n3", || lines().len() > 3);
 
     let mut lines = lines();
@@ -225,16 +225,16 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
 
 #[test]
 fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
-    let place = Place::new(177);
-    let agents = place.three();
+    let sandbox = Place::new(177);
+    let agents = sandbox.three();
     let script = format!(
         "echo $SERF_USER_LTIME $(cut -f1) >> {}$SERF_SELF_NAME",
-        place.path("").display()
+        sandbox.path("").display()
     );
     let _children = agents
         .each_ref()
         .map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
-    let files = ["n1", "n2", "n3"].map(|name| place.path(name));
+    let files = ["n1", "n2", "n3"].map(|name| sandbox.path(name));
     files.iter().for_each(|file| wait_for(file, "n1\nn2\nn3\n"));
 
     for version in ["v1", "v2"] {
@@ -256,8 +256,8 @@ fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
 fn a_script_without_its_interpreter_is_not_called_missing() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let place = Place::new(184);
-    let n1 = place.start(1, &[]);
+    let sandbox = Place::new(184);
+    let n1 = sandbox.start(1, &[]);
 
     for (name, text, expected) in [
         ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
@@ -267,8 +267,8 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
             "its interpreter \"/no/shell\" does not exist",
         ),
     ] {
-        let script = place.write(name, text);
-        let log = place.path("log");
+        let script = sandbox.write(name, text);
+        let log = sandbox.path("log");
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
         let mut command = n1.command(&["on", "--current", "member-join", "--", &script]);
         let _child = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
@@ -278,19 +278,19 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
 
 #[test]
 fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
-    let place = Place::new(74);
-    let n1 = place.start(1, &[]);
+    let sandbox = Place::new(74);
+    let n1 = sandbox.start(1, &[]);
 
     let twins = [2, 3].map(|number| {
-        let api = place.path(&format!("{number}.sock"));
-        let log = place.path(&format!("{number}.log"));
+        let api = sandbox.path(&format!("{number}.sock"));
+        let log = sandbox.path(&format!("{number}.log"));
         let mut command = hearsay(&[
             "agent",
             "--name=db",
             "--bind",
-            &place.address(number),
+            &sandbox.address(number),
             "--join",
-            &place.address(1),
+            &sandbox.address(1),
         ]);
         command
             .arg(format!("--tags=role=db,twin={number}"))
@@ -323,13 +323,13 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     until("both handlers", || ask_both("both"));
 
     assert_eq!(
-        n1.print(&["query", "wipe", "address", "--to", &place.address(3)]),
+        n1.print(&["query", "wipe", "address", "--to", &sandbox.address(3)]),
         "db  address\n"
     );
     assert_eq!(
         twins[0]
             .0
-            .print(&["query", "wipe", "itself", "--to", &place.address(2)]),
+            .print(&["query", "wipe", "itself", "--to", &sandbox.address(2)]),
         "db  itself\n"
     );
     assert_eq!(n1.print(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
@@ -341,8 +341,8 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
 
 #[test]
 fn an_option_brings_the_responses_of_5318529() {
-    let place = Place::new(75);
-    let n1 = place.start(1, &[]);
+    let sandbox = Place::new(75);
+    let n1 = sandbox.start(1, &[]);
 
     let noisy = "echo warning >&2; echo 42";
     // `--stdout-response` restores the responses of release 0.1.1 (commit 5318529). The last case only needs a harmless

@@ -26,17 +26,17 @@ fn python_and_a_query_handler_use_the_agents() {
         .replace("break\n```", "break\nEND\n```");
 
     let rest = run_agents(&section, 82);
-    let [who, load] = &rest[..] else {
+    let [responder, load] = &rest[..] else {
         panic!("no response to the query: {rest:?}")
     };
-    assert!(who == "n2" && load.parse::<f64>().is_ok(), "{rest:?}");
+    assert!(responder == "n2" && load.parse::<f64>().is_ok(), "{rest:?}");
 }
 
 #[test]
 fn a_command_on_the_hosts_of_the_demo() {
     let section = section("README.md", "Control plane");
-    let place = Place::new(81);
-    let (out, error) = run(&blocks(&section, "sh"), &place);
+    let sandbox = Place::new(81);
+    let (out, error) = run(&blocks(&section, "sh"), &sandbox);
 
     // The hosts answer in any order.
     let sorted = |text: &str| {
@@ -55,13 +55,13 @@ fn a_command_on_the_hosts_of_the_demo() {
 /// Runs the commands of a section on 127.0.`net`.x, and asserts that the output begins with the text that the section
 /// shows. Returns the remaining words of the output.
 fn run_agents(section: &str, net: u8) -> Vec<String> {
-    let place = Place::new(net);
-    let here = |text: String| {
+    let sandbox = Place::new(net);
+    let localize = |text: String| {
         text.replace("127.0.0.", &format!("127.0.{net}."))
-            .replace("/tmp/", &format!("{}/", place.path("").display()))
+            .replace("/tmp/", &format!("{}/", sandbox.path("").display()))
     };
 
-    let (out, error) = run(&here(blocks(section, "sh")), &place);
+    let (out, error) = run(&localize(blocks(section, "sh")), &sandbox);
     eprint!("{error}");
 
     // Words are compared because the column widths of the table depend on the addresses. Words with two colons are left
@@ -73,7 +73,7 @@ fn run_agents(section: &str, net: u8) -> Vec<String> {
             .collect()
     };
 
-    let expected = words(&here(blocks(section, "text")));
+    let expected = words(&localize(blocks(section, "text")));
     let mut printed = words(&out);
     let rest = printed.split_off(expected.len().min(printed.len()));
     assert_eq!(printed, expected);
@@ -88,10 +88,10 @@ fn section(page: &str, title: &str) -> String {
 }
 
 /// Returns the joined text of all code blocks in a language, such as `sh`.
-fn blocks(section: &str, kind: &str) -> String {
-    let begin = format!("```{kind}\n");
+fn blocks(section: &str, language: &str) -> String {
+    let opening_fence = format!("```{language}\n");
     section
-        .split(&begin)
+        .split(&opening_fence)
         .skip(1)
         .map(|rest| rest.split("```").next().unwrap())
         .collect()
@@ -99,23 +99,22 @@ fn blocks(section: &str, kind: &str) -> String {
 
 /// Runs a script with the built `hearsay` first in `PATH`, and returns its standard output and standard error. Lines
 /// with `cargo install` are skipped.
-fn run(script: &str, place: &Place) -> (String, String) {
-    let install = |line: &&str| line.starts_with("cargo install");
+fn run(script: &str, sandbox: &Place) -> (String, String) {
     let script = script
         .lines()
-        .filter(|line| !install(line))
+        .filter(|line| !line.starts_with("cargo install"))
         .map(|line| format!("{line}\n"))
         .collect::<String>();
 
-    let program = Path::new(env!("CARGO_BIN_EXE_hearsay")).parent().unwrap();
-    let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
+    let program_folder = Path::new(env!("CARGO_BIN_EXE_hearsay")).parent().unwrap();
+    let path = format!("{}:{}", program_folder.display(), std::env::var("PATH").unwrap());
 
     // When the time is up, `timeout` also stops any agent that the script has left running.
     let mut shell = clean("timeout");
     shell
         .args(["60", "bash", "-c", &script])
         .env("PATH", path)
-        .env("HEARSAY_LOGIN", place.path("login.toml"));
+        .env("HEARSAY_LOGIN", sandbox.path("login.toml"));
     let output = shell.output().unwrap();
     (
         String::from_utf8(output.stdout).unwrap(),

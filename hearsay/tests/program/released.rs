@@ -16,6 +16,7 @@ fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
     let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
     let listener = TcpListener::bind(login["server"].as_str().unwrap()).unwrap();
     listener.set_nonblocking(true).unwrap();
+
     let process = Process(
         hearsay(&["host", "ls"])
             .env("HEARSAY_LOGIN", file)
@@ -23,6 +24,7 @@ fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
             .spawn()
             .unwrap(),
     );
+
     let mut accepted = None;
     until("a connection", || {
         accepted = listener.accept().ok();
@@ -52,6 +54,7 @@ fn the_job_files_of_5318529_are_accepted() {
     let demo = Demo::up("6");
     demo.print(&["host", "label", "h1", "role=front"]);
     demo.print(&["host", "label", "h2", "role=database"]);
+
     for (name, expected) in [
         ("backup", "1 exec h2"),
         ("configure", "1 file h1 2 exec h1"),
@@ -76,29 +79,32 @@ fn the_job_files_of_5318529_are_accepted() {
 /// `.ci/mixed-versions` tries the same with the real server.
 #[test]
 fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
-    let place = Place::new(0);
+    let sandbox = Place::new(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let login = place.write(
+    let login = sandbox.write(
         "login",
         &format!(
             "server = '{}'\naccount = 'a'\ntoken = 't'",
             listener.local_addr().unwrap()
         ),
     );
+
+    // This mock reports the first line of each request, and responds as to an unknown route.
     let (sender, requests) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let head: Vec<_> = BufReader::new(&stream)
                 .lines()
                 .map(Result::unwrap)
-                .take_while(|it| !it.is_empty())
+                .take_while(|line| !line.is_empty())
                 .collect();
             sender.send(head[0].clone()).unwrap();
             let body = r#"{"title":"no such route","detail":"GET /api/openapi.json lists them"}"#;
             write!(stream, "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{body}").unwrap();
         }
     });
-    place.write("job.toml", "[[stage]]\non = 'h1'\nexec.command = ['true']");
+
+    sandbox.write("job.toml", "[[stage]]\non = 'h1'\nexec.command = ['true']");
     for command in [
         "exec --on h1 -- true",
         "put job.toml /a --on h1",
@@ -109,7 +115,7 @@ fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
         let mut process = hearsay(&command.split(' ').collect::<Vec<_>>());
         let ended: Ended = process
             .env("HEARSAY_LOGIN", &login)
-            .current_dir(place.path(""))
+            .current_dir(sandbox.path(""))
             .output()
             .unwrap()
             .into();

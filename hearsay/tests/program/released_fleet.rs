@@ -94,8 +94,8 @@ fn restore(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
     let enrolment: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("h1/server")).unwrap()).unwrap();
 
     fs::remove_dir_all(folder.join("h1")).unwrap();
-    for end in ["", "-wal", "-shm"] {
-        let _ = fs::remove_file(folder.join(format!("server/hearsay.db{end}")));
+    for suffix in ["", "-wal", "-shm"] {
+        let _ = fs::remove_file(folder.join(format!("server/hearsay.db{suffix}")));
     }
     unpack(&folder);
     for host in hosts {
@@ -140,27 +140,27 @@ fn log_in(demo: &Demo) {
 }
 
 fn unpack_0_1_3(folder: &Path) {
-    let place = folder.to_str().unwrap();
+    let new_folder = folder.to_str().unwrap();
     RELEASE_0_1_3.unpack("hosts/files.tar.gz", folder);
-    move_to_place(folder, place);
+    move_to_place(folder, new_folder);
 
     RELEASE_0_1_3.unpack("server/files.tar.gz", folder);
     let dump = RELEASE_0_1_3
         .shift_to_present()
         .apply(&RELEASE_0_1_3.read("server/database.sql"));
     // The webhook has a fixed address, at which the server's own test of this sample may be waiting for it.
-    let dump = dump.replace(STORED_PLACE, place) + "DELETE FROM webhook;";
+    let dump = dump.replace(STORED_PLACE, new_folder) + "DELETE FROM webhook;";
     create_database(&dump, &folder.join("server/hearsay.db"));
 }
 
 /// Replaces [`STORED_PLACE`] in all files below a folder.
-fn move_to_place(folder: &Path, place: &str) {
+fn move_to_place(folder: &Path, new_folder: &str) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            move_to_place(&path, place);
+            move_to_place(&path, new_folder);
         } else if fs::read_to_string(&path).is_ok_and(|text| text.contains(STORED_PLACE)) {
-            replace_in_file(&path, STORED_PLACE, place);
+            replace_in_file(&path, STORED_PLACE, new_folder);
         }
     }
 }

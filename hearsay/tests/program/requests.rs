@@ -22,21 +22,21 @@ fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
 
 #[test]
 fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
-    let place = Place::new(231);
-    let [n1, n2, _n3] = place.three();
+    let sandbox = Place::new(231);
+    let [n1, n2, _n3] = sandbox.three();
     let script = r#"case $word in
         long) seq 100000 ;; huge) seq 1000000 ;; who) echo "$HEARSAY_FROM $HEARSAY_GENERATION" ;;
         *) echo 'disk full' >&2; exit 3 ;; esac"#;
     let _handler = handle(&n2, &[], script);
 
-    let request = |word| n1.run(&["request", "n2", "job", word, "--timeout", "50s"]);
+    let request = |payload| n1.run(&["request", "n2", "job", payload, "--timeout", "50s"]);
     assert!(
         request("long")
             .out
             .split('\n')
             .eq((1..=100_000).map(|number| number.to_string()))
     );
-    assert_eq!(request("who").out, format!("{} 0", place.address(1)));
+    assert_eq!(request("who").out, format!("{} 0", sandbox.address(1)));
 
     for (ended, text) in [
         (
@@ -59,15 +59,15 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 
 #[test]
 fn an_observer_does_not_respond_to_a_request() {
-    let place = Place::new(234);
+    let sandbox = Place::new(234);
     // An observer is a handler for all events or all queries. It runs beside the handler for the query `load`.
     let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
-        let rpc = place.address(number).replace(":7400", "");
+        let rpc = sandbox.address(number).replace(":7400", "");
         let handler = format!("query:load=echo 0.{number}");
         let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
-        place.start(
+        sandbox.start(
             number,
-            &["--serf-config", &place.write(&format!("{number}.json"), &text)],
+            &["--serf-config", &sandbox.write(&format!("{number}.json"), &text)],
         )
     });
     n1.print(&["members", "--wait", "2"]);
@@ -87,9 +87,9 @@ fn an_observer_does_not_respond_to_a_request() {
 
 #[test]
 fn parallel_handlers_run_at_once_and_end_with_their_runner() {
-    let place = Place::new(232);
-    let [n1, n2, _n3] = place.three();
-    let started = place.path("started");
+    let sandbox = Place::new(232);
+    let [n1, n2, _n3] = sandbox.three();
+    let started = sandbox.path("started");
     // Each handler waits until as many handlers have started as its payload says. Five requests for "5" therefore
     // finish only if they run in parallel, and requests for "99" never finish.
     let script = format!(
@@ -113,19 +113,20 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
     until("two more run", || pids().lines().count() == 7);
 
     handler.terminate();
-    let is_running = |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|it| !it.contains(") Z "));
+    let is_running =
+        |pid: &str| fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "));
     until("all have ended", || !pids().lines().any(is_running));
 }
 
 #[test]
 fn a_synced_newcomer_has_the_initial_state_and_keeps_it_when_its_owner_leaves() {
-    let place = Place::new(233);
+    let sandbox = Place::new(233);
     let value = "v".repeat(100_000);
     let settings = format!("state_max = \"128KiB\"\n[initial_state]\nlarge = \"{value}\"\n\"a/b\" = 1.10\n");
-    let n1 = place.start(1, &["--config", &place.write("n1.toml", &settings)]);
+    let n1 = sandbox.start(1, &["--config", &sandbox.write("n1.toml", &settings)]);
     n1.print(&["members", "--wait", "1"]);
 
-    let n2 = place.start(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
+    let n2 = sandbox.start(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
     n2.print(&["members", "--wait", "1"]);
     assert_eq!(n2.print(&["state", "get", "large", "--member", "n1", "--sync"]), value);
 

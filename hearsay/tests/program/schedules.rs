@@ -36,16 +36,16 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     fs::remove_file(big).unwrap();
     // The file `big` was uploaded as an artifact. Each row of the list begins with a SHA-256 in 64 hexadecimal digits.
     let artifact = demo.print(&words("artifact ls")).lines().nth(1).unwrap()[..64].to_owned();
-    let kept = demo.run(&["artifact", "rm", &artifact]);
+    let refused = demo.run(&["artifact", "rm", &artifact]);
     assert!(
-        kept.code == Some(1) && kept.error.contains("the schedule patch uses the artifact"),
-        "{kept:?}"
+        refused.code == Some(1) && refused.error.contains("the schedule patch uses the artifact"),
+        "{refused:?}"
     );
 
-    let ran = demo.print(&words("schedule run patch"));
+    let run_output = demo.print(&words("schedule run patch"));
     assert!(
-        ran.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000,
-        "{ran}"
+        run_output.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000,
+        "{run_output}"
     );
 
     let shown = demo.print(&words("schedule show patch"));
@@ -79,7 +79,7 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
 #[test]
 fn flags_that_the_work_would_ignore_are_refused() {
     let demo = Demo::up("1");
-    for wrong in [
+    for wrong_flags in [
         "",
         " --job f --on all",
         " --job f --security",
@@ -91,10 +91,10 @@ fn flags_that_the_work_would_ignore_are_refused() {
         " --patch --on all --detach",
         " --patch --on all --param a=b",
     ] {
-        let ended = demo.run(&words(&format!("schedule add a{wrong}")));
+        let ended = demo.run(&words(&format!("schedule add a{wrong_flags}")));
         assert!(
             ended.code == Some(2) && ended.error.contains("Usage:"),
-            "{wrong}: {ended:?}"
+            "{wrong_flags}: {ended:?}"
         );
     }
 
@@ -114,7 +114,7 @@ fn flags_that_the_work_would_ignore_are_refused() {
     assert!(
         ["@yearly Asia/Tokyo", "packages  lib*", "security  true", "canary    0"]
             .iter()
-            .all(|it| shown.contains(it)),
+            .all(|part| shown.contains(part)),
         "{shown}"
     );
 }
@@ -140,11 +140,11 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
         "UTC",
     ]);
     // Each run appends one byte to the file.
-    let count = || fs::read_to_string(&runs).unwrap().len();
+    let run_count = || fs::read_to_string(&runs).unwrap().len();
 
     for _ in 0..2 {
-        let before = count();
-        until("a run", || count() > before);
+        let before = run_count();
+        until("a run", || run_count() > before);
         let pid = fs::read_to_string(demo.0.path("demo/server/lock"))
             .unwrap()
             .trim()
@@ -161,13 +161,13 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
     let jobs = || {
         demo.print(&words("job ls --json --limit 0"))
             .lines()
-            .map(|it| it.parse().unwrap())
+            .map(|line| line.parse().unwrap())
             .collect::<Vec<Value>>()
     };
     until("the last run", || jobs().iter().all(|job| job["state"] == "SUCCESSFUL"));
 
     // The idempotency key of a scheduled job ends with the time at which the run was due.
-    let due = |job: &Value| {
+    let due_time = |job: &Value| {
         job["request_key"]
             .as_str()
             .unwrap()
@@ -177,15 +177,15 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
             .parse::<u64>()
             .unwrap()
     };
-    let times = BTreeSet::from_iter(jobs().iter().map(due));
-    assert_eq!((times.len(), jobs().len()), (count(), count()));
+    let times = BTreeSet::from_iter(jobs().iter().map(due_time));
+    assert_eq!((times.len(), jobs().len()), (run_count(), run_count()));
 }
 
 #[test]
 fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
     let demo = Demo::up("1");
-    let end = demo.0.path("end");
-    let line = format!("until [ -e {} ]; do sleep 0.05; done; false", end.display());
+    let end_marker = demo.0.path("end");
+    let line = format!("until [ -e {} ]; do sleep 0.05; done; false", end_marker.display());
     let job = demo.0.write(
         "job.toml",
         &format!("[[stage]]\non = 'h1'\nexec.command = ['sh', '-c', '{line}']\n"),
@@ -202,16 +202,16 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
         "UTC",
     ]);
 
-    let await_last = |last: &str| {
+    let wait_for_last_run = |last: &str| {
         test_support::until_seen(
             last,
             || demo.print(&["schedule", "ls"]),
             |table| table.trim_end().ends_with(last),
         );
     };
-    await_last("skipped");
+    wait_for_last_run("skipped");
 
     demo.print(&["schedule", "pause", "slow"]);
-    std::fs::write(end, "").unwrap();
-    await_last("job 1 FAILED");
+    std::fs::write(end_marker, "").unwrap();
+    wait_for_last_run("job 1 FAILED");
 }

@@ -9,7 +9,8 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     let demo = Demo::up("1");
     // The script prints the secret in two separate writes, and then whole on standard error. It ends with `tig`, which
     // begins like the secret but must not be hidden.
-    let split = r#"printf "a ${TOKEN%-*}"; sleep 0.1; echo "-${TOKEN#*-} b"; echo "$PLAIN $TOKEN" >&2; printf tig"#;
+    let split_script =
+        r#"printf "a ${TOKEN%-*}"; sleep 0.1; echo "-${TOKEN#*-} b"; echo "$PLAIN $TOKEN" >&2; printf tig"#;
     let flags = [
         "--on",
         "h1",
@@ -18,18 +19,18 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
         "--secret-env=TOKEN=tiger-lily",
         "--shell",
     ];
-    let printed = demo.print(&[&["exec"], &flags[..], &[split]].concat());
+    let printed = demo.print(&[&["exec"], &flags[..], &[split_script]].concat());
     assert!(
         printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"),
         "{printed}"
     );
 
-    let failing = r#"echo "out $TOKEN"; echo "error $TOKEN" >&2; false"#;
+    let failing_script = r#"echo "out $TOKEN"; echo "error $TOKEN" >&2; false"#;
     let batch = demo.run(
         &[
             &["batch", "run", "--count", "1", "--stdout-only"],
             &flags[..],
-            &[failing],
+            &[failing_script],
         ]
         .concat(),
     );
@@ -56,13 +57,13 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     assert!(!demo.print(&["history"]).contains("echo $TOKEN\n"));
     assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
 
-    let found = clean("grep")
+    let grep = clean("grep")
         .args(["-rl", "-e", "tiger-lily"])
         .arg(demo.0.path("demo/server"))
         .output()
         .unwrap();
     // grep exits with 1 if it finds nothing.
-    assert_eq!((found.status.code(), found.stdout.as_slice()), (Some(1), &b""[..]));
+    assert_eq!((grep.status.code(), grep.stdout.as_slice()), (Some(1), &b""[..]));
 
     assert!(demo.run(&["job", "rm", "2"]).error.contains("`hearsay batch rm 1`"));
     assert_eq!(demo.print(&["job", "rm", "1"]), "removed job 1\n");
@@ -76,7 +77,7 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
 fn a_webhook_shows_its_secret_once_and_its_url_never() {
     let demo = Demo::up("1");
     // The listener is dropped at once, so this port refuses connections.
-    let closed = std::net::TcpListener::bind("127.0.0.1:0")
+    let closed_address = std::net::TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
         .unwrap();
@@ -85,7 +86,7 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
         "webhook",
         "add",
         "chat",
-        &format!("http://{closed}/token"),
+        &format!("http://{closed_address}/token"),
         "--events",
         "HOST.LOST",
     ]);
@@ -104,7 +105,7 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
     ]);
     let listed = demo.print(&["webhook", "ls"]);
     assert!(
-        listed.ends_with(&format!("http://{closed}  starting  job.failed,host.lost\n")),
+        listed.ends_with(&format!("http://{closed_address}  starting  job.failed,host.lost\n")),
         "{listed}"
     );
 

@@ -15,23 +15,23 @@ const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 ///
 /// The agent reads a configuration folder, in which `1.json` has its name and addresses, `2.json` has `config`, and a
 /// third file must be ignored.
-fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
+fn start(sandbox: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
     let name = format!("n{number}");
-    let ip = |number| place.address(number).replace(":7400", "");
+    let ip = |number| sandbox.address(number).replace(":7400", "");
     let base = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
-    fs::create_dir_all(place.path(&name)).unwrap();
-    place.write(&format!("{name}/1.json"), &format!("\u{feff}{base}"));
-    place.write(&format!("{name}/2.json"), &config.to_string());
-    place.write(&format!("{name}/README"), "This is no JSON.");
+    fs::create_dir_all(sandbox.path(&name)).unwrap();
+    sandbox.write(&format!("{name}/1.json"), &format!("\u{feff}{base}"));
+    sandbox.write(&format!("{name}/2.json"), &config.to_string());
+    sandbox.write(&format!("{name}/README"), "This is no JSON.");
 
-    let api = place.path(&format!("{name}.sock"));
-    let log = place.path(&format!("{name}.log"));
+    let api = sandbox.path(&format!("{name}.sock"));
+    let log = sandbox.path(&format!("{name}.log"));
     let mut command = hearsay(&["agent", "--serf-config", &name]);
     command
         .args(flags)
         .env("HEARSAY_API", &api)
         .env("HEARSAY_TOKEN", "secret")
-        .current_dir(place.path(""));
+        .current_dir(sandbox.path(""));
     let agent = Agent {
         process: Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap()),
         api,
@@ -44,17 +44,17 @@ fn start(place: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
 
 #[test]
 fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
-    let place = Place::new(170);
-    let last = place.write(
+    let sandbox = Place::new(170);
+    let last_file = sandbox.write(
         "last",
         r#"{"Tags": {"b": 1.10}, "node_name": "", "discover": "b", "colour": 1}"#,
     );
     let config = json!({ "tags": { "a": "1", "b": "1" }, "role": "web", "discover": "a", "log_level": "ERR" });
     let mut n1 = start(
-        &place,
+        &sandbox,
         1,
         &config,
-        &["--serf-config", &last, "--tags", "a=flag", "--log", "info"],
+        &["--serf-config", &last_file, "--tags", "a=flag", "--log", "info"],
     );
 
     n1.print(&["tags", "passing=1"]);
@@ -67,20 +67,20 @@ fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
     n1.process.terminate();
     n1.wait_for_log("goodbye=false");
     let log = fs::read_to_string(&n1.log).unwrap();
-    let keys = log
+    let warned_keys = log
         .lines()
         .filter_map(|line| line.split_once(" has no effect")?.0.rsplit(' ').next());
-    assert_eq!(keys.collect::<Vec<_>>(), ["log_level", "colour", "discover"]);
+    assert_eq!(warned_keys.collect::<Vec<_>>(), ["log_level", "colour", "discover"]);
 }
 
 #[test]
 fn handlers_begin_with_the_members_and_follow_a_reload() {
-    let place = Place::new(171);
-    let n1 = start(&place, 1, &json!({ "encrypt_key": KEY }), &[]);
-    let members = "member-join,member-leave=echo $SERF_EVENT $(cut -f1) >> out";
-    let handlers = [members, "query=echo a$HEARSAY_TOKEN; echo b >&2"];
+    let sandbox = Place::new(171);
+    let n1 = start(&sandbox, 1, &json!({ "encrypt_key": KEY }), &[]);
+    let member_handler = "member-join,member-leave=echo $SERF_EVENT $(cut -f1) >> out";
+    let handlers = [member_handler, "query=echo a$HEARSAY_TOKEN; echo b >&2"];
     let mut n2 = start(
-        &place,
+        &sandbox,
         2,
         &json!({ "encrypt_key": KEY, "role": "db", "event_handlers": handlers }),
         &[],
@@ -94,19 +94,19 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
             .contains("no live member has these tags")
     );
 
-    place.write(
+    sandbox.write(
         "n2/2.json",
-        &json!({ "event_handlers": [members, "member-join=cut -f1 >> new"] }).to_string(),
+        &json!({ "event_handlers": [member_handler, "member-join=cut -f1 >> new"] }).to_string(),
     );
     n2.process.signal(Signal::HUP);
     n2.wait_for_log("changed=\"tags,event_handlers\" restart=\"encrypt_key\"");
-    wait_for(&place.path("new"), "n1\nn2\n");
+    wait_for(&sandbox.path("new"), "n1\nn2\n");
 
     n2.print(&["leave"]);
     assert_eq!(n2.process.end(), Some(0));
     n1.wait_for_log("member left name=\"n2\"");
 
-    let out = fs::read_to_string(place.path("out")).unwrap();
+    let out = fs::read_to_string(sandbox.path("out")).unwrap();
     let mut lines: Vec<_> = out.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["member-join n1", "member-join n2", "member-leave n2"]);
@@ -114,46 +114,52 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
 
 #[test]
 fn tags_are_saved_before_they_change() {
-    let place = Place::new(172);
+    let sandbox = Place::new(172);
     let config = json!({ "tags_file": "state/tags" });
-    let n1 = start(&place, 1, &config, &[]);
+    let n1 = start(&sandbox, 1, &config, &[]);
 
     assert!(n1.run(&["tags", "lost=1"]).error.contains("cannot write state/tags"));
-    fs::create_dir(place.path("state")).unwrap();
+    fs::create_dir(sandbox.path("state")).unwrap();
     n1.print(&["tags", "kept=1"]);
 
     // Dropping the agent kills it, so it cannot save anything on its way out.
     drop(n1);
-    let n1 = start(&place, 1, &config, &[]);
+    let n1 = start(&sandbox, 1, &config, &[]);
     assert_eq!(n1.print(&["tags"]), "kept=1\n");
 
     n1.print(&["tags", "kept=2"]);
-    place.write("state/tags", r#"{"kept":"1"}"#);
+    sandbox.write("state/tags", r#"{"kept":"1"}"#);
     n1.print(&["reload"]);
     assert_eq!(n1.print(&["tags"]), "kept=1\n", "a restored file applies");
-    place.write("state/tags", "\u{feff}{\"kept\": 3}\r\n");
+    sandbox.write("state/tags", "\u{feff}{\"kept\": 3}\r\n");
     n1.print(&["reload"]);
-    assert!(!place.path("state/tags.replaced-1").exists(), "nothing was lost so far");
+    assert!(
+        !sandbox.path("state/tags.replaced-1").exists(),
+        "nothing was lost so far"
+    );
 
     let edited = r#"{"kept":"3","by-hand":"1"}"#;
-    place.write("state/tags", edited);
+    sandbox.write("state/tags", edited);
     n1.print(&["tags", "kept=4"]);
     n1.wait_for_log("state/tags.replaced-1");
-    assert_eq!(fs::read_to_string(place.path("state/tags.replaced-1")).unwrap(), edited);
+    assert_eq!(
+        fs::read_to_string(sandbox.path("state/tags.replaced-1")).unwrap(),
+        edited
+    );
     n1.print(&["tags", "kept=5"]);
-    assert!(!place.path("state/tags.replaced-2").exists());
+    assert!(!sandbox.path("state/tags.replaced-2").exists());
 }
 
 #[test]
 fn a_handler_that_hangs_does_not_outlive_the_agent() {
-    let place = Place::new(173);
+    let sandbox = Place::new(173);
     let mut n1 = start(
-        &place,
+        &sandbox,
         1,
         &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }),
         &[],
     );
-    wait_for(&place.path("pid"), "\n");
+    wait_for(&sandbox.path("pid"), "\n");
 
     for name in ["a", "b", "c"] {
         n1.print(&["event", name]);
@@ -161,7 +167,7 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
 
     n1.process.terminate();
     n1.wait_for_log("the running one is killed, and 3 further entries are skipped");
-    let stat = format!("/proc/{}/stat", fs::read_to_string(place.path("pid")).unwrap().trim());
+    let stat = format!("/proc/{}/stat", fs::read_to_string(sandbox.path("pid")).unwrap().trim());
     until("the end of the handler", || {
         fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "))
     });
@@ -169,27 +175,27 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
 
 #[test]
 fn a_crash_with_waiting_handlers_is_reported_at_the_next_start() {
-    let place = Place::new(183);
+    let sandbox = Place::new(183);
     // The handler for the event `crash` kills its own agent.
     let config = json!({ "snapshot_path": "snapshot", "event_handlers": ["user:crash=kill -9 $PPID"] });
-    let mut n1 = start(&place, 1, &config, &[]);
+    let mut n1 = start(&sandbox, 1, &config, &[]);
 
     n1.run(&["event", "crash"]);
     assert_eq!(n1.process.end(), None);
 
-    let mut n1 = start(&place, 1, &config, &[]);
+    let mut n1 = start(&sandbox, 1, &config, &[]);
     n1.wait_for_log("killed while its handlers had work");
     n1.process.terminate();
 
-    let n1 = start(&place, 1, &config, &[]);
+    let n1 = start(&sandbox, 1, &config, &[]);
     n1.wait_for_log("serving");
     assert!(!fs::read_to_string(&n1.log).unwrap().contains("killed"));
 }
 
 #[test]
 fn protection_takes_effect_or_the_agent_does_not_start() {
-    let place = Place::new(174);
-    let settings = place.write("agent.toml", &format!("serf_config = {:?}", place.path("serf.json")));
+    let sandbox = Place::new(174);
+    let settings = sandbox.write("agent.toml", &format!("serf_config = {:?}", sandbox.path("serf.json")));
 
     for (config, expected) in [
         (
@@ -208,14 +214,14 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
         (json!({ "event_handlers": ["A=1 ./script"] }), "Put *= before"),
         (json!([KEY]), "serf.json:1: expected a JSON object"),
     ] {
-        place.write("serf.json", &config.to_string());
-        let api = place.path("api");
+        sandbox.write("serf.json", &config.to_string());
+        let api = sandbox.path("api");
         let ended = run(&[
             "agent",
             "--config",
             &settings,
             "--bind",
-            &place.address(1),
+            &sandbox.address(1),
             "--api",
             api.to_str().unwrap(),
         ]);
@@ -230,20 +236,20 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
 
 #[test]
 fn a_new_member_handles_old_events_only_on_request() {
-    let place = Place::new(181);
-    let n1 = start(&place, 1, &json!({}), &[]);
+    let sandbox = Place::new(181);
+    let n1 = start(&sandbox, 1, &json!({}), &[]);
     n1.print(&["event", "deploy", "old"]);
 
     // The handler of each agent appends to a file that is named after its setting: `true` or `false`.
     let config =
         |replay: bool| json!({ "replay_on_join": replay, "event_handlers": [format!("user=cat >> {replay}")] });
-    let n2 = start(&place, 2, &config(false), &[]);
-    let _n3 = start(&place, 3, &config(true), &[]);
+    let n2 = start(&sandbox, 2, &config(false), &[]);
+    let _n3 = start(&sandbox, 3, &config(true), &[]);
 
     n2.wait_for_log("handlers skip the event");
-    wait_for(&place.path("true"), "old\n");
+    wait_for(&sandbox.path("true"), "old\n");
 
     n1.print(&["event", "deploy", "new"]);
-    wait_for(&place.path("false"), "new\n");
-    assert_eq!(fs::read_to_string(place.path("false")).unwrap(), "new\n");
+    wait_for(&sandbox.path("false"), "new\n");
+    assert_eq!(fs::read_to_string(sandbox.path("false")).unwrap(), "new\n");
 }

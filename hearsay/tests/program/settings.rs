@@ -5,12 +5,12 @@ use crate::support::{Place, hearsay, run};
 
 #[test]
 fn a_wrong_value_is_named_with_its_place() {
-    let place = Place::new(50);
-    let unknown = place.write("unknown.toml", "name = \"n1\"\n\ncolour = 1\n");
-    let number = place.write("number.toml", "log = 3\n");
-    let nested = place.write("nested.toml", "[protocol]\nfan = 2\n");
-    let broken = place.write("broken.toml", "name = \"n1\"\nbind\n");
-    let level = place.write("level.toml", "log = \"loud\"\n");
+    let sandbox = Place::new(50);
+    let unknown = sandbox.write("unknown.toml", "name = \"n1\"\n\ncolour = 1\n");
+    let number = sandbox.write("number.toml", "log = 3\n");
+    let nested = sandbox.write("nested.toml", "[protocol]\nfan = 2\n");
+    let broken = sandbox.write("broken.toml", "name = \"n1\"\nbind\n");
+    let level = sandbox.write("level.toml", "log = \"loud\"\n");
 
     for (arguments, expected) in [
         (
@@ -75,9 +75,9 @@ fn a_wrong_value_is_named_with_its_place() {
 
 #[test]
 fn a_flag_goes_before_a_variable_and_that_before_the_file() {
-    let place = Place::new(51);
-    let file = place.write("a.toml", "name = \"file\"\ntags = { rack = \"1\" }\nlog = \"info\"\n");
-    let mut agent = place.start(1, &["--config", &file]);
+    let sandbox = Place::new(51);
+    let file = sandbox.write("a.toml", "name = \"file\"\ntags = { rack = \"1\" }\nlog = \"info\"\n");
+    let mut agent = sandbox.start(1, &["--config", &file]);
     agent.wait_for_log("started name=\"n1\" address=127.0.51.1:7400");
     agent.process.terminate();
 
@@ -92,16 +92,25 @@ fn a_flag_goes_before_a_variable_and_that_before_the_file() {
 
 #[test]
 fn settings_work_as_people_type_them() {
-    let place = Place::new(178);
+    let sandbox = Place::new(178);
     let text = "\u{feff}protocol = \"wan\"\r\njoin = \"a,b\"\r\n[tags]\r\nrack = 7\r\nv = 1.10\r\nkeyring = \"k\"\r\n";
-    let n1 = place.start(1, &["--config", &place.write("a.toml", text)]);
+    let n1 = sandbox.start(1, &["--config", &sandbox.write("a.toml", text)]);
     n1.wait_for_log("a.toml:6: `keyring` is a tag here");
 
-    let seed = place.address(1);
-    let nobody = place.address(9);
-    let n2 = place.start(
+    let seed = sandbox.address(1);
+    let unused_address = sandbox.address(9);
+    let n2 = sandbox.start(
         2,
-        &["--join", &seed, "--join", &nobody, "--tags", "a=1,b=2", "--tag", "c=3"],
+        &[
+            "--join",
+            &seed,
+            "--join",
+            &unused_address,
+            "--tags",
+            "a=1,b=2",
+            "--tag",
+            "c=3",
+        ],
     );
     n2.print(&["members", "--wait", "2"]);
 
@@ -111,7 +120,7 @@ fn settings_work_as_people_type_them() {
 
 #[test]
 fn a_file_of_the_wrong_kind_is_named_as_such() {
-    let place = Place::new(179);
+    let sandbox = Place::new(179);
     for (text, expected) in [
         ("{\"node_name\": \"n1\"}", "--serf-config"),
         ("node_name = \"n1\"", "see `name`"),
@@ -127,7 +136,7 @@ fn a_file_of_the_wrong_kind_is_named_as_such() {
         ("keyring = \"\"", "keyring: the value is empty"),
         ("n\0a\0m\0e\0", "UTF-16"),
     ] {
-        let ended = run(&["agent", "--config", &place.write("a", text)]);
+        let ended = run(&["agent", "--config", &sandbox.write("a", text)]);
         assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
     }
 }

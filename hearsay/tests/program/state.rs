@@ -31,8 +31,8 @@ fn failure(agent: &Agent, arguments: &[&str]) -> String {
 
 #[test]
 fn keys_are_set_read_watched_and_deleted() {
-    let place = Place::new(241);
-    let [n1, n2, n3] = place.three();
+    let sandbox = Place::new(241);
+    let [n1, n2, n3] = sandbox.three();
 
     n1.print(&["state", "set", "svc/web ?&#%", "-1"]);
     n2.print(&["state", "set", "svc/web ?&#%", "80\u{1b}[2J"]);
@@ -69,7 +69,7 @@ fn keys_are_set_read_watched_and_deleted() {
     // n2 already has 60,000 bytes of state, so this value exceeds the default limit of 64 KiB.
     assert!(failure(&n2, &["state", "set", "more", &"x".repeat(6_000)]).contains("raise state_max"));
 
-    let n4 = place.start(4, &["--state-memory", "1000"]);
+    let n4 = sandbox.start(4, &["--state-memory", "1000"]);
     until("it lacks room", || {
         n4.run(&["state", "ls"])
             .error
@@ -80,9 +80,9 @@ fn keys_are_set_read_watched_and_deleted() {
 
 #[test]
 fn a_long_message_reaches_a_pipe_or_fails() {
-    let place = Place::new(242);
-    let n1 = place.start(1, &[]);
-    let n2 = place.start(2, &["--long-messages"]);
+    let sandbox = Place::new(242);
+    let n1 = sandbox.start(1, &[]);
+    let n2 = sandbox.start(2, &["--long-messages"]);
     until("both have names", || {
         [&n1, &n2]
             .iter()
@@ -135,9 +135,9 @@ fn a_long_message_reaches_a_pipe_or_fails() {
 
 #[test]
 fn an_option_lets_a_leave_succeed_although_nobody_confirms_the_state() {
-    let place = Place::new(243);
-    let mut n1 = place.start(1, &[]);
-    let mut n2 = place.start(2, &[]);
+    let sandbox = Place::new(243);
+    let mut n1 = sandbox.start(1, &[]);
+    let mut n2 = sandbox.start(2, &[]);
     n1.print(&["members", "--wait", "2"]);
     n2.process.0.kill().unwrap();
     n2.process.0.wait().unwrap();

@@ -78,11 +78,9 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
     // A list of this size is uploaded as an artifact.
     let lines: String = (0..20).map(|number| format!("{number:04000}\n")).collect();
     let list = demo.0.write("list", &lines);
-    assert!(
-        demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"])
-            .out
-            == lines
-    );
+    let echoed = demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"]);
+    assert!(echoed.out == lines);
+
     // The list of jobs has only its heading, because it leaves out the jobs of batches.
     assert_eq!(demo.print(&["job", "ls"]).lines().count(), 1);
     assert_eq!(demo.print(&["batch", "ls", "--json"]).lines().count(), 3);
@@ -167,7 +165,7 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
         "batch", "run", "--on", "all", "--count", "30", "--", "sh", "-c", &script,
     ];
 
-    let run = start(&demo, &arguments);
+    let batch = start(&demo, &arguments);
     until("the first items", || show(&demo, "1")["successful"] == 3);
     let partial = demo.run(&["batch", "output", "1"]);
     assert!(
@@ -179,19 +177,19 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
     fs::write(&gate, "").unwrap();
     demo.print(&["demo", "up", "2"]);
 
-    let ended = finish(run);
+    let ended = finish(batch);
     assert_eq!(
         (ended.code, ended.out),
         (Some(0), (0..30).map(|number| format!("{number}\n")).collect())
     );
 
     fs::remove_file(&gate).unwrap();
-    let mut run = start(&demo, &arguments);
-    drop(run.stdout.take());
+    let mut batch = start(&demo, &arguments);
+    drop(batch.stdout.take());
     until("the first items", || show(&demo, "2")["successful"] == 3);
 
-    kill_process(Pid::from_child(&run), Signal::INT).unwrap();
-    let ended = finish(run);
+    kill_process(Pid::from_child(&batch), Signal::INT).unwrap();
+    let ended = finish(batch);
     assert!(
         ended.code == Some(1) && ended.error.contains("standard output was closed"),
         "{ended:?}"
@@ -206,7 +204,7 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
 fn the_habits_of_xargs_are_named() {
     let demo = Demo::up("1");
 
-    let run = |list: &str| {
+    let run_each = |list: &str| {
         demo.run(&[
             "batch",
             "run",
@@ -219,8 +217,8 @@ fn the_habits_of_xargs_are_named() {
         ])
     };
 
-    assert!(run("a\n").error.contains("warning: the command has no {}"));
-    assert!(run("a\0b\0").error.contains("has NUL characters"));
+    assert!(run_each("a\n").error.contains("warning: the command has no {}"));
+    assert!(run_each("a\0b\0").error.contains("has NUL characters"));
 }
 
 #[test]

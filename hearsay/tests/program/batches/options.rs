@@ -19,12 +19,12 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
     let demo = Demo::up("1");
     let list = demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n");
     let folder = demo.0.path("").display().to_string();
-    let rename = |more: &[&str]| {
+    let rename = |flags: &[&str]| {
         run(
             &demo,
             &[
                 &["--each", &list, "--cwd", &folder],
-                more,
+                flags,
                 &["--", "mv", "{}", "{.}.md"],
             ]
             .concat(),
@@ -154,16 +154,16 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
     let secrets = demo.0.write("secrets", "A=\"{\"id\":7}\"\n");
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
     let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
-    let output = |more: &[&str]| {
-        start(&demo, &[&["batch", "run", "--on", "h1"], more, &flags].concat())
+    let run_with = |extra_flags: &[&str]| {
+        start(&demo, &[&["batch", "run", "--on", "h1"], extra_flags, &flags].concat())
             .wait_with_output()
             .unwrap()
     };
 
-    let mixed = String::from_utf8_lossy(&output(&[]).stdout).into_owned();
+    let mixed = String::from_utf8_lossy(&run_with(&[]).stdout).into_owned();
     assert!(mixed.contains("hearsay: warning") && mixed.contains("trouble0"));
 
-    let ended = output(&["--stdout-only"]);
+    let ended = run_with(&["--stdout-only"]);
     assert_eq!(
         (ended.status.code(), &ended.stdout[..]),
         (Some(1), &b"out0\xffout2\xff"[..])

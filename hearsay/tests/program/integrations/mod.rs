@@ -12,25 +12,25 @@ use serde_json::json;
 use crate::jobs::Demo;
 use crate::support::{Place, run, wait_for};
 
-/// Starts a demo with one host in the folder of `place`, and passes `flags` to its server.
-fn up(place: Place, flags: &[&str]) -> Demo {
-    let demo = Demo(place);
+/// Starts a demo with one host in the folder of `sandbox`, and passes `flags` to its server.
+fn up(sandbox: Place, flags: &[&str]) -> Demo {
+    let demo = Demo(sandbox);
     demo.print(&[&["demo", "up", "1", "--"], flags].concat());
     demo
 }
 
 #[test]
 fn services_that_never_respond_delay_no_job() {
-    let place = Place::new(0);
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = silent.local_addr().unwrap();
-    let folder = place.path("drop");
+    let sandbox = Place::new(0);
+    let silent_listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent_listener.local_addr().unwrap();
+    let folder = sandbox.path("drop");
     let kafka = format!("kafka://ci:secret@{address}?sasl=plain");
     let redis = format!("redis://:secret@{address}");
     let flags =
         format!("--kafka {kafka} --kafka-account admin --redis {redis} --redis-account admin --drop-account admin");
     let demo = up(
-        place,
+        sandbox,
         &flags
             .split(' ')
             .chain(["--drop", folder.to_str().unwrap()])
@@ -50,7 +50,7 @@ fn services_that_never_respond_delay_no_job() {
     wait_for(&folder.join("out/a.json"), "\"SUCCESSFUL\"");
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "dropped\n");
 
-    drop(silent);
+    drop(silent_listener);
     let log = demo.0.path("demo/server.log");
     wait_for(&log, &format!("cannot use Kafka at {address}"));
     wait_for(&log, &format!("cannot read hearsay:tasks in Redis at {address}"));
@@ -146,10 +146,10 @@ fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
         "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n"
     );
 
-    let said = demo.print(&["ask", "why?"]);
+    let advice = demo.print(&["ask", "why?"]);
     assert!(
-        said.contains("\n\nThe proposed job was dropped: it fails a dry run: ") && said.contains("h9"),
-        "{said}"
+        advice.contains("\n\nThe proposed job was dropped: it fails a dry run: ") && advice.contains("h9"),
+        "{advice}"
     );
 }
 
@@ -175,6 +175,9 @@ fn the_model_is_told_why_a_service_is_down() {
         Some(1)
     );
 
-    let told = demo.print(&["ask", "why is zk down?", "--dry-run"]);
-    assert!(told.contains("0 of 1 members healthy\n- zk, node on h1: "), "{told}");
+    let prompt = demo.print(&["ask", "why is zk down?", "--dry-run"]);
+    assert!(
+        prompt.contains("0 of 1 members healthy\n- zk, node on h1: "),
+        "{prompt}"
+    );
 }

@@ -36,8 +36,8 @@ impl Site {
 fn a_server_moves_and_its_host_is_not_enrolled_again() {
     let site = Site::new(191);
     let http = site.place.address(200);
-    let old = site.place.address(201);
-    let mut server = site.serve(&["--http", &http, "--listen", &old]);
+    let old_address = site.place.address(201);
+    let mut server = site.serve(&["--http", &http, "--listen", &old_address]);
     site.wait_for_log("which only this machine can reach", 1);
     site.print("login", &["login", &http]);
 
@@ -52,11 +52,18 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     // The server first moves to another address and port, and the agent gets the changed token as a flag.
     agent.process.terminate();
     server.terminate();
-    let new = "127.0.191.202:7411";
-    let mut server = site.serve(&["--http", &http, "--listen", new]);
+    let new_address = "127.0.191.202:7411";
+    let mut server = site.serve(&["--http", &http, "--listen", new_address]);
     let mut agent = site.place.start(
         1,
-        &["--data", &data, "--join", "", "--server", &token.replace(&old, new)],
+        &[
+            "--data",
+            &data,
+            "--join",
+            "",
+            "--server",
+            &token.replace(&old_address, new_address),
+        ],
     );
     site.wait_for_host();
     assert!(
@@ -94,7 +101,7 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     writeln!(
         agent.0.stdin.take().unwrap(),
         "{}",
-        token.replace(&old, "localhost:7191")
+        token.replace(&old_address, "localhost:7191")
     )
     .unwrap();
 
@@ -187,7 +194,7 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
         .cert
         .der()
         .to_vec();
-    let [new, enrolled] = addresses.map(|server| {
+    let [new_token, enrolled_token] = addresses.map(|server| {
         JoinToken {
             server,
             secret: vec![7; 16],
@@ -201,9 +208,9 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
     fs::create_dir(site.file("enrolled")).unwrap();
     site.place.write(
         "enrolled/server",
-        &serde_json::json!({ "token": enrolled, "key": "0f" }).to_string(),
+        &serde_json::json!({ "token": enrolled_token, "key": "0f" }).to_string(),
     );
-    let agents = [(1, "new", new), (2, "enrolled", enrolled)].map(|(number, data, token)| {
+    let agents = [(1, "new", new_token), (2, "enrolled", enrolled_token)].map(|(number, data, token)| {
         site.place
             .start(number, &["--data", &site.file(data), "--server", &token])
     });

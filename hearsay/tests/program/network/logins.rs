@@ -59,10 +59,10 @@ impl Authority {
         }
     }
 
-    /// Returns a certificate in PEM for `key` and the host `name`, which expires on 1 January of the year `until`.
-    fn issue(&self, key: &KeyPair, name: &str, until: i32) -> String {
+    /// Returns a certificate in PEM for `key` and the host `name`, which expires on 1 January of `expiry_year`.
+    fn issue(&self, key: &KeyPair, name: &str, expiry_year: i32) -> String {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
-        params.not_after = date_time_ymd(until, 1, 1);
+        params.not_after = date_time_ymd(expiry_year, 1, 1);
         pem("CERTIFICATE", params.signed_by(key, &self.issuer).unwrap().der())
     }
 }
@@ -81,12 +81,12 @@ impl Server {
     fn start(network: u8, chain: &str, key: &KeyPair) -> Self {
         let site = Site::new(network);
         let (chain, key) = Self::write(&site, chain, key);
-        let any = "127.0.0.1:0";
+        let any_port = "127.0.0.1:0";
         let process = site.serve(&[
             "--http",
-            any,
+            any_port,
             "--listen",
-            any,
+            any_port,
             "--certificate",
             &chain,
             "--certificate-key",
@@ -94,12 +94,12 @@ impl Server {
         ]);
 
         let log = site.read("log");
-        let by_address = log.split("api=").nth(1).unwrap().split(' ').next().unwrap().to_owned();
+        let logged_url = log.split("api=").nth(1).unwrap().split(' ').next().unwrap();
         Self {
             site,
             process,
-            url: by_address.replace("127.0.0.1", "localhost"),
-            by_address,
+            url: logged_url.replace("127.0.0.1", "localhost"),
+            by_address: logged_url.to_owned(),
         }
     }
 
@@ -126,15 +126,9 @@ impl Server {
 
     /// Returns the certificate fingerprint that the server logged last.
     fn fingerprint(&self) -> String {
-        self.site
-            .read("log")
-            .rsplit("fingerprint=\"")
-            .next()
-            .unwrap()
-            .split('"')
-            .next()
-            .unwrap()
-            .to_owned()
+        let log = self.site.read("log");
+        let rest = log.rsplit("fingerprint=\"").next().unwrap();
+        rest.split('"').next().unwrap().to_owned()
     }
 }
 
@@ -142,8 +136,12 @@ impl Server {
 fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     let authority = Authority::new();
     let stranger = Authority::new();
-    let first = key();
-    let server = Server::start(186, &authority.issue(&first, "hearsay.example.org", VALID), &first);
+    let first_key = key();
+    let server = Server::start(
+        186,
+        &authority.issue(&first_key, "hearsay.example.org", VALID),
+        &first_key,
+    );
     let site = &server.site;
     site.expect(
         "login",
@@ -162,38 +160,41 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     site.place
         .write("cron", &format!("\u{feff}{}", token.replace('\n', "\r\n")));
 
-    // Renews the certificate with a new key. `more` has further certificates that the server presents after its own.
-    let issue = |by: &Authority, name: &str, more: &str| {
+    // Renews the certificate with a new key. The server presents the certificates in `extra_chain` after its own.
+    let renew_with_new_key = |signer: &Authority, name: &str, extra_chain: &str| {
         let key = key();
-        server.renew(&(by.issue(&key, name, VALID) + more), &key);
+        server.renew(&(signer.issue(&key, name, VALID) + extra_chain), &key);
     };
 
     // The login accepts a renewal with the same key. It also accepts a new key from the same authority, if the server
     // presents that authority or the system trusts it.
-    server.renew(&authority.issue(&first, "hearsay.example.org", VALID + 1), &first);
+    server.renew(
+        &authority.issue(&first_key, "hearsay.example.org", VALID + 1),
+        &first_key,
+    );
     site.print("cron", LS);
 
-    issue(&authority, "hearsay.example.org", &authority.pem);
+    renew_with_new_key(&authority, "hearsay.example.org", &authority.pem);
     site.print("cron", LS);
 
-    issue(&authority, "hearsay.example.org", "");
+    renew_with_new_key(&authority, "hearsay.example.org", "");
     site.expect("cron", LS, 1, &format!("a new certificate, {}", server.fingerprint()));
     site.place.write("system.pem", &authority.pem);
     site.print("cron", LS);
 
     // The login refuses a certificate that the same authority issued for another name. It also refuses a certificate
     // from another authority, even if the chain includes the true authority and a signature on its key.
-    issue(&authority, "other.example.org", &authority.pem);
+    renew_with_new_key(&authority, "other.example.org", &authority.pem);
     site.expect("cron", LS, 1, "a new certificate");
-    let vouched = Authority::params()
+    let cross_signed = Authority::params()
         .signed_by(authority.issuer.key(), &stranger.issuer)
         .unwrap();
     let issuers = [
-        pem("CERTIFICATE", vouched.der()),
+        pem("CERTIFICATE", cross_signed.der()),
         stranger.pem.clone(),
         authority.pem.clone(),
     ];
-    issue(&stranger, "hearsay.example.org", &issuers.concat());
+    renew_with_new_key(&stranger, "hearsay.example.org", &issuers.concat());
     site.expect("cron", LS, 1, "a new certificate");
 
     site.expect(
@@ -213,14 +214,19 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
 fn authorities_are_trusted_for_the_name_of_the_server() {
     let authority = Authority::new();
     let stranger = Authority::new();
-    let first = key();
-    let server = Server::start(187, &authority.issue(&first, "localhost", VALID), &first);
+    let first_key = key();
+    let server = Server::start(187, &authority.issue(&first_key, "localhost", VALID), &first_key);
     let site = &server.site;
     let url = server.url.as_str();
     let ca = site.place.write("ca.pem", &authority.pem);
-    let other = site.place.write("other.pem", &stranger.pem);
+    let stranger_ca = site.place.write("other.pem", &stranger.pem);
 
-    site.expect("ca", &["login", url, "--ca", &other], 1, "is not from an authority in ");
+    site.expect(
+        "ca",
+        &["login", url, "--ca", &stranger_ca],
+        1,
+        "is not from an authority in ",
+    );
     site.expect(
         "ca",
         &["login", &server.by_address, "--ca", &ca],
@@ -247,13 +253,13 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
         "warning: its certificate is not for 127.0.0.1",
     );
 
-    let second = key();
-    server.renew(&authority.issue(&second, "localhost", VALID), &second);
+    let second_key = key();
+    server.renew(&authority.issue(&second_key, "localhost", VALID), &second_key);
     for login in ["ca", "cron", "system", "address"] {
         site.print(login, LS);
     }
 
-    server.renew(&stranger.issue(&second, "localhost", VALID), &second);
+    server.renew(&stranger.issue(&second_key, "localhost", VALID), &second_key);
     for arguments in [LS, &["login", url]] {
         site.expect("system", arguments, 1, "is not from a trusted authority");
     }
@@ -263,8 +269,12 @@ fn authorities_are_trusted_for_the_name_of_the_server() {
 
 #[test]
 fn a_fingerprint_is_compared_before_the_password_is_sent() {
-    let first = key();
-    let server = Server::start(188, &Authority::new().issue(&first, "localhost", VALID), &first);
+    let server_key = key();
+    let server = Server::start(
+        188,
+        &Authority::new().issue(&server_key, "localhost", VALID),
+        &server_key,
+    );
     let site = &server.site;
     let url = server.url.as_str();
 
@@ -280,10 +290,10 @@ fn a_fingerprint_is_compared_before_the_password_is_sent() {
         2,
         "64 hexadecimal digits",
     );
-    let plain = url.replace("https", "http");
+    let plain_url = url.replace("https", "http");
     site.expect(
         "login",
-        &["login", &plain, "--fingerprint", &server.fingerprint()],
+        &["login", &plain_url, "--fingerprint", &server.fingerprint()],
         2,
         "write https://",
     );
@@ -310,9 +320,9 @@ fn a_fingerprint_is_compared_before_the_password_is_sent() {
 #[test]
 fn an_expired_certificate_is_refused() {
     let authority = Authority::new();
-    let first = key();
-    let expired = authority.issue(&first, "localhost", EXPIRED);
-    let server = Server::start(189, &expired, &first);
+    let server_key = key();
+    let expired = authority.issue(&server_key, "localhost", EXPIRED);
+    let server = Server::start(189, &expired, &server_key);
     let site = &server.site;
     let url = server.url.as_str();
     site.wait_for_log("chain.pem expired at 2020-01-01", 1);
@@ -334,17 +344,17 @@ fn an_expired_certificate_is_refused() {
     );
 
     // After the renewal the connection succeeds, and the API rejects the login's made-up token.
-    server.renew(&(authority.issue(&first, "localhost", VALID)), &first);
+    server.renew(&authority.issue(&server_key, "localhost", VALID), &server_key);
     site.expect("old", LS, 1, "has ended: hearsay login");
 }
 
 #[test]
 fn a_bad_file_leaves_the_old_certificate_in_use() {
     let authority = Authority::new();
-    let first = key();
-    let second = key();
-    let good = authority.issue(&first, "localhost", VALID);
-    let mut server = Server::start(190, &good, &first);
+    let first_key = key();
+    let second_key = key();
+    let good = authority.issue(&first_key, "localhost", VALID);
+    let mut server = Server::start(190, &good, &first_key);
     let site = &server.site;
     let fingerprint = server.fingerprint();
     let chain = site.file("chain.pem");
@@ -364,9 +374,9 @@ fn a_bad_file_leaves_the_old_certificate_in_use() {
     for (chain, reason) in [
         (String::new(), "there is no certificate"),
         (good.clone(), "KeyMismatch"),
-        (authority.issue(&second, "localhost", EXPIRED), "expired at"),
+        (authority.issue(&second_key, "localhost", EXPIRED), "expired at"),
     ] {
-        server.reload(&chain, &second, "the old certificate stays in use");
+        server.reload(&chain, &second_key, "the old certificate stays in use");
         site.wait_for_log(reason, 1);
         site.expect("login", &check, 1, reason);
         site.print("login", &["login", &server.url, "--fingerprint", &fingerprint]);
@@ -377,10 +387,12 @@ fn a_bad_file_leaves_the_old_certificate_in_use() {
 #[test]
 fn the_stored_logins_of_version_2_are_used() {
     // Runs a command with a sample login, and accepts its connection in place of the server that the login names.
-    let start = |name: &str| {
+    let accept_connection = |name: &str| {
         let file = format!("{}/tests/samples/{name}", env!("CARGO_MANIFEST_DIR"));
         let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
-        let listener = TcpListener::bind(login["server"].as_str().unwrap().split('/').nth(2).unwrap()).unwrap();
+        let server_url = login["server"].as_str().unwrap();
+        let address = server_url.split('/').nth(2).unwrap();
+        let listener = TcpListener::bind(address).unwrap();
         let process = Process(
             hearsay(LS)
                 .env("HEARSAY_LOGIN", file)
@@ -398,7 +410,7 @@ fn the_stored_logins_of_version_2_are_used() {
         (process, accepted.unwrap().0, login)
     };
 
-    let (_process, stream, login) = start("login-2-path.toml");
+    let (_process, stream, login) = accept_connection("login-2-path.toml");
     let head: Vec<_> = BufReader::new(stream)
         .lines()
         .map(Result::unwrap)
@@ -411,7 +423,7 @@ fn the_stored_logins_of_version_2_are_used() {
     );
 
     for name in ["login-2-system.toml", "login-2-authorities.toml"] {
-        let (_process, mut stream, _) = start(name);
+        let (_process, mut stream, _) = accept_connection(name);
         let mut record = [0; 2];
         stream.read_exact(&mut record).unwrap();
         // A TLS record begins with its type, 0x16 for a handshake, and the major version 3.

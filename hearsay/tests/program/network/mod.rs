@@ -21,10 +21,10 @@ struct Site {
 impl Site {
     /// Creates the folder. Addresses for the test are taken from 127.0.`network`.x.
     fn new(network: u8) -> Self {
-        let place = Place::new(network);
+        let sandbox = Place::new(network);
         // This file stands in for the system's certificate authorities (see `run`). At first there are none.
-        place.write("system.pem", "");
-        Self { place }
+        sandbox.write("system.pem", "");
+        Self { place: sandbox }
     }
 
     /// Returns the path of a file in the folder.

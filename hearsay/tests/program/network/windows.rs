@@ -41,25 +41,25 @@ struct Issued {
 
 impl Issued {
     fn new() -> Self {
-        let authority = |name: &str| {
+        let authority_params = |name: &str| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             params
         };
 
-        let [root_key, middle_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
-        let root = authority("root").self_signed(&root_key).unwrap();
-        let middle = authority("middle")
-            .signed_by(&middle_key, &Issuer::new(authority("root"), root_key))
+        let [root_key, intermediate_key, key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let root = authority_params("root").self_signed(&root_key).unwrap();
+        let intermediate = authority_params("middle")
+            .signed_by(&intermediate_key, &Issuer::new(authority_params("root"), root_key))
             .unwrap();
-        let own = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
-        let own = own
-            .signed_by(&key, &Issuer::new(authority("middle"), middle_key))
+        let leaf = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+        let leaf = leaf
+            .signed_by(&key, &Issuer::new(authority_params("middle"), intermediate_key))
             .unwrap();
 
         let site = Site::new(0);
-        let chain = vec![own.der().clone(), middle.der().clone()];
+        let chain = vec![leaf.der().clone(), intermediate.der().clone()];
         site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
         site.place.write(
             "chain.pem",
@@ -71,9 +71,9 @@ impl Issued {
 
     /// Acts as an outside service such as Redis, and asserts that the control server completes a TLS handshake with it.
     ///
-    /// The server is started with `flag`, `url` and the flags in `more`. `HOST` in the URL is replaced by the service's
+    /// The server is started with `flag`, `url` and `extra_flags`. `HOST` in the URL is replaced by the service's
     /// address, and the path of `ca.pem` is appended.
-    fn assert_trusted(&self, flag: &str, url: &str, more: &[&str]) {
+    fn assert_trusted(&self, flag: &str, url: &str, extra_flags: &[&str]) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.file("ca.pem");
 
@@ -87,7 +87,7 @@ impl Issued {
             .unwrap();
 
         let is_postgres = url.starts_with("postgres");
-        let (report, handshake) = mpsc::channel();
+        let (handshake_sender, handshake) = mpsc::channel();
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             if is_postgres {
@@ -97,7 +97,7 @@ impl Issued {
                     .and_then(|()| socket.write_all(b"S"))
                     .unwrap();
             }
-            report.send(
+            handshake_sender.send(
                 ServerConnection::new(Arc::new(config))
                     .unwrap()
                     .complete_io(&mut socket),
@@ -106,7 +106,7 @@ impl Issued {
 
         let mut server = hearsay(&["server", "--data", &self.site.file("server"), flag, &url]);
         let log = std::fs::File::create(self.site.file("log")).unwrap();
-        let _server = Process(server.args(FREE_PORTS).args(more).stderr(log).spawn().unwrap());
+        let _server = Process(server.args(FREE_PORTS).args(extra_flags).stderr(log).spawn().unwrap());
 
         let handshake = handshake.recv_timeout(Duration::from_secs(60));
         assert!(

@@ -70,7 +70,7 @@ fn bad_input_names_its_place_and_starts_nothing() {
             .0
             .print(&["stack", "ls"])
             .lines()
-            .any(|it| it.starts_with("kafka") && it.contains("untested"))
+            .any(|row| row.starts_with("kafka") && row.contains("untested"))
     );
 
     // The server refuses to remove an artifact that a stack or a service uses.
@@ -93,7 +93,7 @@ fn bad_input_names_its_place_and_starts_nothing() {
 #[test]
 fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
     let cluster = Cluster::with_service();
-    let run = |account: &str, arguments: &[&str]| {
+    let run_as = |account: &str, arguments: &[&str]| {
         let output = hearsay(arguments)
             .env("HEARSAY_LOGIN", cluster.path(account))
             .output()
@@ -101,7 +101,7 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
         crate::support::Ended::from(output)
     };
 
-    for (account, role, place) in [("vera", "viewer", "demo"), ("otto", "operator", "other")] {
+    for (account, role, cluster_name) in [("vera", "viewer", "demo"), ("otto", "operator", "other")] {
         cluster.0.print(&[
             "account",
             "add",
@@ -109,7 +109,7 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
             "--role",
             role,
             "--cluster",
-            place,
+            cluster_name,
             "--no-password",
         ]);
         cluster
@@ -118,20 +118,20 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
             .write(account, &cluster.0.print(&["token", "add", "--account", account]));
     }
 
-    assert_eq!(run("vera", &["service", "status", "q"]).code, Some(0));
+    assert_eq!(run_as("vera", &["service", "status", "q"]).code, Some(0));
     assert!(
-        run("vera", &["service", "stop", "q"])
+        run_as("vera", &["service", "stop", "q"])
             .error
             .contains("needs the role operator")
     );
     assert!(
-        run("otto", &["service", "stop", "q", "--cluster", "demo"])
+        run_as("otto", &["service", "stop", "q", "--cluster", "demo"])
             .error
             .contains("demo has no service q")
     );
-    assert_eq!(run("otto", &["service", "ls", "--json"]).out, "");
+    assert_eq!(run_as("otto", &["service", "ls", "--json"]).out, "");
     assert!(
-        run("otto", &["stack", "add", &cluster.path("stack")])
+        run_as("otto", &["stack", "add", &cluster.path("stack")])
             .error
             .contains("needs the role admin")
     );

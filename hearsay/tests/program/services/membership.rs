@@ -58,8 +58,8 @@ impl Cluster {
     /// Starts four hosts, and adds the service `q` with h1 as its head, and h2 and h3 as its hands.
     fn with_pair() -> Self {
         let cluster = Self(Demo::up("4"));
-        let place = &cluster.0.0;
-        let head = format!(
+        let sandbox = &cluster.0.0;
+        let preamble = format!(
             r#"at='{}'; . "$HEARSAY_CONFIG/env"; name=$(basename "$0" .sh)
                called() {{
                    [ ! -e "$at/$HEARSAY_HOST.$name" ] || {{ echo "no $name"; exit 1; }}
@@ -69,20 +69,19 @@ impl Cluster {
         );
 
         for folder in ["head", "hand", "templates"] {
-            fs::create_dir_all(place.path(&format!("stack/{folder}"))).unwrap();
+            fs::create_dir_all(sandbox.path(&format!("stack/{folder}"))).unwrap();
         }
-        for (role, (name, lines)) in ["head", "hand"]
-            .into_iter()
-            .flat_map(|role| SCRIPTS.map(|it| (role, it)))
-        {
-            place.write(&format!("stack/{role}/{name}"), &format!("{head}\n{lines}\n"));
+        for role in ["head", "hand"] {
+            for (name, lines) in SCRIPTS {
+                sandbox.write(&format!("stack/{role}/{name}"), &format!("{preamble}\n{lines}\n"));
+            }
         }
 
-        place.write("stack/stack.toml", MANIFEST);
-        place.write("stack/templates/env.j2", TEMPLATE);
+        sandbox.write("stack/stack.toml", MANIFEST);
+        sandbox.write("stack/templates/env.j2", TEMPLATE);
         cluster.0.print(&["stack", "add", &cluster.path("stack")]);
 
-        let secrets = place.write("secrets", "SECRET=A\n");
+        let secrets = sandbox.write("secrets", "SECRET=A\n");
         cluster.ends(
             &[
                 "add",
@@ -143,8 +142,9 @@ fn new_secrets_roll_like_any_change_and_are_rolled_back() {
         "h1 run fatal_headB",
         "h1 run oneA",
         "h2 run oneA",
+        "h3 run oneA",
     ];
-    assert_eq!(cluster.calls(&["run"]), [&starts[..], &["h3 run oneA"]].concat());
+    assert_eq!(cluster.calls(&["run"]), starts);
 
     cluster.ends(&["restart", "q", "--on", "h3"], 0, "restart q SUCCESSFUL");
     let begun = [
@@ -195,14 +195,14 @@ fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
 #[test]
 fn members_come_and_go_while_the_others_keep_running() {
     let cluster = Cluster::with_pair();
-    let all = ["run", "safe", "join", "admit", "leave"];
+    let scripts = ["run", "safe", "join", "admit", "leave"];
     cluster.ends(
         &["replace", "q", "h2", "h4"],
         0,
         "replace q SUCCESSFUL (job 2): h2 leaves, h4 joins as hand",
     );
 
-    let mut calls = cluster.calls(&all);
+    let mut calls = cluster.calls(&scripts);
     calls.retain(|call| call != "h4 run oneA");
     assert_eq!(calls, ["h4 join", "h4 admit", "h2 safe", "h3 leave h2 2"]);
     // Each detail has the member's role, its offset, and the host that it takes for the head.

@@ -24,7 +24,8 @@ const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'
 /// The scripts of the stack `quorum`. A running member writes its process id to the file `HOST.pid`, and its setting
 /// `word` to `HOST.word`. Two running members form a quorum.
 ///
-/// `Cluster::up` puts a preamble before each script, which defines `$at` (the test's folder), `runs` and `count`.
+/// `Cluster::up` puts a preamble before each script, which defines `$at` (the test's folder), and the shell functions
+/// "runs" and "count".
 const SCRIPTS: [(&str, &str); 5] = [
     (
         "install.sh",
@@ -61,19 +62,19 @@ impl Cluster {
     /// Starts three hosts, and uploads the stack `quorum`.
     fn up() -> Self {
         let cluster = Self(Demo::up("3"));
-        let place = &cluster.0.0;
-        fs::create_dir_all(place.path("stack/node/templates")).unwrap();
-        place.write("stack/stack.toml", MANIFEST);
-        place.write("stack/node/templates/env.j2", "WORD={{ settings.word | quote }}\n");
+        let sandbox = &cluster.0.0;
+        fs::create_dir_all(sandbox.path("stack/node/templates")).unwrap();
+        sandbox.write("stack/stack.toml", MANIFEST);
+        sandbox.write("stack/node/templates/env.j2", "WORD={{ settings.word | quote }}\n");
 
-        let head = format!(
+        let preamble = format!(
             r#"at='{}'; . "$HEARSAY_CONFIG/env"
                runs() {{ grep -qs '^State:.[RSD]' "/proc/$(cat "$at/$1.pid" 2>/dev/null || echo 0)/status"; }}
                count() {{ for host in h1 h2 h3; do runs $host && echo; done | wc -l; }}"#,
-            place.path("").display()
+            sandbox.path("").display()
         );
         for (name, lines) in SCRIPTS {
-            place.write(&format!("stack/node/{name}"), &format!("{head}\n{lines}\n"));
+            sandbox.write(&format!("stack/node/{name}"), &format!("{preamble}\n{lines}\n"));
         }
 
         assert_eq!(
@@ -144,11 +145,8 @@ impl Cluster {
 
     /// Kills the process whose id is in the file `HOST.pid`.
     fn kill(&self, host: &str) {
-        kill_process(
-            Pid::from_raw(self.read(&format!("{host}.pid")).parse().unwrap()).unwrap(),
-            Signal::KILL,
-        )
-        .unwrap();
+        let pid = self.read(&format!("{host}.pid")).parse().unwrap();
+        kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     }
 }
 

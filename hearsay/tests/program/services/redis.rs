@@ -46,9 +46,9 @@ impl Cluster {
         );
 
         cluster.add_redis(["primary=h1", "replica=h2"], 0);
-        [PRIMARY, REPLICA]
-            .into_iter()
-            .for_each(|storage| cluster.log(storage, "a"));
+        for storage in [PRIMARY, REPLICA] {
+            cluster.log(storage, "a");
+        }
         cluster
     }
 
@@ -88,9 +88,8 @@ impl Cluster {
 
     /// Deletes everything in `storage`.
     fn empty(&self, storage: &str) {
-        fs::remove_dir_all(self.path(storage))
-            .and_then(|()| fs::create_dir(self.path(storage)))
-            .unwrap();
+        fs::remove_dir_all(self.path(storage)).unwrap();
+        fs::create_dir(self.path(storage)).unwrap();
     }
 
     /// Asserts that an operation on the service fails, and that its output contains `text`.

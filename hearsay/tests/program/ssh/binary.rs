@@ -6,10 +6,10 @@ use super::{World, assert_fails};
 
 #[test]
 fn any_file_arrives_as_it_is() {
-    let world = World::new();
-    let from = world.path("from");
-    let to = world.path("to");
-    let put = |flags: &[&str]| world.run("put", &[&[from.as_str(), &to], flags].concat());
+    let host = World::new();
+    let from = host.path("from");
+    let to = host.path("to");
+    let put = |flags: &[&str]| host.run("put", &[&[from.as_str(), &to], flags].concat());
     let bytes = |count: u32| (0..count).map(|i| (i ^ i >> 9).to_le_bytes()[0]).collect::<Vec<u8>>();
 
     fs::write(&from, bytes(300)).unwrap();
@@ -33,21 +33,21 @@ fn any_file_arrives_as_it_is() {
     assert_fails(&put(&["--check", "false"]), "is as before");
 
     // This `df` reports a disk that is nearly full.
-    world.program("df", "#!/bin/sh\nprintf 'head\\ndisk 9000 8999 1 99%% /\\n'\n");
+    host.program("df", "#!/bin/sh\nprintf 'head\\ndisk 9000 8999 1 99%% /\\n'\n");
     assert_fails(
         &put(&[]),
         "cannot write 300 bytes to /var/tmp of root@db1: make room there",
     );
-    fs::remove_file(world.path("bin/df")).unwrap();
+    fs::remove_file(host.path("bin/df")).unwrap();
 
     // This `head` passes on only the first 100 bytes of the file.
-    world.program("head", "#!/bin/sh\nPATH=${PATH#*:} exec head -c 100\n");
+    host.program("head", "#!/bin/sh\nPATH=${PATH#*:} exec head -c 100\n");
     assert_fails(&put(&[]), "only a part of the file has reached root@db1");
     assert_eq!(fs::metadata(&to).unwrap().len(), 200_000);
 
-    fs::create_dir(world.path("folder")).unwrap();
+    fs::create_dir(host.path("folder")).unwrap();
     assert_fails(
-        &world.run("put", &[&world.path("folder"), &world.path("copy")]),
+        &host.run("put", &[&host.path("folder"), &host.path("copy")]),
         "there is only SSH to db1",
     );
 }

@@ -78,11 +78,8 @@ impl World {
             ("sudo", SUDO),
             ("boot", "first"),
         ] {
-            fs::set_permissions(
-                demo.0.write(&format!("bin/{name}"), text),
-                fs::Permissions::from_mode(0o755),
-            )
-            .unwrap();
+            let path = demo.0.write(&format!("bin/{name}"), text);
+            fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
         }
 
         let commands = demo.print(&["host", "add", "db1", "--ssh", "root@db1"]);
@@ -90,24 +87,16 @@ impl World {
             commands.contains("systemctl restart hearsay-ssh@db1.service"),
             "{commands}"
         );
-        let token = commands
-            .split_once("'HEARSAY_SERVER=")
-            .unwrap()
-            .1
-            .split('\'')
-            .next()
-            .unwrap();
-        let mut agent = agent(&demo, &["--ssh", "root@db1", "--name", "db1", "--server", token]);
-        let agent = Process(
-            agent
-                .stderr(File::create(demo.0.path("db1.log")).unwrap())
-                .spawn()
-                .unwrap(),
-        );
+        let (_, rest) = commands.split_once("'HEARSAY_SERVER=").unwrap();
+        let token = rest.split('\'').next().unwrap();
 
-        let world = Self { _agent: agent, demo };
-        until("the facts of db1", || world.host()["facts"]["ssh"] == "root@db1");
-        world
+        let mut command = agent(&demo, &["--ssh", "root@db1", "--name", "db1", "--server", token]);
+        let log = File::create(demo.0.path("db1.log")).unwrap();
+        let process = Process(command.stderr(log).spawn().unwrap());
+
+        let host = Self { _agent: process, demo };
+        until("the facts of db1", || host.host()["facts"]["ssh"] == "root@db1");
+        host
     }
 
     /// Returns `db1` as `host ls --json` lists it, or null if there is no such output.
@@ -116,8 +105,8 @@ impl World {
     }
 
     /// Runs a subcommand such as `exec` or `put` on `db1`.
-    fn run(&self, verb: &str, arguments: &[&str]) -> Ended {
-        self.demo.run(&[&[verb, "--on", "db1"], arguments].concat())
+    fn run(&self, subcommand: &str, arguments: &[&str]) -> Ended {
+        self.demo.run(&[&[subcommand, "--on", "db1"], arguments].concat())
     }
 
     /// Returns the output of the newest job on `db1`.
@@ -130,11 +119,8 @@ impl World {
 
     /// Adds a stand-in that hides the machine's own program of this name.
     fn program(&self, name: &str, text: &str) {
-        fs::set_permissions(
-            self.demo.0.write(&format!("bin/{name}"), text),
-            fs::Permissions::from_mode(0o755),
-        )
-        .unwrap();
+        let path = self.demo.0.write(&format!("bin/{name}"), text);
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
     fn path(&self, name: &str) -> String {
@@ -157,24 +143,22 @@ fn is_alive(pid: &str) -> bool {
 
 #[test]
 fn commands_get_their_arguments_and_options_and_steps_are_refused() {
-    let world = World::new();
+    let host = World::new();
     let words = ["a  b", "$(id) `id`; '\"\\", "", "*", "-n\nü", "%s"];
     assert_eq!(
-        world
-            .run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat())
-            .code,
+        host.run("exec", &[&["--", "printf", "<%s>"], &words[..]].concat()).code,
         Some(0)
     );
-    assert_eq!(world.log().trim_end(), words.map(|word| format!("<{word}>")).concat());
+    assert_eq!(host.log().trim_end(), words.map(|word| format!("<{word}>")).concat());
 
-    let arguments = fs::read_to_string(world.path("bin/arguments")).unwrap();
+    let arguments = fs::read_to_string(host.path("bin/arguments")).unwrap();
     assert!(
         arguments.starts_with("-o BatchMode=yes -o StrictHostKeyChecking=yes")
             && arguments.ends_with("-- root@db1 sh\n")
     );
 
-    let secrets = world.demo.0.write("secrets", "B='x y'\n");
-    let script = world.demo.0.write(
+    let secrets = host.demo.0.write("secrets", "B='x y'\n");
+    let script = host.demo.0.write(
         "my script",
         "#!/bin/sh -e\necho \"${0##*/} $1 $A $B $PWD $HEARSAY_HOST\" >&2\nexit 3\n",
     );
@@ -190,32 +174,32 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
         "--",
         "one",
     ];
-    assert_fails(&world.run("exec", &options), "exit code 3");
-    assert_eq!(world.log(), "my script one it's x y /usr db1\n");
+    assert_fails(&host.run("exec", &options), "exit code 3");
+    assert_eq!(host.log(), "my script one it's x y /usr db1\n");
     assert_fails(
-        &world.run("exec", &["--user", "nobody-at-all", "--", "true"]),
+        &host.run("exec", &["--user", "nobody-at-all", "--", "true"]),
         "has no user nobody-at-all",
     );
     // `ssh` itself exits with 255 when it fails, so this code says nothing about the command.
-    assert_fails(&world.run("exec", &["--shell", "exit 255"]), "outcome unknown");
+    assert_fails(&host.run("exec", &["--shell", "exit 255"]), "outcome unknown");
 
-    let batch = world
+    let batch = host
         .demo
         .run(&["batch", "run", "--on", "db1", "--count", "5", "--", "echo", "{}"]);
     assert_eq!((batch.code, batch.out.as_str()), (Some(0), "0\n1\n2\n3\n4\n"));
     assert_fails(
-        &world.run("get", &["/etc/passwd", &world.path("got")]),
+        &host.run("get", &["/etc/passwd", &host.path("got")]),
         "there is only SSH to db1",
     );
-    assert_fails(&world.run("update", &["web=1", "--apt"]), "there is only SSH to db1");
+    assert_fails(&host.run("update", &["web=1", "--apt"]), "there is only SSH to db1");
 
     // Before it reboots, the test makes sure that `reboot` is the stand-in, so that this machine never restarts.
-    world.run("exec", &["--shell", "command -v reboot"]);
-    assert_eq!(world.log().trim_end(), world.path("bin/reboot"));
-    assert_eq!(world.run("reboot", &["--timeout", "30s"]).code, Some(0));
-    assert_eq!(fs::read_to_string(world.path("bin/boot")).unwrap(), "second\n");
+    host.run("exec", &["--shell", "command -v reboot"]);
+    assert_eq!(host.log().trim_end(), host.path("bin/reboot"));
+    assert_eq!(host.run("reboot", &["--timeout", "30s"]).code, Some(0));
+    assert_eq!(fs::read_to_string(host.path("bin/boot")).unwrap(), "second\n");
 
-    let local = agent(&world.demo, &["--api", &world.path("api"), "--server", "x"])
+    let local = agent(&host.demo, &["--api", &host.path("api"), "--server", "x"])
         .stdin(Stdio::null())
         .output()
         .unwrap();
@@ -224,11 +208,11 @@ fn commands_get_their_arguments_and_options_and_steps_are_refused() {
 
 #[test]
 fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
-    let world = World::new();
-    let new = world.demo.0.write("new", "-ü %s \\n '\n");
-    let to = world.demo.0.write("it's old", "old\n");
+    let host = World::new();
+    let new = host.demo.0.write("new", "-ü %s \\n '\n");
+    let to = host.demo.0.write("it's old", "old\n");
     fs::set_permissions(&to, fs::Permissions::from_mode(0o640)).unwrap();
-    let put = |flags: &[&str]| world.run("put", &[&[new.as_str(), &to], flags].concat());
+    let put = |flags: &[&str]| host.run("put", &[&[new.as_str(), &to], flags].concat());
 
     assert!(put(&["--dry-run"]).out.contains("-old"));
     assert_fails(&put(&["--check", "exit 4"]), "the check ended with exit code 4");
@@ -243,17 +227,13 @@ fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
     assert!(put(&["--check", "true"]).out.contains("unchanged (mode 640)"));
 
     assert!(
-        world
-            .run("put", &[&new, &world.path("fresh"), "--mode", "600"])
+        host.run("put", &[&new, &host.path("fresh"), "--mode", "600"])
             .out
             .contains("(new file, mode 600)")
     );
-    assert_fails(
-        &world.run("put", &[&new, &world.path("no/folder")]),
-        "there is no folder",
-    );
+    assert_fails(&host.run("put", &[&new, &host.path("no/folder")]), "there is no folder");
 
-    let mut names = fs::read_dir(world.path(""))
+    let mut names = fs::read_dir(host.path(""))
         .unwrap()
         .map(|entry| entry.unwrap().file_name());
     assert!(!names.any(|name| name.to_string_lossy().starts_with(".hearsay")));
@@ -261,19 +241,19 @@ fn a_file_is_replaced_and_comes_back_after_a_failed_check() {
 
 #[test]
 fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
-    let world = World::new();
-    let file = world.demo.0.path("pids");
+    let host = World::new();
+    let pid_file = host.demo.0.path("pids");
     // Two processes try to escape: one starts a new session, and the other clears its environment.
     let line = format!(
         "(setsid sleep 99 & a=$!; env -i sleep 99 & echo $a $! end >{}); sleep 99",
-        file.display()
+        pid_file.display()
     );
 
     for is_cancelled in [true, false] {
-        let exec = start(&world.demo, &["exec", "--on", "db1", "--shell", &line]);
-        wait_for(&file, "end");
-        let pids = fs::read_to_string(&file).unwrap();
-        fs::remove_file(&file).unwrap();
+        let exec = start(&host.demo, &["exec", "--on", "db1", "--shell", &line]);
+        wait_for(&pid_file, "end");
+        let pids = fs::read_to_string(&pid_file).unwrap();
+        fs::remove_file(&pid_file).unwrap();
         let have_ended = || !pids.split(' ').take(2).any(is_alive);
 
         if is_cancelled {
@@ -282,7 +262,7 @@ fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
             assert!(have_ended());
         } else {
             // Killing these processes cuts the connection.
-            for pid in fs::read_to_string(world.path("bin/last")).unwrap().split_whitespace() {
+            for pid in fs::read_to_string(host.path("bin/last")).unwrap().split_whitespace() {
                 kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
             }
             assert_fails(&finish(exec), "outcome unknown");
@@ -290,28 +270,28 @@ fn a_cancellation_or_a_lost_connection_leaves_no_process_but_a_daemon_stays() {
         }
     }
 
-    assert_eq!(world.run("exec", &["--shell", "sleep 99 & echo $!"]).code, Some(0));
-    let daemon = world.log();
+    assert_eq!(host.run("exec", &["--shell", "sleep 99 & echo $!"]).code, Some(0));
+    let daemon = host.log();
     assert!(is_alive(daemon.trim()));
     kill_process(Pid::from_raw(daemon.trim().parse().unwrap()).unwrap(), Signal::KILL).unwrap();
 }
 
 #[test]
 fn the_session_lasts_only_while_the_login_works() {
-    let world = World::new();
+    let host = World::new();
 
-    let down = world.demo.0.write("bin/down", "");
+    let down = host.demo.0.write("bin/down", "");
     assert_fails(
-        &world.run("exec", &["--", "true"]),
+        &host.run("exec", &["--", "true"]),
         "cannot log in to root@db1: Host key verification failed.",
     );
     // The agent probes the machine only every 15 s, so it takes a while to end the session.
     std::thread::sleep(std::time::Duration::from_secs(10));
-    wait_for(&world.demo.0.path("db1.log"), "ending the session");
-    until("the end of the session", || world.host()["connected"] == false);
+    wait_for(&host.demo.0.path("db1.log"), "ending the session");
+    until("the end of the session", || host.host()["connected"] == false);
 
     fs::remove_file(down).unwrap();
-    assert_eq!(world.run("exec", &["--", "true"]).code, Some(0));
+    assert_eq!(host.run("exec", &["--", "true"]).code, Some(0));
 }
 
 #[test]

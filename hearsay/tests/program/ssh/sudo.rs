@@ -14,49 +14,49 @@ PATH=${PATH#*:} exec id "$@"
 
 #[test]
 fn sudo_is_used_only_for_what_the_login_cannot_do() {
-    let world = World::new();
-    world.program("id", ID);
+    let host = World::new();
+    host.program("id", ID);
     // Runs a command that must succeed, and returns whether it called sudo.
-    let uses_sudo = |verb: &str, arguments: &[&str]| {
-        let ended = world.run(verb, arguments);
+    let uses_sudo = |subcommand: &str, arguments: &[&str]| {
+        let ended = host.run(subcommand, arguments);
         assert_eq!(ended.code, Some(0), "{ended:?}");
-        fs::remove_file(world.path("bin/is-root")).is_ok()
+        fs::remove_file(host.path("bin/is-root")).is_ok()
     };
     let user = rustix::process::getuid().as_raw().to_string();
-    let text = world.demo.0.write("text", "text\n");
+    let text = host.demo.0.write("text", "text\n");
 
     assert!(!uses_sudo("exec", &["--", "true"]));
     assert!(uses_sudo("exec", &["--user", &user, "--shell", "command -v reboot"]));
     // `reboot` must be the stand-in, so that the reboot below never restarts this machine.
-    assert_eq!(world.log().trim_end(), world.path("bin/reboot"));
+    assert_eq!(host.log().trim_end(), host.path("bin/reboot"));
 
-    assert!(!uses_sudo("put", &[&text, &world.path("new")]));
-    assert!(uses_sudo("put", &[&text, &world.path("owned"), "--owner", &user]));
+    assert!(!uses_sudo("put", &[&text, &host.path("new")]));
+    assert!(uses_sudo("put", &[&text, &host.path("owned"), "--owner", &user]));
     assert!(uses_sudo(
         "put",
-        &[&world.demo.0.write("binary", "\0\n"), &world.path("new")]
+        &[&host.demo.0.write("binary", "\0\n"), &host.path("new")]
     ));
-    assert_eq!(fs::read(world.path("new")).unwrap(), b"\0\n");
+    assert_eq!(fs::read(host.path("new")).unwrap(), b"\0\n");
 
     assert!(uses_sudo("reboot", &["--timeout", "30s"]));
     assert_fails(
-        &world.run("exec", &["--user", "nobody-at-all", "--", "true"]),
+        &host.run("exec", &["--user", "nobody-at-all", "--", "true"]),
         "has no user nobody-at-all",
     );
 
-    world.demo.0.write("bin/password", "");
+    host.demo.0.write("bin/password", "");
     let refusal = "cannot become root on root@db1 (sudo: a password is required): let that login run `sudo sh` without";
     assert_fails(
-        &world.run("exec", &["--user", &user, "--", "touch", &world.path("ran")]),
+        &host.run("exec", &["--user", &user, "--", "touch", &host.path("ran")]),
         refusal,
     );
-    assert!(!world.demo.0.path("ran").exists());
-    assert_fails(&world.run("put", &[&text, &world.path("no/folder")]), refusal);
+    assert!(!host.demo.0.path("ran").exists());
+    assert_fails(&host.run("put", &[&text, &host.path("no/folder")]), refusal);
     assert_fails(
-        &world.run("exec", &["--env-file", &world.path("no/secrets"), "--", "true"]),
+        &host.run("exec", &["--env-file", &host.path("no/secrets"), "--", "true"]),
         refusal,
     );
 
     // Work that needs no root rights still succeeds while sudo refuses.
-    assert!(!uses_sudo("put", &[&text, &world.path("owned"), "--dry-run"]));
+    assert!(!uses_sudo("put", &[&text, &host.path("owned"), "--dry-run"]));
 }

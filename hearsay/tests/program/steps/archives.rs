@@ -73,7 +73,9 @@ fn a_rollback_fails_if_the_old_version_is_no_longer_healthy() {
 fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
     let host = Host::up();
     let mut updates = [1, 2, 3, 4].map(|version| host.update(version, ["echo $HEARSAY_VERSION >>trace", "", ""]));
-    updates.iter().for_each(|update| drop(host.install(update)));
+    for update in &updates {
+        host.install(update);
+    }
     assert_eq!(fs::read_dir(host.path("releases")).unwrap().count(), 3);
 
     // A new ticket makes this a further update to the version that is already installed.

@@ -28,9 +28,9 @@ fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
     let install = host.start(&update.install());
     host.await_file("root/hook");
 
-    let later = finish(host.start(&update.restore()));
+    let deferred = finish(host.start(&update.restore()));
     // Exit code 75 (`EX_TEMPFAIL`) means that the step cannot run now, and asks to be repeated.
-    assert!(reason(&later).contains("75"), "{later:?}");
+    assert!(reason(&deferred).contains("75"), "{deferred:?}");
     assert_eq!(host.state(), "");
 
     // Job 1 was the preparation, and job 2 is the installation.

@@ -88,29 +88,29 @@ impl Host {
 
     /// Runs `tar` with these arguments, uploads the archive, and returns an update that installs it as `version`.
     fn pack(&self, version: u64, arguments: &[&str]) -> Update {
-        let mut tar = Command::new("tar");
-        assert!(
-            tar.args(["-czf", "web.tgz"])
-                .args(arguments)
-                .current_dir(self.0.0.path(""))
-                .status()
-                .unwrap()
-                .success()
-        );
+        let status = Command::new("tar")
+            .args(["-czf", "web.tgz"])
+            .args(arguments)
+            .current_dir(self.0.0.path(""))
+            .status()
+            .unwrap();
+        assert!(status.success());
 
-        let digest = self
-            .0
-            .run(&["artifact", "add", self.0.0.path("web.tgz").to_str().unwrap()])
-            .out;
+        let archive = self.0.0.path("web.tgz");
+        let digest = self.0.run(&["artifact", "add", archive.to_str().unwrap()]).out;
+
         let mut release = Release::new("web", &version.to_string(), Kind::Archive);
         release.artifact = Some(digest.trim().parse().unwrap());
-        (release.ready, release.soak, release.every) = (Duration::ZERO, Duration::ZERO, Duration::from_secs(1));
+        release.ready = Duration::ZERO;
+        release.soak = Duration::ZERO;
+        release.every = Duration::from_secs(1);
         Update { release, ticket: version.into() }
     }
 
     /// Builds and uploads an update with these hooks, which are in the same order as for `write`.
     fn update(&self, version: u64, hooks: [&str; 3]) -> Update {
-        self.pack(version, &["-C", self.write(version, hooks).to_str().unwrap(), "."])
+        let folder = self.write(version, hooks);
+        self.pack(version, &["-C", folder.to_str().unwrap(), "."])
     }
 
     /// Starts a step on the host through `hearsay exec`, without waiting for it.
@@ -118,14 +118,9 @@ impl Host {
         let Action::Exec(exec) = step.to_action() else {
             unreachable!()
         };
-        let words = exec.command.iter().map(String::as_str);
-        start(
-            &self.0,
-            &["exec", "--on", "h1", "--"]
-                .into_iter()
-                .chain(words)
-                .collect::<Vec<_>>(),
-        )
+        let mut arguments = vec!["exec", "--on", "h1", "--"];
+        arguments.extend(exec.command.iter().map(String::as_str));
+        start(&self.0, &arguments)
     }
 
     /// Runs a step that must succeed, and returns its log.

@@ -41,28 +41,28 @@ fn a_datanode_is_healthy_only_while_the_namenode_responds() {
 
     // Older Hadoop releases report only the age of the last attempt, not of the last response. The script then asks the
     // namenode. The port in the last case merely begins with the same digits, and must not match.
-    for (port, silence, verdict) in [
+    for (port, silent_seconds, verdict) in [
         (OWN_PORT, 2, "0 datanode"),
         (OWN_PORT, 400, "1 no contact with the namenode for 400 s"),
         (OWN_PORT * 10, 2, "1 the namenode does not list it as live"),
     ] {
         hadoop.pages.set_live_nodes(&[
             (1, json!({ "lastContact": 99 })),
-            (port, json!({ "lastContact": silence })),
+            (port, json!({ "lastContact": silent_seconds })),
         ]);
         assert_eq!(check(json!({ "LastHeartbeatResponseTime": null })), verdict);
     }
 
-    let place = format!("at 127.0.0.1 port {}", hadoop.pages.port);
+    let location = format!("at 127.0.0.1 port {}", hadoop.pages.port);
     hadoop.pages.remove("NameNodeInfo", "LiveNodes");
     assert_eq!(
         hadoop.check("datanode"),
-        format!("1 HTTP 404 Not Found from the namenode {place}")
+        format!("1 HTTP 404 Not Found from the namenode {location}")
     );
     hadoop.pages.remove("DataNodeInfo", "BPServiceActorInfo");
     assert_eq!(
         hadoop.check("datanode"),
-        format!("1 HTTP 404 Not Found from the datanode {place}")
+        format!("1 HTTP 404 Not Found from the datanode {location}")
     );
 }
 
@@ -72,60 +72,60 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     let pages = &hadoop.pages;
 
     // The service has one datanode. This next configuration pretends that it has grown to several.
-    let grown = hadoop.cluster.path("grown");
-    fs::create_dir(&grown).unwrap();
+    let grown_config = hadoop.cluster.path("grown");
+    fs::create_dir(&grown_config).unwrap();
     hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
-    let safe = || hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", &grown)]);
+    let run_safe = || hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", &grown_config)]);
 
-    assert!(safe().starts_with("1 files have been written with one replica"));
+    assert!(run_safe().starts_with("1 files have been written with one replica"));
     pages.set("FSNamesystem", "BlocksTotal", 0);
 
     // While a client socket occupies a port, nothing can listen there. That port stands in for a dead datanode.
     let client = TcpStream::connect(("127.0.0.1", pages.port)).unwrap();
     client.shutdown(std::net::Shutdown::Write).unwrap();
-    let closed = client.local_addr().unwrap().port();
-    let dead = format!("127.0.0.1:{closed}");
+    let closed_port = client.local_addr().unwrap().port();
+    let dead_address = format!("127.0.0.1:{closed_port}");
 
     // The script allows another datanode 6 s of silence, which is two heartbeats.
-    for (other, verdict) in [
+    for (other_node, verdict) in [
         (json!({ "lastContact": 6 }), "0".to_owned()),
         (
             json!({ "lastContact": 7 }),
             "1 the datanode 127.0.0.1:9886 has been silent for 7 s".to_owned(),
         ),
         (
-            json!({ "infoAddr": dead }),
-            format!("1 no response from the datanode at 127.0.0.1 port {closed}"),
+            json!({ "infoAddr": dead_address }),
+            format!("1 no response from the datanode at 127.0.0.1 port {closed_port}"),
         ),
         (
-            json!({ "infoAddr": dead, "lastContact": 45, "adminState": "Decommissioned" }),
+            json!({ "infoAddr": dead_address, "lastContact": 45, "adminState": "Decommissioned" }),
             "0".to_owned(),
         ),
     ] {
         // The datanode's own silence must not prevent its stop, because it is a reason to restart it.
-        pages.set_live_nodes(&[(OWN_PORT, json!({ "lastContact": 20 })), (9886, other)]);
-        assert_eq!(safe(), verdict);
+        pages.set_live_nodes(&[(OWN_PORT, json!({ "lastContact": 20 })), (9886, other_node)]);
+        assert_eq!(run_safe(), verdict);
     }
 
     // Under-replicated blocks alone are no danger, because MapReduce asks for ten replicas of a job's files.
     pages.set("FSNamesystem", "UnderReplicatedBlocks", 2);
-    assert_eq!(safe(), "0");
+    assert_eq!(run_safe(), "0");
 
     pages.set("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks", 3);
-    assert_eq!(safe(), "1 3 blocks have no replica to spare");
+    assert_eq!(run_safe(), "1 3 blocks have no replica to spare");
     assert_eq!(
         hadoop.script("datanode", "safe", &[("HEARSAY_NEXT_CONFIG", "/nonexistent")]),
         "0"
     );
 
     pages.remove("FSNamesystem", "HighestPriorityLowRedundancyReplicatedBlocks");
-    assert_eq!(safe(), "1 2 blocks have no replica to spare");
+    assert_eq!(run_safe(), "1 2 blocks have no replica to spare");
 
     pages.set("FSNamesystem", "MissingBlocks", 4);
-    assert_eq!(safe(), "1 4 blocks are missing");
+    assert_eq!(run_safe(), "1 4 blocks are missing");
 
     pages.set("NameNodeInfo", "Safemode", MANUAL);
-    assert_eq!(safe(), "1 the namenode is in safe mode");
+    assert_eq!(run_safe(), "1 the namenode is in safe mode");
 }
 
 #[test]

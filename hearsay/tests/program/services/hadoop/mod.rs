@@ -47,18 +47,18 @@ struct Hadoop {
 impl Hadoop {
     /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66.
     fn up() -> Self {
-        let this = Self {
+        let hadoop = Self {
             cluster: Cluster(Demo::up("2")),
             pages: Pages::serve(),
         };
-        this.program("bin/java", "#!/bin/sh\n");
-        this.cluster.0.0.write(
+        hadoop.program("bin/java", "#!/bin/sh\n");
+        hadoop.cluster.0.0.write(
             "env",
-            &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", this.cluster.path("")),
+            &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", hadoop.cluster.path("")),
         );
 
-        this.add("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
-        this
+        hadoop.add("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
+        hadoop
     }
 
     /// Adds a YARN service that uses the service `fs`.
@@ -73,14 +73,14 @@ impl Hadoop {
     /// Adds a service whose two members both seem to serve their web pages at the test's port. `ports` names the two
     /// settings for that. The second member shares its address with the first, so the stack adds 10 to its setting.
     fn add(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
-        let first = format!("{}={}", ports[0], self.pages.port);
-        let second = format!("{}={}", ports[1], self.pages.port - 10);
+        let first_port = format!("{}={}", ports[0], self.pages.port);
+        let second_port = format!("{}={}", ports[1], self.pages.port - 10);
 
         let package = self.package(-66);
         let env = self.cluster.path("env");
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
-        let all = [&add, flags, &["--set", &first, "--set", &second]].concat();
-        self.cluster.ends(&all, 0, &format!("add {name} SUCCESSFUL"));
+        let arguments = [&add, flags, &["--set", &first_port, "--set", &second_port]].concat();
+        self.cluster.ends(&arguments, 0, &format!("add {name} SUCCESSFUL"));
     }
 
     /// Writes an executable file below the test's folder.
@@ -111,8 +111,9 @@ impl Hadoop {
     /// Waits until a daemon has started, and returns the value of one of its environment variables.
     fn variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
-            let all = self.cluster.read(&format!("{daemon}.env"));
-            all.lines()
+            let environment = self.cluster.read(&format!("{daemon}.env"));
+            environment
+                .lines()
                 .find_map(|line| line.strip_prefix(name)?.strip_prefix('=').map(str::to_owned))
         };
         test_support::until("the daemon", || find().is_some());
@@ -136,7 +137,7 @@ impl Hadoop {
     fn script(&self, role: &str, name: &str, variables: &[(&str, &str)]) -> String {
         let mut command = Command::new("bash");
         command.arg(format!("{}/{role}/{name}.sh", self.variable(role, "HEARSAY_STACK")));
-        command.envs(["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|it| (it, self.variable(role, it))));
+        command.envs(["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|key| (key, self.variable(role, key))));
         command.envs(variables.iter().copied());
 
         let ended = Ended::from(command.output().unwrap());
@@ -151,19 +152,19 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     let hadoop = Hadoop::up();
     hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
     let cluster = &hadoop.cluster;
-    let new = hadoop.package(-67);
-    let name = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
+    let new_package = hadoop.package(-67);
+    let name_folder = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
 
-    let refused = |arguments: &[&str], reason: &str| {
+    let assert_refused = |arguments: &[&str], reason: &str| {
         let ended = cluster.ends(arguments, 1, &format!("{} fs FAILED", arguments[0]));
         assert!(ended.out.contains(reason), "{ended:?}");
     };
-    let succeeds = |arguments: &[&str]| cluster.ends(arguments, 0, &format!("{} fs SUCCESSFUL", arguments[0]));
+    let assert_succeeds = |arguments: &[&str]| cluster.ends(arguments, 0, &format!("{} fs SUCCESSFUL", arguments[0]));
 
     let remedy = "`hearsay service stop fs`, then `set` with the package and upgrade_layout=-67, then `start`";
-    refused(&["set", "fs", "--package", &new], remedy);
-    refused(
-        &["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"],
+    assert_refused(&["set", "fs", "--package", &new_package], remedy);
+    assert_refused(
+        &["set", "fs", "--package", &new_package, "upgrade_layout=-67", "--force"],
         remedy,
     );
 
@@ -172,36 +173,36 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     cluster.0.0.write("namenode.pid", &pid);
     cluster.kill("namenode");
     test_support::until("the crash", || !super::runs(pid.trim()));
-    refused(
-        &["set", "fs", "--package", &new, "upgrade_layout=-67", "--force"],
+    assert_refused(
+        &["set", "fs", "--package", &new_package, "upgrade_layout=-67", "--force"],
         remedy,
     );
 
-    succeeds(&["stop", "fs"]);
-    refused(&["set", "fs", "--package", &new, "upgrade_layout=-68"], remedy);
-    succeeds(&["set", "fs", "--package", &new, "upgrade_layout=-67"]);
+    assert_succeeds(&["stop", "fs"]);
+    assert_refused(&["set", "fs", "--package", &new_package, "upgrade_layout=-68"], remedy);
+    assert_succeeds(&["set", "fs", "--package", &new_package, "upgrade_layout=-67"]);
     hadoop.expect_starts(&["-66 namenode"]);
 
-    succeeds(&["start", "fs"]);
+    assert_succeeds(&["start", "fs"]);
     hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade"]);
     assert_eq!(hadoop.check("namenode"), "0 active, upgrade not finalized");
 
-    succeeds(&["restart", "fs"]);
-    refused(
+    assert_succeeds(&["restart", "fs"]);
+    assert_refused(
         &["revert", "fs", "1"],
         "too old for the namenode's storage (layout -66, not -67)",
     );
-    let newer = hadoop.package(-68);
-    refused(&["set", "fs", "--package", &newer], "-finalizeUpgrade");
+    let newer_package = hadoop.package(-68);
+    assert_refused(&["set", "fs", "--package", &newer_package], "-finalizeUpgrade");
 
     // Finalising an upgrade removes this folder.
-    fs::remove_dir_all(name.join("previous")).unwrap();
+    fs::remove_dir_all(name_folder.join("previous")).unwrap();
     assert_eq!(hadoop.check("namenode"), "0 active");
-    succeeds(&["stop", "fs"]);
-    refused(&["set", "fs", "--package", &newer], "upgrade_layout=-68");
+    assert_succeeds(&["stop", "fs"]);
+    assert_refused(&["set", "fs", "--package", &newer_package], "upgrade_layout=-68");
     hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade", "-67 namenode"]);
     assert_eq!(
-        fs::read_to_string(name.join("current/VERSION")).unwrap(),
+        fs::read_to_string(name_folder.join("current/VERSION")).unwrap(),
         "layoutVersion=-67\n"
     );
 }
@@ -216,7 +217,7 @@ fn all_daemons_and_containers_get_opened_packages_in_a_way_that_java_8_ignores()
         assert!(
             options
                 .split(' ')
-                .any(|it| it == "--add-opens=java.base/java.lang=ALL-UNNAMED"),
+                .any(|option| option == "--add-opens=java.base/java.lang=ALL-UNNAMED"),
             "{options}"
         );
         assert!(!hadoop.variable(daemon, "HADOOP_OPTS").contains("--add-opens"));
