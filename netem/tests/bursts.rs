@@ -32,16 +32,16 @@ fn the_share_and_the_mean_length_are_those_asked_for() {
         let mut netem = bursty(1, probability, length);
         let lost = send(&mut netem, Direction::Out, 400_000);
 
-        let count = lost.iter().filter(|lost| **lost).count() as f64;
-        let bursts = lost.split(|lost| !lost).filter(|run| !run.is_empty()).count() as f64;
+        let lost_count = lost.iter().filter(|lost| **lost).count() as f64;
+        let burst_count = lost.split(|lost| !lost).filter(|run| !run.is_empty()).count() as f64;
         assert!(
-            (count / 400_000.0 / probability - 1.0).abs() < 0.06,
-            "{probability}: {count}"
+            (lost_count / 400_000.0 / probability - 1.0).abs() < 0.06,
+            "{probability}: {lost_count}"
         );
         assert!(
-            (count / bursts / length - 1.0).abs() < 0.05,
+            (lost_count / burst_count / length - 1.0).abs() < 0.05,
             "{length}: {}",
-            count / bursts
+            lost_count / burst_count
         );
         assert!((netem.counts().loss_expected / 400_000.0 - probability).abs() < 1e-9);
     }

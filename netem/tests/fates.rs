@@ -138,10 +138,8 @@ fn a_loss_does_not_make_the_next_one_likelier() {
 #[test]
 fn two_losses_strike_independently_and_only_in_their_direction() {
     let mut netem = with([loss(0.5, OUT), loss(0.5, OUT), loss(1.0, IN)]);
-    let lost = losses(&fates(&mut netem, OUT, PEER, 20_000))
-        .iter()
-        .filter(|&&lost| lost)
-        .count() as f64;
+    let outcomes = losses(&fates(&mut netem, OUT, PEER, 20_000));
+    let lost = outcomes.iter().filter(|&&lost| lost).count() as f64;
     assert!(
         (lost - 15_000.0).abs() < 3.5 * (20_000.0_f64 * 0.75 * 0.25).sqrt(),
         "{lost} of 20,000 lost"
@@ -238,16 +236,16 @@ fn the_first_cause_in_the_documented_order_drops() {
         delay(5, 0, Distribution::Fixed),
     ]);
 
-    let mut at = |now| netem.judge(now, IN, PEER, 1);
-    assert_eq!(at(ms(10) - NS), Fate::Drop(Cause::Asleep));
-    assert_eq!(at(ms(10)), Fate::Drop(Cause::Partitioned));
-    assert_eq!(at(ms(20) - NS), Fate::Drop(Cause::Partitioned));
+    let mut judge_at = |now| netem.judge(now, IN, PEER, 1);
+    assert_eq!(judge_at(ms(10) - NS), Fate::Drop(Cause::Asleep));
+    assert_eq!(judge_at(ms(10)), Fate::Drop(Cause::Partitioned));
+    assert_eq!(judge_at(ms(20) - NS), Fate::Drop(Cause::Partitioned));
     assert_eq!(
-        at(ms(20)),
+        judge_at(ms(20)),
         Fate::Drop(Cause::DropNext),
         "what was dropped before has not used it up"
     );
-    assert_eq!(at(ms(20)), Fate::Drop(Cause::Loss));
+    assert_eq!(judge_at(ms(20)), Fate::Drop(Cause::Loss));
 
     let counts = netem.counts();
     let dropped = [
@@ -358,7 +356,8 @@ fn any_impairment() -> impl Strategy<Value = Impairment> {
     prop_oneof![
         (0.0..=1.0, any_direction()).prop_map(|(p, direction)| loss(p, direction)),
         (0_u32..50, 0_u32..50, distribution, any_direction()).prop_map(|(mean, jitter, distribution, direction)| {
-            let (mean, jitter) = (Span::from_millis(mean), Span::from_millis(jitter));
+            let mean = Span::from_millis(mean);
+            let jitter = Span::from_millis(jitter);
             Impairment::Delay(Delay { mean, jitter, distribution, direction })
         }),
         (0_u32..5, any_direction()).prop_map(|(count, direction)| drop_next(count, direction)),

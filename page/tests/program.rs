@@ -74,15 +74,15 @@ fn added(name: &str) -> String {
 #[test]
 fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     let results = TempDir::new().unwrap();
-    let create = |name| {
+    let create_result = |name| {
         event_log::folder::create(results.path(), name, "")
             .unwrap()
             .join("records.jsonl")
     };
-    fs::write(create("old"), MANIFEST).unwrap();
+    fs::write(create_result("old"), MANIFEST).unwrap();
     let page = Page::start(results.path(), &["--after", "old"]);
     assert_eq!(page.state()["result"], Value::Null);
-    let log = create("new");
+    let log = create_result("new");
     assert_eq!(page.state()["result"], Value::Null);
 
     let append = |text: &str| {
@@ -113,7 +113,7 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     append(&format!("nonsense\n{line}"));
     assert_eq!(page.members(), json!([["a", "alive"]]));
     assert!(page.state()["problem"].as_str().unwrap().contains("records.jsonl:2: "));
-    fs::write(create("other"), "{}\n").unwrap();
+    fs::write(create_result("other"), "{}\n").unwrap();
     assert!(
         page.state()["problem"]
             .as_str()

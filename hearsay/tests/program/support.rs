@@ -110,11 +110,11 @@ impl Place {
         let log = self.path(&format!("n{number}.log"));
         let name = format!("n{number}");
         let bind = self.address(number);
-        let join = self.address(1);
+        let seed = self.address(1);
 
         let mut command = hearsay(&["agent", "--name", &name, "--bind", &bind]);
         if !flags.contains(&"--join") {
-            command.args(["--join", &join]);
+            command.args(["--join", &seed]);
         }
         command
             .arg("--api")
@@ -176,8 +176,8 @@ impl Agent {
 }
 
 impl Process {
-    pub(crate) fn signal(&self, what: Signal) {
-        kill_process(Pid::from_child(&self.0), what).unwrap();
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).unwrap();
     }
 
     /// Waits until the process exits. Returns its exit code, or `None` if a signal killed it.
@@ -205,6 +205,6 @@ impl Drop for Process {
 #[track_caller]
 pub(crate) fn wait_for(file: &Path, text: &str) {
     until(&format!("{text:?} in {}", file.display()), || {
-        fs::read_to_string(file).is_ok_and(|it| it.contains(text))
+        fs::read_to_string(file).is_ok_and(|contents| contents.contains(text))
     });
 }

@@ -25,8 +25,8 @@ fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() ->
 fn login_replaces_only_a_login_or_a_blank_file() {
     let demo = Demo::up("1");
     let file = demo.0.path("login.toml");
-    let sound = fs::read_to_string(&file).unwrap();
-    let fields: toml::Table = sound.parse().unwrap();
+    let valid_login = fs::read_to_string(&file).unwrap();
+    let fields: toml::Table = valid_login.parse().unwrap();
 
     let log_in = || {
         let password = File::open(demo.0.path("demo/server/first-password")).unwrap();
@@ -34,14 +34,14 @@ fn login_replaces_only_a_login_or_a_blank_file() {
         Ended::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
     };
 
-    let newer = format!("{sound}future = 1\n");
-    let bad_certificate = format!("{sound}certificate = '?'\n");
+    let newer = format!("{valid_login}future = 1\n");
+    let bad_certificate = format!("{valid_login}certificate = '?'\n");
     for content in [b"\xff\xfe", newer.as_bytes(), bad_certificate.as_bytes()] {
         assert_refused(&demo, "login.toml", content, log_in);
     }
 
     let neighbour = demo.0.write("login.new", "another file");
-    for content in [sound.as_str(), ""] {
+    for content in [valid_login.as_str(), ""] {
         fs::write(&file, content).unwrap();
         assert_eq!(log_in().code, Some(0));
         demo.print(&["host", "ls"]);

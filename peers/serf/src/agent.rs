@@ -78,8 +78,8 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
         return Err(AgentError::Application);
     }
 
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (mut agent, mut said) = Agent::start(flags, since_1970).await.map_err(AgentError::Serf)?;
+    let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let (mut agent, mut rpc_messages) = Agent::start(flags, unix_time).await.map_err(AgentError::Serf)?;
 
     let hello = Report::Hello {
         schema: event_log::SCHEMA,
@@ -87,25 +87,25 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
         addr: flags.bind,
         pid: std::process::id(),
         boot_id: boot_id(),
-        life: since_1970.as_nanos() as u64,
+        life: unix_time.as_nanos() as u64,
     };
     let mut messages = link::connect(master, hello);
 
     // The time at which the node gives up if it is not connected to a master.
-    let mut orphaned = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
+    let mut orphan_deadline = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
     let mut signal =
         tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).map_err(AgentError::Serf)?;
 
     loop {
         tokio::select! {
-            Some(said) = said.recv() => agent.on_said(said)?,
+            Some(message) = rpc_messages.recv() => agent.on_said(message)?,
             message = messages.recv() => match message {
                 Some(Message::Connected(reports)) => {
                     agent.reports.connected(reports);
                 }
                 Some(Message::Lost) => {
                     agent.reports.lost();
-                    orphaned = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
+                    orphan_deadline = tokio::time::Instant::now() + flags.laboratory.orphan_timeout.get();
                 }
                 Some(Message::Order(Order::Reject { reason })) => return Err(AgentError::Rejected(reason)),
                 Some(Message::Order(Order::Stop)) | None => return Ok(()),
@@ -124,7 +124,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
                     Err(error) => Err(AgentError::Serf(error)),
                 };
             }
-            () = tokio::time::sleep_until(orphaned), if !agent.reports.is_connected() => {
+            () = tokio::time::sleep_until(orphan_deadline), if !agent.reports.is_connected() => {
                 return Err(AgentError::Orphaned(flags.laboratory.orphan_timeout.get()));
             }
             _ = signal.recv() => return Ok(()),
@@ -135,11 +135,11 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
 /// Connects to the RPC server of a Serf agent that is starting. Retries until the agent listens, exits, or exceeds
 /// `START_MAX`.
 async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::UnboundedReceiver<Said>)> {
-    let until = tokio::time::Instant::now() + START_MAX;
+    let deadline = tokio::time::Instant::now() + START_MAX;
     loop {
         match Rpc::connect(addr) {
             Ok(connected) => return Ok(connected),
-            Err(error) if tokio::time::Instant::now() > until => return Err(error),
+            Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
         if let Some(status) = serf.try_wait()? {
@@ -150,7 +150,7 @@ async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::U
 
 impl Agent {
     /// Starts a Serf agent and subscribes to its events. Also returns the receiver of its RPC responses and events.
-    async fn start(flags: &Flags, since_1970: Duration) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
+    async fn start(flags: &Flags, unix_time: Duration) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
         let rpc_addr = SocketAddr::new(flags.bind.ip(), RPC_PORT);
         // `setpriv` makes the kernel kill Serf when this process dies, so that a crash of the node ends both.
         let mut serf = Command::new("setpriv")
@@ -164,16 +164,18 @@ impl Agent {
             .kill_on_drop(true)
             .spawn()?;
 
-        let (mut rpc, said) = connect(rpc_addr, &mut serf).await?;
+        let (mut rpc, rpc_messages) = connect(rpc_addr, &mut serf).await?;
         rpc.ask(Kind::Handshake, vec![("Version", 1.into())])?;
         rpc.ask(Kind::Stream, vec![("Type", "*".into())])?;
 
         // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see [`Wire`].
-        let wire = Some(flags.bind.ip()).filter(|ip| !ip.is_loopback()).and_then(|_| {
+        let wire = if flags.bind.ip().is_loopback() {
+            None
+        } else {
             Wire::install(flags.bind.port())
                 .inspect_err(|error| warn!(%error, "traffic is not counted"))
                 .ok()
-        });
+        };
 
         let mut agent = Self {
             addr: flags.bind,
@@ -182,7 +184,7 @@ impl Agent {
             wire,
             recorder: Recorder::default(),
             reports: Reports::default(),
-            next_event: (since_1970.as_millis() as u64) << 16,
+            next_event: (unix_time.as_millis() as u64) << 16,
             faults: Vec::new(),
             list: false,
         };
@@ -193,7 +195,7 @@ impl Agent {
             receive_buffer_bytes: 0,
         };
         agent.recorder.record(now_ns(), started);
-        Ok((agent, said))
+        Ok((agent, rpc_messages))
     }
 
     fn on_order(&mut self, order: Order) -> io::Result<()> {
@@ -269,8 +271,8 @@ impl Agent {
     }
 
     /// Handles a response or an event from the Serf agent.
-    fn on_said(&mut self, said: Said) -> Result<(), AgentError> {
-        match said {
+    fn on_said(&mut self, message: Said) -> Result<(), AgentError> {
+        match message {
             Said::Answer { kind, error, .. } if !error.is_empty() => {
                 self.refuse(&format!("{kind:?}: {error}"));
             }
@@ -279,11 +281,10 @@ impl Agent {
                     .and_then(Value::as_array)
                     .map_or(&[][..], Vec::as_slice);
                 let alive = members.iter().filter(|member| text(member, "Status") == "alive");
-                let members: Vec<SocketAddr> = alive.filter_map(address).collect();
-                let alive = members.len() as u32;
+                let addresses: Vec<SocketAddr> = alive.filter_map(address).collect();
                 self.reports.send(Report::View {
-                    alive,
-                    members: if self.list { members } else { Vec::new() },
+                    alive: addresses.len() as u32,
+                    members: if self.list { addresses } else { Vec::new() },
                 });
             }
             Said::Answer { .. } => {}

@@ -97,13 +97,18 @@ impl Rpc {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
 
-        let (said, receiver) = mpsc::unbounded_channel();
-        let asked = Arc::new(Mutex::new(HashMap::new()));
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let open_requests = Arc::new(Mutex::new(HashMap::new()));
         let input = BufReader::new(stream.try_clone()?);
-        let theirs = asked.clone();
-        thread::spawn(move || read(input, &theirs, &said));
+        let reader_requests = open_requests.clone();
+        thread::spawn(move || read(input, &reader_requests, &sender));
 
-        Ok((Self { output: BufWriter::new(stream), next: 0, asked }, receiver))
+        let client = Self {
+            output: BufWriter::new(stream),
+            next: 0,
+            asked: open_requests,
+        };
+        Ok((client, receiver))
     }
 
     /// Sends a request. Its response arrives later, through the receiver that `connect` returned.
@@ -135,43 +140,46 @@ fn write(output: &mut impl io::Write, entries: Vec<(&str, Value)>) -> io::Result
     rmpv::encode::write_value(output, &map).map_err(io::Error::other)
 }
 
-/// Passes the agent's messages to `said`, until the connection ends or the receiver is dropped.
-fn read(mut input: BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>, said: &mpsc::UnboundedSender<Said>) {
+/// Passes the agent's messages to `sender`, until the connection ends or the receiver is dropped.
+fn read(
+    mut input: BufReader<TcpStream>,
+    open_requests: &Mutex<HashMap<u64, Asked>>,
+    sender: &mpsc::UnboundedSender<Said>,
+) {
     loop {
-        let next = match read_next(&mut input, asked) {
-            Ok(next) => next,
+        let message = match read_next(&mut input, open_requests) {
+            Ok(message) => message,
             Err(error) => {
-                let _ = said.send(Said::Ended(error));
+                let _ = sender.send(Said::Ended(error));
                 return;
             }
         };
-        if said.send(next).is_err() {
+        if sender.send(message).is_err() {
             return;
         }
     }
 }
 
 /// Reads one header. Also reads the following body for an event, and for a successful response of a kind that has one.
-fn read_next(input: &mut BufReader<TcpStream>, asked: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
+fn read_next(input: &mut BufReader<TcpStream>, open_requests: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
     let header = read_value(input)?;
     let at_ns = now_ns();
-    let number = number(&header, "Seq");
+    let number = number(&header, "Seq").ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
     let error = text(&header, "Error");
-    let number = number.ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
 
-    let mut asked = asked.lock().expect("nobody panics with it");
-    match asked.get(&number).copied() {
+    let mut open_requests = open_requests.lock().expect("nobody panics with it");
+    match open_requests.get(&number).copied() {
         Some(Asked::Streaming) => {
-            drop(asked);
+            drop(open_requests);
             Ok(Said::Event { at_ns, body: read_value(input)? })
         }
         Some(Asked::Pending(kind)) => {
-            asked.remove(&number);
+            open_requests.remove(&number);
             if kind == Kind::Stream && error.is_empty() {
-                asked.insert(number, Asked::Streaming);
+                open_requests.insert(number, Asked::Streaming);
             }
 
-            drop(asked);
+            drop(open_requests);
             let body = if kind.has_body() && error.is_empty() {
                 read_value(input)?
             } else {

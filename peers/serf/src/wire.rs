@@ -33,7 +33,7 @@ impl Wire {
     /// # Errors
     /// Returns an error if `nft` is missing or fails.
     pub(crate) fn install(port: u16) -> io::Result<Self> {
-        let both = "meta l4proto { tcp, udp } th";
+        let tcp_or_udp = "meta l4proto { tcp, udp } th";
         // The script first deletes any table that a killed predecessor has left in this namespace, whose rules would
         // count each packet twice. It declares the table before deleting it, so that the deletion cannot fail.
         nft(&format!(
@@ -42,8 +42,10 @@ impl Wire {
              table inet {TABLE} {{
                counter sent {{ }}
                counter received {{ }}
-               chain out {{ type filter hook output priority 0; {both} sport {port} counter name sent; {both} dport {port} th sport != {port} counter name sent; }}
-               chain in {{ type filter hook input priority 0; {both} dport {port} counter name received; {both} sport {port} th dport != {port} counter name received; }}
+               chain out {{ type filter hook output priority 0; {tcp_or_udp} sport {port} counter name sent; \
+                   {tcp_or_udp} dport {port} th sport != {port} counter name sent; }}
+               chain in {{ type filter hook input priority 0; {tcp_or_udp} dport {port} counter name received; \
+                   {tcp_or_udp} sport {port} th dport != {port} counter name received; }}
                chain loss {{ type filter hook input priority 10; }}
              }}"
         ))?;
@@ -55,9 +57,10 @@ impl Wire {
     /// # Errors
     /// Returns an error if `nft` fails.
     pub(crate) fn lose(&self, port: u16, probability: f64) -> io::Result<()> {
-        let of_a_million = (probability * 1e6).round() as u32;
+        let per_million = (probability * 1e6).round() as u32;
         nft(&format!(
-            "flush chain inet {TABLE} loss\nadd rule inet {TABLE} loss udp dport {port} numgen random mod 1000000 < {of_a_million} drop"
+            "flush chain inet {TABLE} loss\n\
+             add rule inet {TABLE} loss udp dport {port} numgen random mod 1000000 < {per_million} drop"
         ))
     }
 
@@ -74,10 +77,11 @@ impl Wire {
     /// # Errors
     /// Returns an error if `nft` fails.
     pub(crate) fn counts(&self) -> io::Result<Counts> {
-        let out = Command::new("nft")
+        let output = Command::new("nft")
             .args(["-j", "list", "counters", "table", "inet", TABLE])
             .output()?;
-        read_counts(&out.stdout).ok_or_else(|| io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned()))
+        read_counts(&output.stdout)
+            .ok_or_else(|| io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 }
 
@@ -113,11 +117,11 @@ fn nft(script: &str) -> io::Result<()> {
         .spawn()?;
 
     io::Write::write_all(&mut child.stdin.take().expect("it was piped"), script.as_bytes())?;
-    let out = child.wait_with_output()?;
-    if out.status.success() {
+    let output = child.wait_with_output()?;
+    if output.status.success() {
         Ok(())
     } else {
-        Err(io::Error::other(String::from_utf8_lossy(&out.stderr).into_owned()))
+        Err(io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 }
 

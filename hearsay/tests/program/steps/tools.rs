@@ -75,13 +75,13 @@ fn only_tools_get_the_agents_docker_engine_and_proxy() {
         .env("http_proxy", "http://agents-proxy.invalid");
     assert!(up.output().unwrap().status.success());
 
-    let report = "#!/bin/sh\necho \"got $(env | grep agents- | sort | xargs).\" >&2\nexit 1\n";
-    host.write_tool("docker", report);
+    let reporting_script = "#!/bin/sh\necho \"got $(env | grep agents- | sort | xargs).\" >&2\nexit 1\n";
+    host.write_tool("docker", reporting_script);
     let failure = reason(&host.prepare_with_tools(1, &container_release()));
     assert!(failure.ends_with("got DOCKER_HOST=unix:///agents-engine."), "{failure}");
 
-    let first = host.update(2, ["env >seen", "", ""]);
-    host.install(&first);
+    let update = host.update(2, ["env >seen", "", ""]);
+    host.install(&update);
     assert!(host.read("root/seen").contains("HEARSAY_VERSION=2") && !host.read("root/seen").contains("agents-"));
     assert!(!host.0.print(&["exec", "--on", "h1", "--", "env"]).contains("agents-"));
 }
@@ -93,14 +93,17 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
 
     let mut release = container_release();
     release.inherit = true;
-    let place = "the new volume at /data/db lies within the inherited /data";
+    let overlap = "the new volume at /data/db lies within the inherited /data";
     let refusal = reason(&host.prepare_with_tools(1, &release));
-    assert!(refusal.starts_with(place) && refusal.ends_with("--force"), "{refusal}");
+    assert!(
+        refusal.starts_with(overlap) && refusal.ends_with("--force"),
+        "{refusal}"
+    );
 
     let expect_warning = |ticket, release: &Release| {
         let ended = host.prepare_with_tools(ticket, release);
         assert!(
-            ended.code == Some(0) && ended.out.contains(&format!("warning: {place}")),
+            ended.code == Some(0) && ended.out.contains(&format!("warning: {overlap}")),
             "{ended:?}"
         );
     };

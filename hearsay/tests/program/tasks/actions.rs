@@ -51,8 +51,12 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     // This fails unless the test runs as root. The file then keeps its owner, which is compared all the same.
     let _ = chown(&file, Some(1234), Some(1235));
     std::os::unix::fs::symlink("a.conf", &link).unwrap();
-    let rights = |file: &Path| fs::metadata(file).map(|it| (it.mode(), it.uid(), it.gid())).unwrap();
-    let before = rights(&file);
+    let mode_and_owner = |file: &Path| {
+        fs::metadata(file)
+            .map(|metadata| (metadata.mode(), metadata.uid(), metadata.gid()))
+            .unwrap()
+    };
+    let before = mode_and_owner(&file);
 
     let check = format!("grep good {}", file.display());
     let action = |content: &str| json!({ "file": { "to": link, "content": content, "check": check } });
@@ -62,7 +66,7 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
         (Outcome::Successful, "good\nchanged (mode 640)\n")
     );
     assert_eq!(
-        (fs::read_to_string(&file).unwrap().as_str(), rights(&file)),
+        (fs::read_to_string(&file).unwrap().as_str(), mode_and_owner(&file)),
         ("good\n", before)
     );
     assert!(link.is_symlink());
@@ -74,7 +78,7 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
         (Outcome::Failed, expected)
     );
     assert_eq!(
-        (fs::read_to_string(&file).unwrap().as_str(), rights(&file)),
+        (fs::read_to_string(&file).unwrap().as_str(), mode_and_owner(&file)),
         ("good\n", before)
     );
 
@@ -87,7 +91,10 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     action["file"] = json!({ "to": new, "content": "x", "mode": "755" });
     assert_eq!(run(&mut session, 4, &action).result.outcome, Outcome::Successful);
     assert_eq!(
-        (fs::read_to_string(&new).unwrap().as_str(), rights(&new).0 & 0o7777),
+        (
+            fs::read_to_string(&new).unwrap().as_str(),
+            mode_and_owner(&new).0 & 0o7777
+        ),
         ("x", 0o755)
     );
     assert_eq!(names(&folder), ["a.conf", "link", "new"]);
@@ -123,10 +130,7 @@ fn a_file_whose_runner_was_killed_is_as_before() {
     let new = pair.place.path("new");
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
-        session.send(ToHost::Order(Order {
-            action: json!({ "file": file }).to_string(),
-            ..order(number, "")
-        }));
+        send(&session, number, &json!({ "file": file }));
         session.wait_for(number, "ready");
         assert_eq!(fs::read_to_string(to).unwrap(), "new\n");
         let runner = format!("hearsay runner {}/orders/{number}", pair.data());
@@ -262,7 +266,7 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     );
 
     pair.place.write("machine-id", "m1\n");
-    session.send(ToHost::Order(Order { action: reboot.to_string(), ..order(2, "") }));
+    send(&session, 2, &reboot);
     assert_eq!(first.end(), Some(0));
     assert!(!pair.place.path("data/orders/2/result").exists());
 

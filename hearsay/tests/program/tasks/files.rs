@@ -87,7 +87,8 @@ impl Host {
 
     /// Starts the agent again, and returns the reason with which its last order has failed.
     fn recover(&mut self) -> String {
-        (self.agent, self.session) = (self.pair.agent(), self.pair.server.session());
+        self.agent = self.pair.agent();
+        self.session = self.pair.server.session();
         self.session.report(self.last).result.reason
     }
 }
@@ -114,12 +115,12 @@ fn acl(mask: u16) -> Vec<u8> {
         (0x10, mask, u32::MAX),
         (0x20, 0, u32::MAX),
     ];
-    let entry = |(tag, rights, id): (u16, u16, u32)| {
+    let encode_entry = |(tag, rights, id): (u16, u16, u32)| {
         [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
     };
     2u32.to_le_bytes()
         .into_iter()
-        .chain(entries.into_iter().flat_map(entry))
+        .chain(entries.into_iter().flat_map(encode_entry))
         .collect()
 }
 
@@ -130,7 +131,7 @@ fn an_equal_file_is_left_alone_and_still_checked() {
     let file = host.folder.join("n".repeat(255));
     let identity = || {
         fs::metadata(&file)
-            .map(|it| (it.ino(), it.modified().unwrap()))
+            .map(|metadata| (metadata.ino(), metadata.modified().unwrap()))
             .unwrap()
     };
 
@@ -138,7 +139,7 @@ fn an_equal_file_is_left_alone_and_still_checked() {
         host.put(&json!({ "to": file, "content": "a" })).unwrap(),
         "changed (new file, mode 644)\n"
     );
-    let first = identity();
+    let first_identity = identity();
 
     assert_eq!(
         host.put(&json!({ "to": file, "content": "a" })).unwrap(),
@@ -151,7 +152,7 @@ fn an_equal_file_is_left_alone_and_still_checked() {
         .put(&json!({ "to": file, "content": "a", "check": "false" }))
         .unwrap_err();
     assert!(reason.starts_with("the check ended with exit code 1"), "{reason}");
-    assert_eq!(identity(), first);
+    assert_eq!(identity(), first_identity);
 
     assert_eq!(
         host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(),
@@ -178,9 +179,9 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
     let mut host = Host::new(201);
     let file = host.write("a", 0o600);
     let plain = host.write("plain", 0o640);
-    let set = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
-    let has_attributes = set(&file, "user.origin", b"x\0y")
-        .and_then(|()| set(&file, ACL, &acl(6)))
+    let set_attribute = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
+    let has_attributes = set_attribute(&file, "user.origin", b"x\0y")
+        .and_then(|()| set_attribute(&file, ACL, &acl(6)))
         .is_ok();
     if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
         return;
@@ -188,26 +189,26 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
 
     if require(&[need::ROOT]) {
         // These bytes encode the file capability `cap_net_bind_service=ep`.
-        set(
+        set_attribute(
             &file,
             "security.capability",
             &[1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0],
         )
         .unwrap();
     }
-    set(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
-    let all = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
-    let before = all();
+    set_attribute(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
+    let attributes = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
+    let before = attributes();
 
     assert_eq!(
         host.put(&json!({ "to": file, "content": "1" })).unwrap(),
         "changed (mode 660)\n"
     );
-    assert_eq!(all(), before);
+    assert_eq!(attributes(), before);
 
     host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" }))
         .unwrap_err();
-    assert_eq!((all(), text(&file).as_str()), (before, "1"));
+    assert_eq!((attributes(), text(&file).as_str()), (before, "1"));
 
     assert_eq!(
         host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(),
@@ -248,19 +249,23 @@ fn a_file_gets_its_owner() {
 
     chown(&file, Some(54321), Some(54322)).unwrap();
     fs::set_permissions(&file, Permissions::from_mode(0o4755)).unwrap();
-    let owner = |file: &Path| fs::metadata(file).map(|it| (it.uid(), it.gid())).unwrap();
+    let owner = |file: &Path| {
+        fs::metadata(file)
+            .map(|metadata| (metadata.uid(), metadata.gid()))
+            .unwrap()
+    };
 
     let log = host
         .put(&json!({ "to": file, "content": "old", "owner": "root", "dry_run": true }))
         .unwrap();
     assert_eq!(log, "mode 4755 becomes 755\nowner 54321:54322 becomes root:54322\n");
-    for (given, log, expected) in [
+    for (new_owner, log, expected) in [
         (":54323", "changed (mode 4755)\n", (54321, 54323)),
         ("root", "changed (mode 755)\n", (0, 54323)),
         ("0:54323", "unchanged (mode 755)\n", (0, 54323)),
     ] {
         assert_eq!(
-            host.put(&json!({ "to": file, "content": "old", "owner": given }))
+            host.put(&json!({ "to": file, "content": "old", "owner": new_owner }))
                 .unwrap(),
             log
         );
@@ -288,24 +293,24 @@ fn hosts_that_share_a_folder_take_turns() {
     let new = folder.join("new");
 
     // Sends the same action to all hosts at once. Returns each host's log followed by its reason, in sorted order.
-    let mut on_all = |file: Value| {
+    let mut put_on_all = |file: Value| {
         let numbers = hosts.each_mut().map(|host| host.start(&file));
         let reports = hosts
             .iter_mut()
             .zip(numbers)
             .map(|(host, number)| host.session.report(number));
-        let mut ends: Vec<String> = reports
+        let mut outcomes: Vec<String> = reports
             .map(|report| report.text().to_owned() + &report.result.reason)
             .collect();
-        ends.sort();
-        ends
+        outcomes.sort();
+        outcomes
     };
 
     for file in [&old, &new] {
         let check = format!("sleep 0.05; cat {}; false", file.display());
         let expected = format!("badthe check ended with exit code 1: {} is as before", file.display());
         assert_eq!(
-            on_all(json!({ "to": file, "content": "bad", "check": check })),
+            put_on_all(json!({ "to": file, "content": "bad", "check": check })),
             [expected.as_str(); 3]
         );
     }
@@ -317,8 +322,8 @@ fn hosts_that_share_a_folder_take_turns() {
         } else {
             "changed (mode 644)\n"
         };
-        let ends = on_all(json!({ "to": new, "content": round.to_string() }));
-        assert_eq!(ends, [changed, "unchanged (mode 644)\n", "unchanged (mode 644)\n"]);
+        let outcomes = put_on_all(json!({ "to": new, "content": round.to_string() }));
+        assert_eq!(outcomes, [changed, "unchanged (mode 644)\n", "unchanged (mode 644)\n"]);
     }
     assert_eq!(names(&folder), ["new", "old"]);
 }

@@ -36,13 +36,13 @@ struct Pair {
 impl Pair {
     /// Starts the server on 127.0.`network`.250, and prepares the host's data folder.
     fn new(network: u8) -> Self {
-        let place = Place::new(network);
-        let server = Server::start(&place.address(250));
+        let sandbox = Place::new(network);
+        let server = Server::start(&sandbox.address(250));
         // This file gives the host a machine id of its own. Without it, agents on one machine count as clones of each
         // other.
-        fs::create_dir(place.path("data")).unwrap();
-        place.write("data/machine", "m1\n");
-        Self { place, server }
+        fs::create_dir(sandbox.path("data")).unwrap();
+        sandbox.write("data/machine", "m1\n");
+        Self { place: sandbox, server }
     }
 
     /// Returns the path of the agent's data folder.
@@ -72,11 +72,11 @@ fn processes(line: &str) -> Vec<Pid> {
     let pids = fs::read_dir("/proc")
         .unwrap()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    let has = |pid: &i32| {
-        let found = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        String::from_utf8_lossy(&found).replace('\0', " ").trim_end() == line
+    let has_command_line = |pid: &i32| {
+        let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        String::from_utf8_lossy(&arguments).replace('\0', " ").trim_end() == line
     };
-    pids.filter(has).filter_map(Pid::from_raw).collect()
+    pids.filter(has_command_line).filter_map(Pid::from_raw).collect()
 }
 
 /// Returns a script that starts the command `sleep` five times. Four of these processes try to escape the runner, by
@@ -135,11 +135,11 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
     let _agent = pair.agent();
     let mut session = pair.server.session();
 
-    let begin = Instant::now();
+    let started = Instant::now();
     session.order(1, "sleep 61.61 & echo started");
     let report = session.report(1);
     assert_eq!(report.result.outcome, Outcome::Successful);
-    assert!(begin.elapsed() < Duration::from_secs(10));
+    assert!(started.elapsed() < Duration::from_secs(10));
 
     // The agent warns because this daemon would die at its next write. A daemon whose output is redirected causes no
     // warning.
@@ -433,7 +433,7 @@ fn wrong_tokens_and_refusals_are_explained() {
     let bind = pair.place.address(1);
     let api = pair.place.path("n1.sock");
     // The stand-in server refuses to enrol a host with the name `stranger`.
-    let common = [
+    let common_arguments = [
         "agent",
         "--api",
         api.to_str().unwrap(),
@@ -460,7 +460,7 @@ fn wrong_tokens_and_refusals_are_explained() {
             "hearsay: 127.0.100.250:7400 refuses this host: ",
         ),
     ] {
-        let ended = run(&[&common[..], flags].concat());
+        let ended = run(&[&common_arguments[..], flags].concat());
         let error = ended.error.lines().last().unwrap_or_default().to_owned() + "\n";
         assert!(ended.code == Some(code) && error.starts_with(expected), "{ended:?}");
     }
@@ -468,7 +468,7 @@ fn wrong_tokens_and_refusals_are_explained() {
     // The token can be passed on standard input, which keeps it out of the process list.
     let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
     command
-        .args(&common[..5])
+        .args(&common_arguments[..5])
         .args(["--name", "n1", "--data", &data, "--server", "-"]);
     let mut agent = command
         .stdin(Stdio::piped())

@@ -88,21 +88,21 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     assert!(reason.starts_with("cannot run `/no/perl`: No such file"), "{reason}");
 
     // The script's file must be private, and must be removed even if the runner (the process for the order) is killed.
-    let noted = pair.place.path("path");
+    let path_file = pair.place.path("path");
     send(
         &session,
         4,
-        &script(&format!("printf %s \"$0\" >{}; echo ready; sleep 60", noted.display())),
+        &script(&format!(
+            "printf %s \"$0\" >{}; echo ready; sleep 60",
+            path_file.display()
+        )),
     );
     session.wait_for(4, "ready");
-    let path = fs::read_to_string(noted).unwrap();
+    let path = fs::read_to_string(path_file).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
 
-    kill_process(
-        processes(&format!("hearsay runner {}/orders/4", pair.data()))[0],
-        Signal::KILL,
-    )
-    .unwrap();
+    let runner = format!("hearsay runner {}/orders/4", pair.data());
+    kill_process(processes(&runner)[0], Signal::KILL).unwrap();
     assert_eq!(session.report(4).result.reason, "interrupted");
     assert!(!Path::new(&path).parent().unwrap().exists(), "{path}");
 }
@@ -131,10 +131,13 @@ fn a_command_runs_as_another_user() {
         return;
     }
 
-    let print = |line: &str| String::from_utf8(Command::new("sh").args(["-c", line]).output().unwrap().stdout).unwrap();
-    let expected = print("id nobody; echo nobody nobody ~nobody; echo in; printf 'CapPrm:\\t%016d\\n' 0");
+    let shell_output = |line: &str| {
+        let output = Command::new("sh").args(["-c", line]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let expected = shell_output("id nobody; echo nobody nobody ~nobody; echo in; printf 'CapPrm:\\t%016d\\n' 0");
     let script = "id; echo $USER $LOGNAME $HOME >/dev/stderr; cat /dev/stdin; grep CapPrm /proc/self/status";
-    for (number, user) in [(2, "nobody"), (3, print("id -u nobody").trim())] {
+    for (number, user) in [(2, "nobody"), (3, shell_output("id -u nobody").trim())] {
         let exec = json!({ "command": ["s"], "script": script, "user": user, "stdin_base64": STANDARD.encode("in\n") });
         assert_eq!(run(&mut session, number, &json!({ "exec": exec })).text(), expected);
     }

@@ -13,38 +13,30 @@ use crate::support::RELEASED_HOST;
 fn restore(pair: &Pair) {
     let sample = format!("{RELEASED_HOST}/data");
     let data = pair.data();
-    assert!(
-        Command::new("cp")
-            .args(["-RT", &sample, &data])
-            .status()
-            .unwrap()
-            .success()
-    );
-    assert!(
-        Command::new("chmod")
-            .args(["-R", "u+w,go=", &data])
-            .status()
-            .unwrap()
-            .success()
-    );
+    let copied = Command::new("cp").args(["-RT", &sample, &data]).status().unwrap();
+    assert!(copied.success());
+    let made_private = Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap();
+    assert!(made_private.success());
     let text = fs::read_to_string(pair.place.path("data/server")).unwrap();
-    let saved: serde_json::Value = serde_json::from_str(&text).unwrap();
-    let stored = saved["token"].as_str().unwrap();
-    let token: JoinToken = stored.parse().unwrap();
+    let enrolment: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let stored_token = enrolment["token"].as_str().unwrap();
+    let token: JoinToken = stored_token.parse().unwrap();
     assert_eq!(token.server, pair.place.address(250));
     assert_eq!(
         token.to_string(),
-        stored,
+        stored_token,
         "a host enrols again if the text of its token changes"
     );
+
     pair.place
-        .write("data/server", &text.replace(stored, &pair.server.token));
+        .write("data/server", &text.replace(stored_token, &pair.server.token));
 }
 
 #[test]
 fn the_data_folder_of_5318529_opens_whole() {
     let pair = Pair::new(120);
     restore(&pair);
+
     let agent = pair.agent();
     let mut session = pair.server.session();
     assert!(pair.server.enrolled.try_recv().is_err(), "the host enrolled again");
@@ -52,6 +44,7 @@ fn the_data_folder_of_5318529_opens_whole() {
         (session.hello.last_order, session.hello.open_orders.as_slice()),
         (4, &[1, 2, 3, 4][..])
     );
+
     for (order, expected) in (1..).zip([
         (Outcome::Successful, 0, "", "größe\n"),
         (Outcome::Failed, 7, "", "no\n"),
@@ -65,6 +58,7 @@ fn the_data_folder_of_5318529_opens_whole() {
             expected
         );
     }
+
     session.order(5, "echo new");
     assert_eq!(session.report(5).text(), "new\n");
     agent.wait_for_log("restored");

@@ -81,9 +81,9 @@ impl Server {
         let key = format!("-----BEGIN PRIVATE KEY-----\n{key}\n-----END PRIVATE KEY-----\n");
         let identity = Identity::from_pem(token.certificate_pem(), key);
 
-        let (enrol, enrolled) = channel();
-        let (open, sessions) = channel();
-        let service = ControlServer::new(Service { enrolled: enrol, sessions: open });
+        let (enrol_sender, enrolled) = channel();
+        let (session_sender, sessions) = channel();
+        let service = ControlServer::new(Service { enrolled: enrol_sender, sessions: session_sender });
 
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -163,13 +163,16 @@ impl Session {
     /// Stores the next result or part of a log, and confirms each part to the agent.
     fn read(&mut self) {
         match self.next() {
-            FromHost::Result(result) => drop(self.results.insert(result.order, result)),
+            FromHost::Result(result) => {
+                self.results.insert(result.order, result);
+            }
             FromHost::Log(part) => {
                 let log = self.logs.entry(part.order).or_default();
                 assert!(part.offset >= log.saved, "a part came twice");
                 log.lost += part.offset - log.saved;
                 log.saved = part.offset + part.data.len() as u64;
                 log.bytes.extend(part.data);
+
                 let saved = LogSaved { order: part.order, offset: log.saved };
                 self.send(ToHost::LogSaved(saved));
             }
@@ -229,7 +232,7 @@ impl Control for Service {
         };
 
         let (sender, receiver) = channel();
-        let (replies, answers) = unbounded_channel();
+        let (replies, outgoing) = unbounded_channel();
         self.sessions
             .send(Session {
                 hello,
@@ -246,9 +249,9 @@ impl Control for Service {
             }
         });
 
-        let answers = stream::unfold(answers, |mut answers| async {
-            answers.recv().await.map(|next| (next, answers))
+        let outgoing = stream::unfold(outgoing, |mut outgoing| async {
+            outgoing.recv().await.map(|next| (next, outgoing))
         });
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(outgoing)))
     }
 }

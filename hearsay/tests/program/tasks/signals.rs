@@ -26,21 +26,20 @@ const PIDFD_OPEN: i64 = 434;
 /// thread, so that the agent inherits it and the test itself is not affected.
 fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
     let refuse = SeccompAction::Errno(error.raw_os_error().cast_unsigned());
-    let machine = std::env::consts::ARCH;
+    let architecture = std::env::consts::ARCH;
     let filter = SeccompFilter::new(
         [(call, vec![])].into(),
         SeccompAction::Allow,
         refuse,
-        machine.try_into().unwrap(),
+        architecture.try_into().unwrap(),
     );
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
 
-    let place = &pair.place;
+    let sandbox = &pair.place;
     let flags = ["--data", &pair.data(), "--server", &pair.server.token];
     let start = || {
-        seccompiler::apply_filter(&filter)
-            .map(|()| place.start(1, &flags))
-            .unwrap()
+        seccompiler::apply_filter(&filter).unwrap();
+        sandbox.start(1, &flags)
     };
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
 }
@@ -90,20 +89,17 @@ fn kill_ends_exactly_the_processes_with_a_name() {
         "-with-a-long-script",
         "-by-number",
     ];
-    let names = names.map(|end| format!("hs{}{end}", std::process::id()));
+    let names = names.map(|suffix| format!("hs{}{suffix}", std::process::id()));
     for name in &names {
         // The kernel names a script's process after its file, and passes that path to the interpreter.
-        symlink(
-            if name.ends_with("script") { "script" } else { "/bin/sh" },
-            pair.place.path(name),
-        )
-        .unwrap();
+        let target = if name.ends_with("script") { "script" } else { "/bin/sh" };
+        symlink(target, pair.place.path(name)).unwrap();
     }
 
-    let create = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
+    let create_script = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
     assert!(
         Command::new("sh")
-            .args(["-c", create])
+            .args(["-c", create_script])
             .arg(pair.place.path("script"))
             .status()
             .unwrap()

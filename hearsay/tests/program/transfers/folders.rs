@@ -27,12 +27,12 @@ fn a_folder_is_merged_as_a_whole_or_not_at_all() {
 
     let local = path(&demo, "new");
     let remote = path(&demo, "app");
-    let put = |to: &str, more: &[&str]| demo.run(&[&["put", &local, to, "--on", "h1"], more].concat());
+    let put = |to: &str, flags: &[&str]| demo.run(&[&["put", &local, to, "--on", "h1"], flags].concat());
 
-    let dry = put(&remote, &["--dry-run"]).out;
+    let dry_run = put(&remote, &["--dry-run"]).out;
     assert!(
-        dry.contains("replace app.conf\nh1  create  bin/\n") && dry.contains("(4 new, 2 replaced)"),
-        "{dry}"
+        dry_run.contains("replace app.conf\nh1  create  bin/\n") && dry_run.contains("(4 new, 2 replaced)"),
+        "{dry_run}"
     );
     let failed = put(
         &remote,
@@ -118,15 +118,15 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
         (&[&file, &old], "2"),
         (&[&new, &app, "--delete"], "3"),
     ] {
-        let mark = demo.0.path(&format!("runner-{job}"));
+        let pid_file = demo.0.path(&format!("runner-{job}"));
         // The parent of the check is the runner, the process that carries out the task on the host.
-        let check = format!("echo $PPID > {}; sleep 60", mark.display());
+        let check = format!("echo $PPID > {}; sleep 60", pid_file.display());
         demo.print(&[&["put", "--on", "h1", "--check", &check, "--detach"], flags].concat());
-        wait_for(&mark, "\n");
+        wait_for(&pid_file, "\n");
         assert_eq!(fs::read(&old).unwrap(), binary(10));
         assert_eq!(fs::exists(&surplus).unwrap(), job != "3");
 
-        let runner = fs::read_to_string(mark).unwrap().trim().parse().unwrap();
+        let runner = fs::read_to_string(pid_file).unwrap().trim().parse().unwrap();
         kill_process(Pid::from_raw(runner).unwrap(), Signal::KILL).unwrap();
         until("the end of the job", || {
             demo.run(&["job", "show", job]).out.contains("FAILED by admin")

@@ -23,32 +23,29 @@ fn large_len() -> usize {
 
 /// Returns the process id of the demo's server (`server`) or of a host's agent, from its lock file.
 fn pid(demo: &Demo, name: &str) -> Pid {
-    Pid::from_raw(
-        fs::read_to_string(path(demo, &format!("demo/{name}/lock")))
-            .unwrap()
-            .trim()
-            .parse()
-            .unwrap(),
-    )
-    .unwrap()
+    let lock = fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap();
+    Pid::from_raw(lock.trim().parse().unwrap()).unwrap()
 }
 
 /// Returns the size of the largest file in a folder, or 0 if there is none.
 fn largest_file(folder: &str) -> u64 {
-    let sizes = names(folder)
+    let files = names(folder)
         .into_iter()
         .filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
-    sizes.map(|file| file.len()).max().unwrap_or(0)
+    files.map(|file| file.len()).max().unwrap_or(0)
 }
 
 /// Pauses the server with SIGSTOP as soon as a file in `folder` has reached 1 MiB, and returns that file's size.
 fn freeze_server(demo: &Demo, folder: &str) -> u64 {
     let server = pid(demo, "server");
-    let begin = Instant::now();
+    let started = Instant::now();
 
     // This loop polls by itself, because the transfer could finish during one of the pauses of `until`.
     while largest_file(folder) < 1 << 20 {
-        assert!(begin.elapsed() < Duration::from_secs(60), "nothing arrives in {folder}");
+        assert!(
+            started.elapsed() < Duration::from_secs(60),
+            "nothing arrives in {folder}"
+        );
         thread::sleep(Duration::from_millis(1));
     }
 
@@ -178,14 +175,14 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
     }
 }
 
-/// Forwards the HTTP requests of one client to the server. Like nginx, it answers 413 to a body of more than `max`
-/// bytes.
-fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
+/// Forwards the HTTP requests of one client to the server. Like nginx, it answers 413 to a body of more than
+/// `body_bytes_max` bytes.
+fn proxy(mut client: &TcpStream, server: &str, body_bytes_max: u64) -> io::Result<()> {
     let mut server = TcpStream::connect(server)?;
     let mut requests = BufReader::new(client.try_clone()?);
-    let mut from = server.try_clone()?;
-    let mut to = client.try_clone()?;
-    thread::spawn(move || io::copy(&mut from, &mut to));
+    let mut from_server = server.try_clone()?;
+    let mut to_client = client.try_clone()?;
+    thread::spawn(move || io::copy(&mut from_server, &mut to_client));
 
     loop {
         let mut head = String::new();
@@ -199,7 +196,7 @@ fn proxy(mut client: &TcpStream, server: &str, max: u64) -> io::Result<()> {
             .lines()
             .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok())
             .unwrap_or(0);
-        if length > max {
+        if length > body_bytes_max {
             io::copy(&mut requests.by_ref().take(length), &mut io::sink())?;
             client.write_all(b"HTTP/1.1 413 Too Large\r\ncontent-type: text/html\r\ncontent-length: 0\r\n\r\n")?;
         } else {
@@ -217,7 +214,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
     let server = format!("127.0.0.1:{}", ports.split(' ').next().unwrap());
     let local = write(&demo, "large", &binary(3_000_000), 0o644);
 
-    for (max, code) in [(1000, 1), (1_000_000, 0)] {
+    for (body_bytes_max, code) in [(1000, 1), (1_000_000, 0)] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let target = server.clone();
         let login = demo.0.write(
@@ -227,7 +224,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let target = target.clone();
-                thread::spawn(move || proxy(&client, &target, max));
+                thread::spawn(move || proxy(&client, &target, body_bytes_max));
             }
         });
 
@@ -251,16 +248,16 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
 
     // The host's stored enrolment gets an address at which nothing listens, as if the server had moved away from there.
     let file = path(&demo, "demo/h1/server");
-    let mut saved: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    let present = saved["token"].as_str().unwrap().to_owned();
-    let mut former: control::session::token::JoinToken = present.parse().unwrap();
-    former.server = TcpListener::bind("127.0.0.1:0")
+    let mut enrolment: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    let current_token = enrolment["token"].as_str().unwrap().to_owned();
+    let mut stale_token: control::session::token::JoinToken = current_token.parse().unwrap();
+    stale_token.server = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()
         .unwrap()
         .to_string();
-    saved["token"] = former.to_string().into();
-    fs::write(&file, saved.to_string()).unwrap();
+    enrolment["token"] = stale_token.to_string().into();
+    fs::write(&file, enrolment.to_string()).unwrap();
 
     let data = path(&demo, "demo/h1");
     let api = path(&demo, "h1.sock");
@@ -277,7 +274,7 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     ]);
     let _agent = Process(
         agent
-            .env("HEARSAY_SERVER", present)
+            .env("HEARSAY_SERVER", current_token)
             .stderr(std::process::Stdio::null())
             .spawn()
             .unwrap(),

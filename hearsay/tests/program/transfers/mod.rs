@@ -90,7 +90,7 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let content = binary(3_000_000);
     let local = write(&demo, "new", &content, 0o755);
     let remote = write(&demo, "there/app", b"old", 0o640);
-    let put = |more: &[&str]| demo.run(&[&["put", &local, &remote], more].concat());
+    let put = |flags: &[&str]| demo.run(&[&["put", &local, &remote], flags].concat());
 
     assert_eq!(put(&["--on", "h9"]).code, Some(1));
     assert_eq!(
@@ -99,10 +99,12 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
         "a wrong job costs no upload"
     );
 
-    let dry = put(&["--on", "h1", "--dry-run"]);
+    let dry_run = put(&["--on", "h1", "--dry-run"]);
     assert!(
-        dry.out.contains("the content differs: 3 bytes become 3000000 bytes\n"),
-        "{dry:?}"
+        dry_run
+            .out
+            .contains("the content differs: 3 bytes become 3000000 bytes\n"),
+        "{dry_run:?}"
     );
 
     let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);

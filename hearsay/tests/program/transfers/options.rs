@@ -17,14 +17,14 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     let host = demo.host.as_str();
     let local = path(&demo, "nginx");
     let remote = path(&demo, "etc/nginx");
-    let got = path(&demo, "got");
+    let downloads = path(&demo, "got");
     let outside = write(&demo, "outside/site", b"mine", 0o644);
     // This path is too long for the name field of a plain tar header.
-    let long = format!("nginx/{0}/{0}", "n".repeat(200));
-    write(&demo, &long, &binary(2_000_000), 0o600);
+    let long_path = format!("nginx/{0}/{0}", "n".repeat(200));
+    write(&demo, &long_path, &binary(2_000_000), 0o600);
     symlink(&outside, format!("{local}/default")).unwrap();
 
-    let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
+    let put = |flags: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], flags].concat());
     assert!(put(&[]).error.contains("allow that with --outside-links"));
     assert!(put(&["--outside-links"]).out.contains("or add --parents"));
     assert!(
@@ -40,13 +40,14 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
     );
 
     let _socket = UnixListener::bind(format!("{remote}/socket")).unwrap();
-    let get = |more: &[&str]| demo.run(&[&["get", "-r", &format!("{remote}/"), &got, "--on", host], more].concat());
+    let get =
+        |flags: &[&str]| demo.run(&[&["get", "-r", &format!("{remote}/"), &downloads, "--on", host], flags].concat());
     let refused = get(&[]);
     assert!(
         refused.code == Some(1) && refused.out.contains("nginx/default: it is a link to"),
         "{refused:?}"
     );
-    assert_eq!(names(format!("{got}/{host}")), [""; 0]);
+    assert_eq!(names(format!("{downloads}/{host}")), [""; 0]);
 
     let ended = get(&["--outside-links"]);
     assert!(
@@ -54,17 +55,20 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
         "{ended:?}"
     );
     assert_eq!(
-        fs::read_link(format!("{got}/{host}/nginx/default")).unwrap(),
+        fs::read_link(format!("{downloads}/{host}/nginx/default")).unwrap(),
         Path::new(&outside)
     );
-    assert!(fs::read(format!("{got}/{host}/{long}")).unwrap() == binary(2_000_000));
-    assert_eq!(mode(format!("{got}/{host}/{long}")), 0o600);
+    assert!(fs::read(format!("{downloads}/{host}/{long_path}")).unwrap() == binary(2_000_000));
+    assert_eq!(mode(format!("{downloads}/{host}/{long_path}")), 0o600);
 
     // A second download replaces the link that the first one created, and does not write through it.
     fs::remove_file(format!("{remote}/default")).unwrap();
     write(&demo, "etc/nginx/default", b"theirs", 0o644);
     assert_eq!(get(&["--exclude", "/socket"]).error, "");
-    assert_eq!(fs::read(format!("{got}/{host}/nginx/default")).unwrap(), b"theirs");
+    assert_eq!(
+        fs::read(format!("{downloads}/{host}/nginx/default")).unwrap(),
+        b"theirs"
+    );
     assert_eq!(fs::read(outside).unwrap(), b"mine");
 }
 
@@ -76,7 +80,7 @@ fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary(10))] {
         let local = write(&demo, name, &content, 0o644);
         let remote = path(&demo, &format!("new-{name}/a/"));
-        let put = |more: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], more].concat());
+        let put = |flags: &[&str]| demo.run(&[&["put", &local, &remote, "--on", host], flags].concat());
         assert!(
             put(&["--parents", "--dry-run"])
                 .out
@@ -129,12 +133,12 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
         "--exclude",
         "*.log",
     ];
-    let put = |more: &[&str]| demo.run(&[&flags, more].concat()).out;
+    let put = |extra_flags: &[&str]| demo.run(&[&flags, extra_flags].concat()).out;
 
-    let dry = put(&["--dry-run"]);
+    let dry_run = put(&["--dry-run"]);
     assert!(
-        dry.starts_with("h1  delete  b/old\nh1  delete  gone/\nh1  delete  link\nh1  delete  logs/z\nh1  replace"),
-        "{dry}"
+        dry_run.starts_with("h1  delete  b/old\nh1  delete  gone/\nh1  delete  link\nh1  delete  logs/z\nh1  replace"),
+        "{dry_run}"
     );
 
     assert!(put(&["--check", &format!("test -e {remote}/gone || exit 4")]).contains("exit code 4"));
@@ -159,7 +163,7 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
     );
     assert_eq!(names(&remote), ["a", "b"]);
 
-    let own = demo.run(&[
+    let over_agent_data = demo.run(&[
         "put",
         &local,
         &path(&demo, "demo"),
@@ -168,7 +172,10 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
         "--delete",
         "--dry-run",
     ]);
-    assert!(own.out.contains("has the agent's own data"), "{own:?}");
+    assert!(
+        over_agent_data.out.contains("has the agent's own data"),
+        "{over_agent_data:?}"
+    );
 }
 
 #[test]
@@ -180,8 +187,8 @@ fn a_pattern_selects_files_on_each_host() {
     }
 
     // Returns the names that were saved for the host, and all that the command has printed.
-    let get = |pattern: &str, to: &str, more: &[&str]| {
-        let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", host], more].concat());
+    let get = |pattern: &str, to: &str, flags: &[&str]| {
+        let ended = demo.run(&[&["get", &path(&demo, pattern), &path(&demo, to), "--on", host], flags].concat());
         (
             names(path(&demo, &format!("{to}/{host}"))).join(" "),
             ended.out + &ended.error,

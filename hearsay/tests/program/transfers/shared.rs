@@ -42,12 +42,12 @@ impl SharedDemo {
         running.host_count += 1;
         demo.print(&["demo", "up", &running.host_count.to_string()]);
 
-        let place = Place::new(0);
-        fs::copy(demo.0.path("login.toml"), place.path("login.toml")).unwrap();
+        let sandbox = Place::new(0);
+        fs::copy(demo.0.path("login.toml"), sandbox.path("login.toml")).unwrap();
 
         Self {
             host: format!("h{}", running.host_count),
-            own_folder: Demo(place),
+            own_folder: Demo(sandbox),
             _running: demo,
         }
     }

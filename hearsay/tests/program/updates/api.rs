@@ -13,10 +13,8 @@ use crate::following::stop;
 impl Fleet {
     /// Returns a field of the admin's login file, such as `server` or `token`.
     fn login(&self, key: &str) -> String {
-        let login: toml::Table = std::fs::read_to_string(self.demo.0.path("login.toml"))
-            .unwrap()
-            .parse()
-            .unwrap();
+        let text = std::fs::read_to_string(self.demo.0.path("login.toml")).unwrap();
+        let login: toml::Table = text.parse().unwrap();
         login[key].as_str().unwrap().to_owned()
     }
 
@@ -32,22 +30,20 @@ impl Fleet {
     fn account(&self, name: &str, roles: &Value) -> String {
         let account = json!({"name": name, "password": "a long password", "roles": roles});
         assert_eq!(self.send(&self.login("token"), "POST /api/accounts", &account).0, 201);
-        let (_, login) = self.send(
-            "",
-            "POST /api/login",
-            &json!({"name": name, "password": "a long password"}),
-        );
-        serde_json::from_str::<Value>(&login).unwrap()["token"]
-            .as_str()
-            .unwrap()
-            .to_owned()
+
+        let credentials = json!({"name": name, "password": "a long password"});
+        let (_, response) = self.send("", "POST /api/login", &credentials);
+        let login: Value = serde_json::from_str(&response).unwrap();
+        login["token"].as_str().unwrap().to_owned()
     }
 
-    /// Returns the body of a request for an update to version 2, with the fields in `more` added or replaced.
-    fn body(&self, more: &Value) -> Value {
+    /// Returns the body of a request for an update to version 2, with the fields in `changes` added or replaced.
+    fn body(&self, changes: &Value) -> Value {
         let artifact = &self.show("1")["artifact"];
         let mut body = json!({"name": "web", "version": "2", "kind": "archive", "artifact": artifact, "soak": "0s"});
-        body.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        body.as_object_mut()
+            .unwrap()
+            .extend(changes.as_object().unwrap().clone());
         body
     }
 }
@@ -56,7 +52,7 @@ impl Fleet {
 fn bad_requests_and_other_accounts_start_nothing() {
     let fleet = Fleet::up(1);
     let admin = fleet.login("token");
-    let all = json!({"on": "all"});
+    let on_all = json!({"on": "all"});
 
     for (field, value) in [
         ("colour", "red"),
@@ -90,12 +86,12 @@ fn bad_requests_and_other_accounts_start_nothing() {
         (&stranger, "GET /api/updates/1", 404),
         (&stranger, "POST /api/updates/1/rollback", 404),
     ] {
-        assert_eq!(fleet.send(token, request, &fleet.body(&all)).0, status, "{request}");
+        assert_eq!(fleet.send(token, request, &fleet.body(&on_all)).0, status, "{request}");
     }
 
     for list in ["GET /api/updates", "GET /api/components"] {
-        assert_eq!(fleet.send(&stranger, list, &all).1, "[]");
-        assert!(fleet.send(&viewer, list, &all).1.contains(r#""name":"web""#));
+        assert_eq!(fleet.send(&stranger, list, &on_all).1, "[]");
+        assert!(fleet.send(&viewer, list, &on_all).1.contains(r#""name":"web""#));
     }
     assert_eq!(fleet.demo.print(&["--json", "job", "ls"]).lines().count(), 1);
 }

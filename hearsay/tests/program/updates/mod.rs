@@ -81,9 +81,9 @@ impl Fleet {
     }
 
     /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
-    /// `more`.
-    fn update<'a>(&'a self, component: &'a str, more: &[&'a str]) -> Vec<&'a str> {
-        let usual = [
+    /// `flags`.
+    fn update<'a>(&'a self, component: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
+        let base = [
             "update",
             component,
             "--archive",
@@ -95,7 +95,7 @@ impl Fleet {
             "--soak",
             "0s",
         ];
-        [&usual, more].concat()
+        [&base, flags].concat()
     }
 
     /// Returns the version of each host, separated by spaces. A host without the component contributes an empty string.
@@ -127,13 +127,13 @@ fn last_line(ended: &Ended) -> (Option<i32>, &str) {
 
 #[test]
 fn the_example_shows_a_rollback() {
-    let folder = std::path::Path::new(env!("CARGO_BIN_EXE_hearsay"))
+    let program_folder = std::path::Path::new(env!("CARGO_BIN_EXE_hearsay"))
         .parent()
         .unwrap()
         .display();
     let mut example = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/control/example/run.sh"));
     let ended: Ended = example
-        .env("PATH", format!("{folder}:/usr/bin:/bin"))
+        .env("PATH", format!("{program_folder}:/usr/bin:/bin"))
         .output()
         .unwrap()
         .into();
@@ -234,10 +234,23 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
     let fleet = Fleet::up(1);
     // Version 2 needs an archive with another digest, or the host would have no old archive that it could wrongly
     // delete.
-    let other = fleet.demo.0.write("other.tar", "");
-    fs::write(&other, [fs::read(&fleet.archive).unwrap(), vec![0; 512]].concat()).unwrap();
+    let other_archive = fleet.demo.0.write("other.tar", "");
+    fs::write(
+        &other_archive,
+        [fs::read(&fleet.archive).unwrap(), vec![0; 512]].concat(),
+    )
+    .unwrap();
 
-    let update = ["update", "web=2", "--archive", &other, "--on", "all", "--soak", "0s"];
+    let update = [
+        "update",
+        "web=2",
+        "--archive",
+        &other_archive,
+        "--on",
+        "all",
+        "--soak",
+        "0s",
+    ];
     assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
     for id in 3..9 {
         assert!(

@@ -25,11 +25,11 @@ impl Host {
     fn up() -> Self {
         let host = Self(Demo(Place::new(0)));
         let root = host.0.0.path("root");
-        let place = &host.0.0;
+        let sandbox = &host.0.0;
         host.root(&["init"]);
 
         let mut up = hearsay(&["demo", "up", "1"]);
-        up.env("HEARSAY_LOGIN", place.path("login.toml"))
+        up.env("HEARSAY_LOGIN", sandbox.path("login.toml"))
             .env("APT_CONFIG", root.join("apt.conf"))
             .env("DPKG_ROOT", root);
         assert!(up.output().unwrap().status.success());
@@ -76,9 +76,9 @@ impl Host {
     /// Returns the installed packages with their versions, a semicolon, and the names of those that are marked as
     /// automatic.
     fn state(&self) -> String {
-        let listed = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
+        let query = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
         self.shell(&format!(
-            "{listed} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"
+            "{query} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"
         ))
     }
 
@@ -88,11 +88,12 @@ impl Host {
     }
 
     /// Runs a command like `run`, and returns its output. Asserts that it exits with `code`, and that its last line
-    /// contains `last`.
-    fn ends(&self, line: &str, code: i32, last: &str) -> String {
+    /// contains `expected`.
+    fn ends(&self, line: &str, code: i32, expected: &str) -> String {
         let ended = self.run(line);
+        let (exit_code, final_line) = last_line(&ended);
         assert!(
-            last_line(&ended).0 == Some(code) && last_line(&ended).1.contains(last),
+            exit_code == Some(code) && final_line.contains(expected),
             "{line}: {ended:?}"
         );
         ended.out
@@ -157,9 +158,9 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     }
 
     let host = Host::up();
-    ["web=1", "tool=1", "held=1", "extra=1"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["web=1", "tool=1", "held=1", "extra=1"] {
+        host.publish("stable", package, &[]);
+    }
     host.shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
     host.ends("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
 
@@ -239,18 +240,18 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     }
 
     let host = Host::up();
-    ["a=1", "b=1"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["a=1", "b=1"] {
+        host.publish("stable", package, &[]);
+    }
     host.shell("apt-get install --yes a b && apt-get clean");
     // With empty indexes and a clean cache, apt can no longer provide the installed versions for a rollback.
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
-    ["a=2", "b=2"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["a=2", "b=2"] {
+        host.publish("stable", package, &[]);
+    }
 
     let apply = "patch apply --on h1 --soak 0s";
-    let [a, b] = ["a", "b"].map(|it| host.0.0.path(&format!("root/repository/{it}_1_all.deb")));
+    let [a, b] = ["a", "b"].map(|name| host.0.0.path(&format!("root/repository/{name}_1_all.deb")));
     host.ends(
         apply,
         1,
@@ -272,9 +273,9 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     // again.
     host.ends(apply, 0, "1 unchanged");
     host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
-    ["a=3", "a=4"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["a=3", "a=4"] {
+        host.publish("stable", package, &[]);
+    }
     host.ends(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
     assert_eq!(host.state(), "a=3 b=2 ;");
 
@@ -298,9 +299,9 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
     }
 
     let host = Host::up();
-    ["held=1", "tool=1", "extra=1"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["held=1", "tool=1", "extra=1"] {
+        host.publish("stable", package, &[]);
+    }
     host.shell("apt-get install --yes held tool");
     host.publish("stable", "held=2", &[]);
     host.publish("stable", "tool=2", &["Depends: extra"]);
@@ -334,9 +335,9 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
     }
 
     let host = Host::up();
-    ["web=1", "web=2"]
-        .into_iter()
-        .for_each(|package| host.publish("stable", package, &[]));
+    for package in ["web=1", "web=2"] {
+        host.publish("stable", package, &[]);
+    }
     host.shell("apt-get install --yes web=1");
     host.ends("update web=2 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
     host.publish("stable", "web=3", &[]);

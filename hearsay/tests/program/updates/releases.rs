@@ -14,12 +14,12 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     let folder = demo.0.path("opt/app");
 
     // Builds an archive with this content, updates the host to it, and returns the last line of the output.
-    let update = |version: &str, content: &str, more: &[&str]| {
-        let top = demo.0.path("source/app-1.0");
-        fs::create_dir_all(&top).unwrap();
-        fs::write(top.join("content"), content).unwrap();
+    let update = |version: &str, content: &str, flags: &[&str]| {
+        let top_folder = demo.0.path("source/app-1.0");
+        fs::create_dir_all(&top_folder).unwrap();
+        fs::write(top_folder.join("content"), content).unwrap();
         // The link exists already from the second call on.
-        let _ = symlink("/var/log/app", top.join("log"));
+        let _ = symlink("/var/log/app", top_folder.join("log"));
         // The tar of macOS adds such a file beside the top folder.
         demo.0.write("source/._app-1.0", "");
 
@@ -34,7 +34,7 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 
         let component = format!("app={version}");
         let archive = demo.0.path("app.tgz");
-        let usual = [
+        let base = [
             "update",
             &component,
             "--archive",
@@ -42,16 +42,16 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
             "--into",
             folder.to_str().unwrap(),
         ];
-        let ended = demo.run(&[&usual[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], more].concat());
+        let ended = demo.run(&[&base[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], flags].concat());
         last_line(&ended).1.to_owned()
     };
 
     let current = || fs::read_to_string(folder.join("current/content")).unwrap_or_default();
-    let links = ["--outside-links"];
+    let allow_links = ["--outside-links"];
 
     assert!(update("1", "first", &[]).contains("allow that with --outside-links"));
-    assert!(update("1", "first", &links).ends_with("1 updated"));
-    assert!(update("1", "first", &links).ends_with("1 unchanged"));
+    assert!(update("1", "first", &allow_links).ends_with("1 updated"));
+    assert!(update("1", "first", &allow_links).ends_with("1 unchanged"));
     assert_eq!(
         (current().as_str(), fs::read_link(folder.join("current")).unwrap()),
         ("first", "releases/1".into())
@@ -60,34 +60,31 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     // Another build of the same version replaces that version's folder, and a rollback brings the old folder back.
     assert!(update("1", "rebuilt", &["--outside-links", "--check", "false"]).contains("ROLLED_BACK"));
     assert_eq!(current(), "first");
-    assert!(update("1", "rebuilt", &links).starts_with("update 6 SUCCESSFUL"));
+    assert!(update("1", "rebuilt", &allow_links).starts_with("update 6 SUCCESSFUL"));
     assert_eq!(current(), "rebuilt");
     demo.print(&["update", "rollback", "6"]);
     assert_eq!(current(), "first");
 
     fs::create_dir(folder.join("releases/mine")).unwrap();
-    assert!(update("mine", "", &links).contains("is not from an update"));
+    assert!(update("mine", "", &allow_links).contains("is not from an update"));
 
-    ["2", "3", "4", "5"]
-        .into_iter()
-        .for_each(|version| drop(update(version, version, &links)));
-    let mut names = Vec::from_iter(
-        fs::read_dir(folder.join("releases"))
-            .unwrap()
-            .map(|it| it.unwrap().file_name()),
-    );
+    for version in ["2", "3", "4", "5"] {
+        update(version, version, &allow_links);
+    }
+    let entries = fs::read_dir(folder.join("releases")).unwrap();
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
     assert_eq!(names, ["3", "4", "5", "mine"]);
 
     fs::rename(folder.join("releases"), demo.0.path("elsewhere")).unwrap();
     symlink(demo.0.path("elsewhere"), folder.join("releases")).unwrap();
-    assert!(update("6", "6", &links).contains("is a link, through which nothing is written"));
+    assert!(update("6", "6", &allow_links).contains("is a link, through which nothing is written"));
 }
 
 impl Fleet {
     /// Runs an update of `hosts` that must succeed, and returns its output.
-    fn update_on(&self, hosts: &str, component: &str, more: &[&str]) -> String {
-        let mut arguments = self.update(component, more);
+    fn update_on(&self, hosts: &str, component: &str, flags: &[&str]) -> String {
+        let mut arguments = self.update(component, flags);
         // This argument is the value of `--on`.
         arguments[5] = hosts;
         self.demo.print(&arguments)

@@ -69,7 +69,7 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
     until("it ends", || log().matches("a fault ended").count() == 3);
     assert!(log().contains("ready"), "{}", log());
 
-    for (path, body, status, words) in [
+    for (path, body, status, expected) in [
         ("/api/notes", r#"{"txt": "x"}"#.to_owned(), 400, "unknown field"),
         (
             "/api/notes",
@@ -91,7 +91,7 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
             (response.status, response.header("content-type")),
             (status, Some("application/problem+json"))
         );
-        assert!(response.body.contains(words), "{path}: {response:?}");
+        assert!(response.body.contains(expected), "{path}: {response:?}");
     }
 }
 
@@ -103,15 +103,15 @@ fn an_application_with_all_its_processes_ends_with_a_killed_agent() {
     until("the application starts", || read(&pids).ends_with('\n'));
 
     let pids = read(&pids);
-    let lives = |pid| !read(&Path::new("/proc").join(pid).join("cmdline")).is_empty();
-    assert!(pids.split_whitespace().all(lives));
+    let is_alive = |pid| !read(&Path::new("/proc").join(pid).join("cmdline")).is_empty();
+    assert!(pids.split_whitespace().all(is_alive));
 
     // Dropping the agent kills only the agent's own process.
     drop(agent);
-    until("its processes are gone", || !pids.split_whitespace().any(lives));
+    until("its processes are gone", || !pids.split_whitespace().any(is_alive));
 
-    let left = || fs::read_dir(folder.path()).unwrap().count();
-    assert_eq!(left(), 2, "the files log and pids: the socket is removed");
+    let file_count = || fs::read_dir(folder.path()).unwrap().count();
+    assert_eq!(file_count(), 2, "the files log and pids: the socket is removed");
 }
 
 #[test]

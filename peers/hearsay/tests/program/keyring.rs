@@ -32,14 +32,18 @@ fn write(path: &Path, ids: &[u8]) {
 fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     // The process id keeps simultaneous runs of this test apart.
     let ip = |last| Ipv4Addr::new(127, 80, (std::process::id() % 251) as u8, last);
-    let [here, there] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
+    let [member_addr, agent_addr] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
     write(&file, &[1]);
-    let both = Keyring::new(&[key(1), key(2)]).unwrap();
+    let both_keys = Keyring::new(&[key(1), key(2)]).unwrap();
 
-    let mut member = Member::new(&Setup { life: 1, keyring: Some(&both), ..Setup::new(here) });
-    let agent = Agent::start(there, Some(here), |command| {
+    let mut member = Member::new(&Setup {
+        life: 1,
+        keyring: Some(&both_keys),
+        ..Setup::new(member_addr)
+    });
+    let agent = Agent::start(agent_addr, Some(member_addr), |command| {
         command.arg("--keyring").arg(&file);
     });
     member.run_until("they join", |node| node.live_members() == 2);

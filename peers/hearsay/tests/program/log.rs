@@ -36,20 +36,20 @@ fn forge(first: u32) -> (Vec<u8>, u32) {
 #[test]
 fn forged_members_cause_a_bounded_number_of_lines() {
     let ip = |last| Ipv4Addr::new(127, 82, (std::process::id() % 251) as u8, last);
-    let [here, there] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
+    let [member_addr, agent_addr] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
 
-    let mut member = Member::new(&Setup::new(here));
-    let _agent = Agent::start(there, Some(here), |command| {
+    let mut member = Member::new(&Setup::new(member_addr));
+    let _agent = Agent::start(agent_addr, Some(member_addr), |command| {
         command.env("HEARSAY_LOG", "info").stderr(File::create(&log).unwrap());
     });
-    member.run_until("they join", |node| node.round_trip(&there).is_some());
+    member.run_until("they join", |node| node.round_trip(&agent_addr).is_some());
 
     let mut forged = 0;
     while forged < 5_000 {
         let (bytes, count) = forge(forged);
-        member.socket.send_to(&bytes, there).unwrap();
+        member.socket.send_to(&bytes, agent_addr).unwrap();
         forged += count;
     }
 
@@ -58,7 +58,7 @@ fn forged_members_cause_a_bounded_number_of_lines() {
     let start = Instant::now();
     while member.node.live_members() <= 4_000 {
         assert!(start.elapsed().as_secs() < 60, "the agent does not believe it");
-        let message = Command::Send { to: there, payload: Bytes::new() };
+        let message = Command::Send { to: agent_addr, payload: Bytes::new() };
         let sent = Instant::now();
         member.node.handle(member.now(), Input::Command(message)).unwrap();
         member.run_until("a pause", |_| sent.elapsed().as_millis() > 200);

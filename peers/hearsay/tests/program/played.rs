@@ -31,12 +31,12 @@ impl Member {
         gossip_core::Instant::from_nanos(self.start.elapsed().as_nanos() as u64)
     }
 
-    /// Runs the node until `done` returns true. Panics with the description `what` if that takes longer than `TIMEOUT`.
-    pub(crate) fn run_until(&mut self, what: &str, done: impl Fn(&Node<SocketAddr>) -> bool) {
-        let begin = Instant::now();
+    /// Runs the node until `is_done` holds. Panics with the description `what` if that takes longer than `TIMEOUT`.
+    pub(crate) fn run_until(&mut self, what: &str, is_done: impl Fn(&Node<SocketAddr>) -> bool) {
+        let started = Instant::now();
         let mut buffer = [0; 2048];
-        while !done(&self.node) {
-            assert!(begin.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+        while !is_done(&self.node) {
+            assert!(started.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
 
             while let Some(transmit) = self.node.poll_transmit(self.now(), &mut buffer) {
                 let _ = self.socket.send_to(&buffer[..transmit.len], transmit.to);
@@ -57,19 +57,19 @@ impl Member {
 pub(crate) struct Agent(pub(crate) Child);
 
 impl Agent {
-    /// Starts an agent with the preset `local`. `flags` may add to its command.
+    /// Starts an agent with the preset `local`. `configure` may add to its command.
     ///
     /// By default its log goes to `/dev/full`, which also tests that failing to write the log does not stop the agent.
-    pub(crate) fn start(addr: SocketAddr, join: Option<SocketAddr>, flags: impl FnOnce(&mut Command)) -> Self {
+    pub(crate) fn start(addr: SocketAddr, seed: Option<SocketAddr>, configure: impl FnOnce(&mut Command)) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearsay-node"));
         command.args(["--bind", &addr.to_string(), "--protocol", r#"{"preset":"local"}"#]);
         command.env("HEARSAY_LOG", "debug");
         command.stderr(File::options().write(true).open("/dev/full").unwrap());
-        if let Some(join) = join {
-            command.args(["--join", &join.to_string()]);
+        if let Some(seed) = seed {
+            command.args(["--join", &seed.to_string()]);
         }
 
-        flags(&mut command);
+        configure(&mut command);
         Self(command.stdin(Stdio::null()).spawn().unwrap())
     }
 

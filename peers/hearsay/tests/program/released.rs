@@ -38,6 +38,7 @@ fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -
     member.run_until("the node joins", |peer| peer.member(&node).is_some());
     let joined = std::time::Instant::now();
     member.run_until("its metadata arrive", |_| joined.elapsed().as_millis() > 500);
+
     agent.signal(Signal::TERM);
     assert!(agent.0.wait().unwrap().success());
     let log = fs::read_to_string(command.get_current_dir().unwrap().join("log")).unwrap();
@@ -94,6 +95,7 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
         &other_address,
     ];
     let arguments = format!("--bind {} --join {} --data . --record inputs", address(11), address(12));
+
     for bytes in contents {
         for name in ["snapshot", "inputs"] {
             fs::write(folder.path().join(name), bytes).unwrap();
@@ -111,6 +113,7 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
         address(11),
     );
     assert!(log.contains("restored") && !log.contains("set aside"), "{log}");
+
     for (number, bytes) in (1..).zip(contents) {
         for name in ["snapshot", "inputs"] {
             assert_eq!(
@@ -163,6 +166,7 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
         address(42)
     );
     fs::write(folder.path().join("node.toml"), file).unwrap();
+
     for (flag, variable, expected) in [
         ("", None, "file"),
         ("", Some("-x"), "-x"),
@@ -176,6 +180,7 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
         assert_contains(&log, "hearsay_node::node: left");
         assert!(folder.path().join("state.bin").is_file());
     }
+
     let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;
     assert_contains(&run(DEPRECATED, &folder, removed, 2), "\"sqrt-tree\" was removed");
 }
@@ -187,6 +192,7 @@ fn a_node_that_does_not_start_leaves_a_recording_whole() {
     let before = fs::read(&path).unwrap();
     let arguments = format!("--bind {} --record node/plain.rec --keyring missing", address(51));
     assert_contains(&run(PROGRAM, &copy, &arguments, 1), "missing");
+
     let in_use = File::open(&path).unwrap();
     in_use.lock().unwrap();
     assert_contains(&run(PROGRAM, &copy, &arguments, 1), "another node records");

@@ -8,49 +8,49 @@ use crate::played::{Agent, Member};
 use gossip_core::{MemberState, Node, Setup, Snapshot};
 use rustix::process::Signal;
 
-/// Returns the state and the incarnation in which `node` knows the member `of`.
-fn state(node: &Node<SocketAddr>, of: SocketAddr) -> Option<(MemberState, u32)> {
-    node.member(&of).map(|member| (member.state, member.incarnation))
+/// Returns the state and the incarnation in which `node` knows the member `addr`.
+fn state(node: &Node<SocketAddr>, addr: SocketAddr) -> Option<(MemberState, u32)> {
+    node.member(&addr).map(|member| (member.state, member.incarnation))
 }
 
 #[test]
 fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle() {
     let ip = |last| Ipv4Addr::new(127, 79, (std::process::id() % 251) as u8, last);
-    let [here, there] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
+    let [member_addr, agent_addr] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("snapshot");
     let knows_the_member = || {
         let bytes = std::fs::read(&file).unwrap_or_default();
-        Snapshot::<SocketAddr>::parse(&bytes).is_ok_and(|snapshot| snapshot.members().eq([here]))
+        Snapshot::<SocketAddr>::parse(&bytes).is_ok_and(|snapshot| snapshot.members().eq([member_addr]))
     };
 
-    let start = |join| {
-        Agent::start(there, join, |command| {
+    let start = |seed| {
+        Agent::start(agent_addr, seed, |command| {
             command.arg("--data").arg(dir.path());
         })
     };
 
-    let mut member = Member::new(&Setup::new(here));
-    let first = start(Some(here));
+    let mut member = Member::new(&Setup::new(member_addr));
+    let first = start(Some(member_addr));
     member.run_until("it joins and writes a snapshot", |node| {
-        state(node, there) == Some((MemberState::Alive, 0)) && knows_the_member()
+        state(node, agent_addr) == Some((MemberState::Alive, 0)) && knows_the_member()
     });
     drop(first);
 
     let mut second = start(None);
     // A restarted node begins its new life at the next multiple of 256.
     member.run_until("it comes back", |node| {
-        state(node, there) == Some((MemberState::Alive, 256))
+        state(node, agent_addr) == Some((MemberState::Alive, 256))
     });
 
     // Give the agent time to see this member as well, before it is told to leave.
-    let back = Instant::now();
-    member.run_until("it is answered", |_| back.elapsed() > Duration::from_millis(500));
+    let returned_at = Instant::now();
+    member.run_until("it is answered", |_| returned_at.elapsed() > Duration::from_millis(500));
 
     std::fs::remove_file(&file).unwrap();
     second.signal(Signal::TERM);
     member.run_until("it says goodbye", |node| {
-        state(node, there) == Some((MemberState::Left, 256))
+        state(node, agent_addr) == Some((MemberState::Left, 256))
     });
     assert!(second.0.wait().unwrap().success());
     assert!(knows_the_member(), "written at the goodbye");
@@ -63,8 +63,8 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     let mut bytes = std::fs::read(&file).unwrap();
     bytes[20] ^= 1;
     std::fs::write(&file, bytes).unwrap();
-    let _third = start(Some(here));
+    let _third = start(Some(member_addr));
     member.run_until("it starts without the snapshot", |node| {
-        state(node, there).is_some_and(|(state, incarnation)| state == MemberState::Alive && incarnation > 256)
+        state(node, agent_addr).is_some_and(|(state, incarnation)| state == MemberState::Alive && incarnation > 256)
     });
 }

@@ -54,13 +54,13 @@ impl Master {
     /// loopback addresses.
     fn with_lifetime(count: u8, lifetime: &str) -> Self {
         static TESTS: AtomicU8 = AtomicU8::new(1);
-        let test = TESTS.fetch_add(1, Ordering::Relaxed);
+        let test_number = TESTS.fetch_add(1, Ordering::Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut master = Self { listener, agents: Vec::new() };
 
         for index in 0..count {
             // The process id keeps simultaneous runs of these tests apart.
-            let ip = Ipv4Addr::new(127, 78, (std::process::id() % 251) as u8, test * 16 + index + 1);
+            let ip = Ipv4Addr::new(127, 78, (std::process::id() % 251) as u8, test_number * 16 + index + 1);
             master.agents.push(Agent::start(
                 index,
                 SocketAddr::from((ip, 7400)),
@@ -351,13 +351,13 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     master.agents[0].order(&Order::StartEvent { index: 0, payload_bytes: 10 });
     master.wait_until("every agent knows the event", |agent| agent.known() == 1);
 
-    let away = Duration::from_millis(2_500);
+    let suspension = Duration::from_millis(2_500);
     let suspended = &mut master.agents[3];
     // Holding the protocol's clock while the process is stopped imitates a suspended machine.
-    suspended.order(&Order::HoldClock { duration: Span::new(away).unwrap() });
+    suspended.order(&Order::HoldClock { duration: Span::new(suspension).unwrap() });
     suspended.collect();
     suspended.signal(Signal::STOP);
-    std::thread::sleep(away);
+    std::thread::sleep(suspension);
     suspended.signal(Signal::CONT);
 
     master.wait_until("every agent sees every agent again", |agent| agent.alive() == 4);
@@ -369,9 +369,9 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
         assert!(agent.learnt().values().all(|&times| times == 1), "{:?}", agent.learnt());
     }
 
-    let refused = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
+    let expired_events = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
     assert!(
-        master.agents[..3].iter().map(refused).sum::<u64>() > 0,
+        master.agents[..3].iter().map(expired_events).sum::<u64>() > 0,
         "the suspended agent offered the old event again"
     );
 }
@@ -423,12 +423,12 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
     master.agents[2].child.kill().unwrap();
     master.agents.drain(1..3);
 
-    let state = |agent: &Agent, of: SocketAddr| {
-        let about = |record: &Record| match record.what {
-            RecordBody::MemberChanged { member, state, .. } if member == of => Some(state),
+    let state = |agent: &Agent, addr: SocketAddr| {
+        let state_change = |record: &Record| match record.what {
+            RecordBody::MemberChanged { member, state, .. } if member == addr => Some(state),
             _ => None,
         };
-        agent.records.iter().rev().find_map(about)
+        agent.records.iter().rev().find_map(state_change)
     };
 
     master.wait_until("the goodbye and the death are known", |agent| {
@@ -437,13 +437,14 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
     });
 
     for agent in &master.agents {
-        let died = |of| {
-            agent
-                .records
-                .iter()
-                .any(|r| matches!(r.what, RecordBody::MemberChanged { member, state: MemberState::Dead, .. } if member == of))
+        let declares_leaver_dead = |record: &Record| match record.what {
+            RecordBody::MemberChanged { member, state: MemberState::Dead, .. } => member == leaver,
+            _ => false,
         };
-        assert!(!died(leaver), "a goodbye is no failure");
+        assert!(
+            !agent.records.iter().any(declares_leaver_dead),
+            "a goodbye is no failure"
+        );
     }
 }
 
@@ -508,7 +509,9 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
     let mut master = Master::with_agents(1);
     for _ in 0..2 {
         let agent = &mut master.agents[0];
-        (0..50).for_each(|_| agent.order(&Order::Collect { acknowledged: 0 }));
+        for _ in 0..50 {
+            agent.order(&Order::Collect { acknowledged: 0 });
+        }
 
         let mut numbers = Vec::new();
         let mut collected = 0;

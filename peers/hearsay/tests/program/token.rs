@@ -53,28 +53,37 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
             .unwrap(),
     );
 
-    let mut silent = accept(&listener);
-    order(&mut silent, &Order::Welcome);
-    order(&mut silent, &Order::View { list: false });
-    assert_eq!(read(&mut silent), None, "it hangs up on a master without a proof");
+    let mut unproven_master = accept(&listener);
+    order(&mut unproven_master, &Order::Welcome);
+    order(&mut unproven_master, &Order::View { list: false });
+    assert_eq!(
+        read(&mut unproven_master),
+        None,
+        "it hangs up on a master without a proof"
+    );
 
-    let ours = [7; 16];
-    for (knows, side) in [(false, Side::Node), (true, Side::Master)] {
+    let master_challenge = [7; 16];
+    for (knows_token, side) in [(false, Side::Node), (true, Side::Master)] {
         let mut master = accept(&listener);
-        order(&mut master, &Order::Challenge { challenge: ours });
+        order(&mut master, &Order::Challenge { challenge: master_challenge });
         let Some(Report::Proof { challenge, proof }) = read(&mut master) else {
             panic!("it proves itself")
         };
-        assert_eq!(proof, token.prove(Side::Node, &challenge, &ours));
+        assert_eq!(proof, token.prove(Side::Node, &challenge, &master_challenge));
 
         // With `Side::Node`, the master only sends back the agent's own proof, which must not be accepted.
         order(
             &mut master,
-            &Order::Proof { proof: token.prove(side, &challenge, &ours) },
+            &Order::Proof {
+                proof: token.prove(side, &challenge, &master_challenge),
+            },
         );
         order(&mut master, &Order::Welcome);
         order(&mut master, &Order::View { list: false });
-        assert_eq!(matches!(read(&mut master), Some(Report::View { alive: 1, .. })), knows);
+        assert_eq!(
+            matches!(read(&mut master), Some(Report::View { alive: 1, .. })),
+            knows_token
+        );
     }
 
     // An agent without a master exits after `--orphan-timeout`. Another program that accepts its connections must not
