@@ -111,9 +111,6 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     };
 
     let head = ["ACCOUNT", "LOGIN", "ROLES"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(accounts.into_iter().map(row))
-            .collect::<Vec<_>>(),
-    ))
+    let rows: Vec<_> = std::iter::once(head).chain(accounts.into_iter().map(row)).collect();
+    output::print(output::table(&rows))
 }

@@ -123,11 +123,11 @@ impl Contents {
             // The job is checked first, so that a mistake in it does not cost the time of an upload.
             submit::check(client, spec).await?;
         }
-        if self
+        let has_folder_options = self
             .uploads
             .iter()
-            .any(|upload| upload.options != FolderOptions::default())
-        {
+            .any(|upload| upload.options != FolderOptions::default());
+        if has_folder_options {
             submit::check_knows_folders(client).await?;
         }
 
@@ -138,10 +138,10 @@ impl Contents {
                 continue;
             };
 
-            let packing = options.clone();
+            let pack_options = options.clone();
             let source = Source::prepare(move || {
                 if is_folder {
-                    folder::pack(&path, Some(&packing))
+                    folder::pack(&path, Some(&pack_options))
                 } else {
                     Source::of_file(opened)
                 }
@@ -150,10 +150,14 @@ impl Contents {
 
             let mut put = Put::new(File { content: None, ..file.clone() }, artifact);
             if let Some(StageOptions { host, .. }) = spec.options.stages.get_mut(index) {
-                (put.owner, put.parents) = (host.owner.take(), std::mem::take(&mut host.parents));
+                put.owner = host.owner.take();
+                put.parents = std::mem::take(&mut host.parents);
             }
-            (put.outside_links, put.delete, put.exclude) = (options.outside_links, options.delete, options.exclude);
-            (put.folder, put.preserve) = (is_folder, is_folder && preserve);
+            put.outside_links = options.outside_links;
+            put.delete = options.delete;
+            put.exclude = options.exclude;
+            put.folder = is_folder;
+            put.preserve = is_folder && preserve;
             spec.job.stage[index].action = Step::Put(Box::new(put)).to_action();
         }
         Ok(())

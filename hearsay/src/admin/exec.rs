@@ -165,7 +165,9 @@ impl Launch {
         }
 
         let mut options = HostOptions::default();
-        (options.user, options.cwd, options.env) = (user, cwd, variables("--env", &env)?);
+        options.user = user;
+        options.cwd = cwd;
+        options.env = variables("--env", &env)?;
         options.secret_env = variables("--secret-env", &secret_env)?;
 
         if let Some(path) = &script {
@@ -174,23 +176,22 @@ impl Launch {
                     "--script and --stdin cannot both read standard input".to_owned(),
                 ));
             }
-            options.script = Some(input::script(if is_standard_input(path) {
+            let path = if is_standard_input(path) {
                 Path::new("/dev/stdin")
             } else {
-                path
-            })?);
+                path.as_path()
+            };
+            options.script = Some(input::script(path)?);
         }
 
         if stdin {
             let name = Path::new("standard input");
             let remedy = "copy it to the hosts with `hearsay put - /PATH`";
-            if options
-                .stdin
-                .insert(input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?)
-                .is_empty()
-            {
+            let bytes = input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?;
+            if bytes.is_empty() {
                 output::complain("warning: standard input is empty");
             }
+            options.stdin = Some(bytes);
         }
 
         let (name, command) = words(command, shell, script.as_deref())?;
@@ -212,7 +213,7 @@ fn warn_of_input() -> bool {
 }
 
 /// Returns the name of the job, and its program with the arguments. `rest` has the words after `--`.
-#[allow(clippy::option_option, reason = "as in `Arguments`")]
+#[allow(clippy::option_option, reason = "as in `LaunchFlags`")]
 fn words(
     rest: Vec<String>,
     shell: Option<Option<String>>,
@@ -255,14 +256,14 @@ fn words(
 }
 
 /// Returns the environment variables that the values of a flag define. A bare name takes its value from the local
-/// environment. `option` is the flag's name, for error messages.
-fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
+/// environment. `flag_name` is the flag's name, for error messages.
+fn variables(flag_name: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
     let read = |flag: &String| match flag.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => match std::env::var(format!("{HIDDEN}{flag}")).or_else(|_| std::env::var(flag)) {
             Ok(value) => Ok((flag.clone(), value)),
             Err(error) => Err(Error::Usage(format!(
-                "{option} {flag}: {error}. Export it, or write {option} {flag}=VALUE"
+                "{flag_name} {flag}: {error}. Export it, or write {flag_name} {flag}=VALUE"
             ))),
         },
     };
@@ -272,20 +273,22 @@ fn variables(option: &str, flags: &[String]) -> Result<BTreeMap<String, String>,
 /// Re-executes this program with the values of `--env` and `--secret-env` moved from its arguments into its
 /// environment, because every user can list the arguments of a process. Returns only if that fails.
 fn hide_values() {
-    let (mut arguments, Ok(program)) = (std::env::args_os(), std::env::current_exe()) else {
+    let Ok(program) = std::env::current_exe() else {
         return;
     };
+    let mut arguments = std::env::args_os();
     let mut command = Command::new(program);
     command.arg0(arguments.next().unwrap_or_default());
 
-    let mut is_value = false;
+    let mut follows_flag = false;
     while let Some(argument) = arguments.next() {
         let text = argument.to_str().unwrap_or_default();
         let joined = ["--env=", "--secret-env="]
             .into_iter()
             .find_map(|flag| Some((flag, text.strip_prefix(flag)?)));
-        let variable = if is_value { Some(("", text)) } else { joined };
-        is_value = matches!(text, "--env" | "--secret-env");
+        let variable = if follows_flag { Some(("", text)) } else { joined };
+        follows_flag = matches!(text, "--env" | "--secret-env");
+
         match variable.and_then(|(flag, variable)| Some((flag, variable.split_once('=')?))) {
             Some((flag, (name, value))) => command
                 .arg(format!("{flag}{name}"))

@@ -31,13 +31,12 @@ impl PrivateFile {
     /// local mode, and returns the advice on how to keep it.
     pub(super) fn find(stage: u32, local: &Path, file: &File, remedy: impl FnOnce(u32) -> String) -> Option<Self> {
         let mode = local.metadata().ok().filter(std::fs::Metadata::is_file)?.mode() & 0o777;
-        let local = local.to_owned();
-        let is_dry_run = file.dry_run;
-        (file.mode.is_none() && mode & 0o004 == 0).then(|| Self {
+        let is_private = mode & 0o004 == 0;
+        (file.mode.is_none() && is_private).then(|| Self {
             stage,
-            local,
+            local: local.to_owned(),
             mode,
-            is_dry_run,
+            is_dry_run: file.dry_run,
             remedy: remedy(mode),
         })
     }
@@ -60,13 +59,13 @@ impl PrivateFile {
     /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
     fn is_exposed(&self, outcome: &Outcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
-        let last = text.lines().last().unwrap_or_default();
-        let mode = last
+        let last_line = text.lines().last().unwrap_or_default();
+        let mode = last_line
             .rsplit_once("mode ")
             .and_then(|(_, mode)| u32::from_str_radix(mode.strip_suffix(')')?, 8).ok());
 
         match mode {
-            Some(_) if last.starts_with("unchanged (") => Some(false),
+            Some(_) if last_line.starts_with("unchanged (") => Some(false),
             Some(mode) => Some(mode & READABLE & !self.mode != 0),
             None => self.is_dry_run.then_some(false),
         }
@@ -77,8 +76,8 @@ impl PrivateFile {
 /// has ended.
 pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
     for file in files {
-        let Ok(stages) = collect::read(client, job, &Filter { stage: Some(file.stage), ..Filter::default() }).await
-        else {
+        let filter = Filter { stage: Some(file.stage), ..Filter::default() };
+        let Ok(stages) = collect::read(client, job, &filter).await else {
             file.warn_in_advance();
             continue;
         };
@@ -86,7 +85,7 @@ pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
         let copies = stages
             .iter()
             .flat_map(|(_, outcomes)| outcomes)
-            .filter(|it| it.task.state == State::Successful);
+            .filter(|outcome| outcome.task.state == State::Successful);
         for (verdict, verb) in [
             (Some(true), if file.is_dry_run { "would be" } else { "is" }),
             (None, "may be"),

@@ -53,7 +53,8 @@ impl Arguments {
 
         if self.strict {
             let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
-            let differences = differences(&rows, &client.read::<Vec<Host>>(&format!("/api/hosts{on}")).await?);
+            let hosts: Vec<Host> = client.read(&format!("/api/hosts{on}")).await?;
+            let differences = differences(&rows, &hosts);
             if rows.is_empty() && self.name.is_none() || !differences.is_empty() {
                 return Err(Error::Failed(if rows.is_empty() {
                     "there are no components".into()
@@ -63,10 +64,8 @@ impl Arguments {
             }
         }
 
-        match (
-            rows.iter().filter(|row| row.component.state != Health::Healthy).count(),
-            self.name,
-        ) {
+        let unhealthy = rows.iter().filter(|row| row.component.state != Health::Healthy).count();
+        match (unhealthy, self.name) {
             (0, Some(name)) if rows.is_empty() => Err(Error::Failed(format!("no host has the component {name:?}"))),
             (0, None) if rows.is_empty() => {
                 output::complain("there are no components: `hearsay update` installs them");
@@ -95,14 +94,12 @@ fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
     let mut differences = Vec::new();
     for (name, installed) in components {
         let mut versions: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
-        hosts.iter().for_each(|it| {
-            versions
-                .entry(installed.get(&*it.name).copied())
-                .or_default()
-                .push(&it.name)
-        });
+        for host in hosts {
+            let version = installed.get(&*host.name).copied();
+            versions.entry(version).or_default().push(&host.name);
+        }
 
-        let part = |(version, hosts): (&Option<&str>, &Vec<&str>)| {
+        let describe = |(version, hosts): (&Option<&str>, &Vec<&str>)| {
             format!(
                 "{} on {}",
                 version.map_or_else(|| "missing".to_owned(), escape),
@@ -110,10 +107,8 @@ fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
             )
         };
         if versions.len() > 1 {
-            differences.push(format!(
-                "{name} is {}",
-                Vec::from_iter(versions.iter().map(part)).join(", and ")
-            ));
+            let parts: Vec<String> = versions.iter().map(describe).collect();
+            differences.push(format!("{name} is {}", parts.join(", and ")));
         }
     }
     differences

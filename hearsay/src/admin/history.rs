@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NAME")]
     who: Option<String>,
     /// Only what happened in this time, such as 2h, or from a date or time in UTC on: 2026-12-18, "2026-12-18 10:42".
-    #[arg(long, value_name = "TIME", value_parser = since)]
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Time>,
     /// Most lines, counted from the newest. 0: all. Default: 100, and all with --job or --since.
     #[arg(long, value_name = "NUMBER")]
@@ -49,20 +49,17 @@ impl Arguments {
             .unwrap_or_default();
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
 
-        let limit = self.limit.unwrap_or(if self.job.is_some() || self.since.is_some() {
-            0
-        } else {
-            pages::LIMIT
-        });
+        let is_bounded = self.job.is_some() || self.since.is_some();
+        let limit = self.limit.unwrap_or(if is_bounded { 0 } else { pages::LIMIT });
         let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
 
-        let mut last = 0;
+        let mut last_id = 0;
         for event in events.iter().rev() {
-            last = show(event.get(), json)?;
+            last_id = show(event.get(), json)?;
         }
 
         if self.follow {
-            return follow(client, &path, last, json).await;
+            return follow(client, &path, last_id, json).await;
         }
         if has_more {
             output::complain(format_args!("these are the newest {limit} lines: --limit 0 prints all"));
@@ -73,11 +70,11 @@ impl Arguments {
 
 /// Parses the value of `--since`: a duration before now, or a time in UTC as this command prints it. The seconds or the
 /// whole time of day may be left out.
-fn since(text: &str) -> Result<Time, String> {
+fn parse_since(text: &str) -> Result<Time, String> {
     let stamp = text.trim().to_uppercase();
     let stamp = stamp.trim_end_matches("UTC").trim_end_matches([' ', 'Z']);
-    let complete = ["", ":00", " 00:00:00"].map(|rest| humantime::parse_rfc3339_weak(&format!("{stamp}{rest}")));
-    let time = complete.into_iter().find_map(Result::ok).or_else(|| {
+    let completions = ["", ":00", " 00:00:00"].map(|rest| humantime::parse_rfc3339_weak(&format!("{stamp}{rest}")));
+    let time = completions.into_iter().find_map(Result::ok).or_else(|| {
         let ago = duration::parse(text).ok()?;
         Some(SystemTime::now().checked_sub(ago).unwrap_or(UNIX_EPOCH))
     });
@@ -86,20 +83,18 @@ fn since(text: &str) -> Result<Time, String> {
     Ok(Time(0).after(time.duration_since(UNIX_EPOCH).unwrap_or_default()))
 }
 
-/// Prints the events after the number `last` as they happen, without end, even across restarts of the server.
-async fn follow(client: &Client, path: &str, mut last: u64, json: bool) -> Result<(), Error> {
+/// Prints the events after the number `last_id` as they happen, without end, even across restarts of the server.
+async fn follow(client: &Client, path: &str, mut last_id: u64, json: bool) -> Result<(), Error> {
     let mut connected_at = Instant::now();
     loop {
-        match client
-            .lines(&format!("{path}follow=true&heartbeat=true&after={last}"))
-            .await
-        {
+        let stream_path = format!("{path}follow=true&heartbeat=true&after={last_id}");
+        match client.lines(&stream_path).await {
             Ok(mut lines) => {
                 while let Ok(Ok(line)) = timeout(READ_TIMEOUT, lines.bytes()).await
                     && line.ends_with(b"\n")
                 {
                     if !line.trim_ascii().is_empty() {
-                        last = show(String::from_utf8_lossy(&line).trim(), json)?;
+                        last_id = show(String::from_utf8_lossy(&line).trim(), json)?;
                     }
                 }
                 connected_at = Instant::now();
@@ -114,7 +109,12 @@ async fn follow(client: &Client, path: &str, mut last: u64, json: bool) -> Resul
 /// Prints an event, and returns its number.
 fn show(text: &str, json: bool) -> Result<u64, Error> {
     let event: Event = parse(text)?;
-    if json { output::print(text) } else { print(&event) }.map(|()| event.id)
+    if json {
+        output::print(text)?;
+    } else {
+        print(&event)?;
+    }
+    Ok(event.id)
 }
 
 fn print(event: &Event) -> Result<(), Error> {
@@ -146,13 +146,13 @@ mod tests {
             ("2026-12-18 10:42", "2026-12-18 10:42:00 UTC"),
             ("2026-12-18", "2026-12-18 00:00:00 UTC"),
         ] {
-            assert_eq!(since(text).unwrap().to_string(), expected);
+            assert_eq!(parse_since(text).unwrap().to_string(), expected);
         }
-        assert!(since("2h").unwrap() < since("1h").unwrap());
+        assert!(parse_since("2h").unwrap() < parse_since("1h").unwrap());
         assert!(
             ["yesterday", "2026-13-01", "2026-12-18T10:42:07+02:00", ""]
                 .iter()
-                .all(|text| since(text).is_err())
+                .all(|text| parse_since(text).is_err())
         );
     }
 }

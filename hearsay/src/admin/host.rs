@@ -103,10 +103,9 @@ impl Command {
                 // needs no escaping, because the server has checked it.
                 let variable = name
                     .as_ref()
-                    .map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"));
-                let flag = name.map(|name| format!(" --name {name}"));
-                let variable = variable.unwrap_or_default();
-                let flag = flag.unwrap_or_default();
+                    .map(|name| format!("echo 'HEARSAY_NAME={name}' >> /etc/hearsay/host.env\n"))
+                    .unwrap_or_default();
+                let flag = name.map(|name| format!(" --name {name}")).unwrap_or_default();
 
                 output::print(format_args!(
                     "# On the new host, as root. It works for {valid}.\n\
@@ -199,7 +198,6 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
             Some("0.1.0") => "<0.1.4".to_owned(),
             reported => output::escape(reported.unwrap_or_default()),
         };
-        let labels = output::escape(&labels.join(","));
         [
             host.name,
             host.cluster,
@@ -207,14 +205,11 @@ async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
             session,
             output::escape(system),
             version,
-            labels,
+            output::escape(&labels.join(",")),
         ]
     };
 
     let head = ["HOST", "CLUSTER", "GOSSIP", "SESSION", "SYSTEM", "VERSION", "LABELS"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(hosts.into_iter().map(row))
-            .collect::<Vec<_>>(),
-    ))
+    let rows: Vec<_> = std::iter::once(head).chain(hosts.into_iter().map(row)).collect();
+    output::print(output::table(&rows))
 }

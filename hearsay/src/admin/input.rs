@@ -18,13 +18,15 @@ pub(super) const FILE_MAX: usize = 1 << 20;
 pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remedy: &str) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(max as u64 + 1).read_to_end(&mut bytes));
-    match read.map_err(|error| Error::Usage(format!("cannot read {}: {error}", name.display())))? {
-        length if length > max => Err(Error::Usage(format!(
+    let length = read.map_err(|error| Error::Usage(format!("cannot read {}: {error}", name.display())))?;
+
+    if length > max {
+        return Err(Error::Usage(format!(
             "{} has more than {max} bytes: {remedy}",
             name.display()
-        ))),
-        _ => Ok(bytes),
+        )));
     }
+    Ok(bytes)
 }
 
 /// Reads a text that people write, such as a job file or a script. Its encoding and line ends are normalised, so that

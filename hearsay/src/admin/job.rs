@@ -70,13 +70,13 @@ impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Submit { file, param, keep_going, dry_run, submit, .. } => {
-                let (mut spec, mut contents) = job_file::read(&file, &param)?;
+                let (mut spec, mut local_files) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
                 if dry_run {
                     return submit::plan(client, &spec, json).await;
                 }
-                contents.upload(client, &mut spec).await?;
-                submit.run(client, &spec, &contents.private, json).await
+                local_files.upload(client, &mut spec).await?;
+                submit.run(client, &spec, &local_files.private, json).await
             }
             Self::Ls(arguments) => arguments.run(client, json).await,
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),
@@ -123,17 +123,17 @@ impl Command {
     pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
         match self {
             Self::Submit { file, param, keep_going, submit, via, .. } => {
-                let (mut spec, contents) = job_file::read(&file, &param)?;
+                let (mut spec, local_files) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
 
-                if let Some(path) = contents.first_upload() {
+                if let Some(path) = local_files.first_upload() {
                     let path = path.display();
                     return Err(Error::Usage(format!(
                         "{path} is not a text of up to 128 KiB, so it needs an upload: submit the job without --via"
                     )));
                 }
 
-                contents
+                local_files
                     .private
                     .iter()
                     .for_each(super::exposure::PrivateFile::warn_in_advance);

@@ -9,7 +9,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
     /// State of the job: pending, running, successful, failed or canceled.
-    #[arg(long, value_parser = state)]
+    #[arg(long, value_parser = parse_state)]
     state: Option<&'static str>,
     /// Host that has a task of the job. The list then has that host's own result.
     #[arg(long)]
@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
 }
 
 /// Parses the value of `--state`, in any letter case and with either spelling of "cancelled", into the API's name.
-fn state(text: &str) -> Result<&'static str, &'static str> {
+fn parse_state(text: &str) -> Result<&'static str, &'static str> {
     let name = text.to_ascii_uppercase().replace("CANCELLED", "CANCELED");
     let state = ["PENDING", "RUNNING", "SUCCESSFUL", "FAILED", "CANCELED"]
         .into_iter()
@@ -46,9 +46,8 @@ impl Arguments {
                 .map_or_else(|| "STATE".to_owned(), |host| format!("STATE (ON {host})"));
             let head = ["JOB", &state, "BY", "SUBMITTED (UTC)", "TOOK", "NAME"].map(str::to_owned);
             let rows = jobs.iter().map(|job| parse(job.get()).map(row));
-            output::print(output::table(
-                &std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?,
-            ))?;
+            let rows = std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?;
+            output::print(output::table(&rows))?;
         }
 
         if has_more {
@@ -62,7 +61,7 @@ impl Arguments {
 }
 
 fn row(job: Job) -> [String; 6] {
-    let own = job
+    let host_state = job
         .host_state
         .map(|state| format!(" ({})", state.name()))
         .unwrap_or_default();
@@ -70,7 +69,7 @@ fn row(job: Job) -> [String; 6] {
     let took = job.took().unwrap_or_else(|| "-".to_owned());
     [
         job.id.to_string(),
-        job.state.name().to_owned() + &own,
+        job.state.name().to_owned() + &host_state,
         job.author,
         submitted,
         took,

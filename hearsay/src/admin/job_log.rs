@@ -86,7 +86,9 @@ async fn read(
     let mut stream = Stream::new(client, id, filter);
     while let Some(frame) = stream.next().await? {
         progress.note(&frame);
-        live.as_mut().map_or(Ok(()), |live| live.print(&frame))?;
+        if let Some(live) = &mut live {
+            live.print(&frame)?;
+        }
     }
     live.map_or(Ok(()), Live::finish)
 }

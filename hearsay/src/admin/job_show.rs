@@ -31,9 +31,8 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
         ]
     };
     let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head).chain(job.tasks().map(row)).collect::<Vec<_>>(),
-    ))?;
+    let rows: Vec<_> = std::iter::once(head).chain(job.tasks().map(row)).collect();
+    output::print(output::table(&rows))?;
 
     let facts = [
         Some(format!("submitted {}", job.created_at)),
@@ -72,7 +71,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         .map(|file| (file.mode.clone(), file.check.clone()))
         .unwrap_or_default();
 
-    let count = |count: u32| (count > 0).then(|| count.to_string());
+    let if_positive = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
     let settings = [
         ("run", Some(stage.command())),
@@ -86,8 +85,8 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ("owner", owner.clone().or_else(|| put?.owner.clone())),
         ("parents", parents.then(|| "created if missing".to_owned())),
         ("check", check),
-        ("parallel", count(stage.parallel)),
-        ("tolerate", count(stage.tolerate)),
+        ("parallel", if_positive(stage.parallel)),
+        ("tolerate", if_positive(stage.tolerate)),
         ("script", script.clone().or_else(|| hidden(script_bytes))),
     ];
 

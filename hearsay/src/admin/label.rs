@@ -40,13 +40,13 @@ pub(super) struct Host {
 impl Arguments {
     pub(super) async fn run(self, client: &Client) -> Result<(), Error> {
         let Self { name, labels, add, remove } = self;
-        let pair = |label: &String| {
+        let parse_label = |label: &String| {
             let pair = label
                 .split_once('=')
                 .map(|(key, value)| (key.to_owned(), value.to_owned()));
             pair.ok_or_else(|| Error::Usage(format!("{label:?} is not KEY=VALUE")))
         };
-        let new: Labels = labels.iter().chain(&add).map(pair).collect::<Result<_, _>>()?;
+        let new: Labels = labels.iter().chain(&add).map(parse_label).collect::<Result<_, _>>()?;
 
         let path = format!("/api/hosts/{}", encode(&name));
         // Anything but a plain host name is a choice of hosts, such as `web-*` or `role=db`.
@@ -83,19 +83,17 @@ impl Arguments {
         } else {
             vec![client.read(&path).await?]
         };
-        for label in remove
-            .iter()
-            .filter(|label| hosts.iter().all(|host| host.key_of(label).is_none()))
-        {
-            output::complain(output::escape(&format!("warning: {name} has no label {label}")));
+        for label in &remove {
+            if hosts.iter().all(|host| host.key_of(label).is_none()) {
+                output::complain(output::escape(&format!("warning: {name} has no label {label}")));
+            }
         }
 
         let mut failed = 0;
         for host in &hosts {
             let removed = remove.iter().filter_map(|label| Some((host.key_of(label)?, None)));
-            let changes = removed
-                .chain(new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))))
-                .collect();
+            let added = new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
+            let changes = removed.chain(added).collect();
             match merge(client, &host.name, &changes).await {
                 Err(error) if is_choice => {
                     failed += 1;
@@ -125,19 +123,15 @@ impl Host {
             .map_or((label, None), |(key, value)| (key, Some(value)));
         self.labels
             .get(key)
-            .is_some_and(|own| value.is_none_or(|value| value == own))
+            .is_some_and(|actual| value.is_none_or(|value| value == actual))
             .then_some(key)
     }
 }
 
 /// Returns the hosts that `on` selects. It has the syntax of `--on`.
 pub(super) async fn choose(client: &Client, on: &str) -> Result<Vec<Host>, Error> {
-    client
-        .read(&format!(
-            "/api/hosts?on={}",
-            encode(&target::read_lists(on, Path::new(""))?)
-        ))
-        .await
+    let on = target::read_lists(on, Path::new(""))?;
+    client.read(&format!("/api/hosts?on={}", encode(&on))).await
 }
 
 /// Changes the labels of a host: sets those in `changes` that have a value, removes those that have `None`, and keeps

@@ -21,21 +21,21 @@ struct Element {
 /// Returns up to `limit` of the newest elements as JSON, the newest first, and whether there are more. A `limit` of 0
 /// means all.
 ///
-/// `path` must end with `?` or `&`. `older` is the name of the query parameter that asks for the elements below a
+/// `path` must end with `?` or `&`. `cursor_name` is the name of the query parameter that asks for the elements below a
 /// number.
 pub(super) async fn newest(
     client: &Client,
     path: &str,
-    older: &str,
+    cursor_name: &str,
     limit: usize,
 ) -> Result<(Vec<Box<RawValue>>, bool), Error> {
     let limit = if limit == 0 { usize::MAX } else { limit };
     let mut elements = Vec::new();
-    let mut position = String::new();
+    let mut cursor = String::new();
     loop {
         // One element beyond the limit is requested, to learn whether there are more.
         let wanted = (limit - elements.len()).saturating_add(1).min(PAGE);
-        let page: Vec<Box<RawValue>> = client.read(&format!("{path}limit={wanted}{position}")).await?;
+        let page: Vec<Box<RawValue>> = client.read(&format!("{path}limit={wanted}{cursor}")).await?;
         let page = page
             .into_iter()
             .map(|json| Ok((parse::<Element>(json.get())?.id, json)));
@@ -45,13 +45,13 @@ pub(super) async fn newest(
         let next = page
             .last()
             .filter(|_| page.len() == wanted)
-            .map(|(id, _)| format!("&{older}={id}"));
+            .map(|(id, _)| format!("&{cursor_name}={id}"));
         elements.extend(page.into_iter().map(|(_, json)| json));
         let has_more = elements.len() > limit;
         elements.truncate(limit);
 
         match next {
-            Some(next) if !has_more => position = next,
+            Some(next) if !has_more => cursor = next,
             _ => return Ok((elements, has_more)),
         }
     }

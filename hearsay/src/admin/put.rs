@@ -68,8 +68,8 @@ impl Arguments {
             check,
             dry_run,
         };
-        let mut contents = Contents::default();
-        contents.add(1, &local, &mut file, preserve, folder, |_| {
+        let mut local_files = Contents::default();
+        local_files.add(1, &local, &mut file, preserve, folder, |_| {
             "--preserve keeps its mode".to_owned()
         })?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
@@ -77,13 +77,14 @@ impl Arguments {
         }
 
         let mut options = HostOptions::default();
-        (options.owner, options.parents) = (owner, parents);
+        options.owner = owner;
+        options.parents = parents;
         let mut spec = target.job(&format!("put {}", file.to), Action::File(file), options)?;
         if dry_run {
             spec.job.name += " (dry run)";
         }
 
-        contents.upload(client, &mut spec).await?;
-        submit.run(client, &spec, &contents.private, json).await
+        local_files.upload(client, &mut spec).await?;
+        submit.run(client, &spec, &local_files.private, json).await
     }
 }

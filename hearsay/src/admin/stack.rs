@@ -88,10 +88,13 @@ impl Command {
             }
 
             Self::Show { name } => {
-                let fits = |it: &Stack| it.latest && it.name == name || format!("{}={}", it.name, it.version) == name;
+                let is_requested = |candidate: &Stack| {
+                    candidate.latest && candidate.name == name
+                        || format!("{}={}", candidate.name, candidate.version) == name
+                };
                 for value in client.read::<Vec<Value>>("/api/stacks").await? {
                     let stack = parse(&value.to_string())?;
-                    if fits(&stack) {
+                    if is_requested(&stack) {
                         return if json {
                             output::print(value)
                         } else {
@@ -110,9 +113,9 @@ impl Command {
                 let text = client.send("POST", "/api/stacks", &body).await?;
 
                 let Stack { name, version, warnings, .. } = parse(&text)?;
-                warnings
-                    .iter()
-                    .for_each(|warning| output::complain(format_args!("warning: {}", escape(warning))));
+                for warning in &warnings {
+                    output::complain(format_args!("warning: {}", escape(warning)));
+                }
                 if json {
                     output::print(text)
                 } else {
@@ -136,7 +139,11 @@ impl Command {
 /// Downloads a stack and unpacks it into `folder`, which must be missing or empty.
 async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error> {
     let shown = folder.display();
-    if std::fs::read_dir(folder).map_or(folder.exists(), |mut entries| entries.next().is_some()) {
+    let is_occupied = match std::fs::read_dir(folder) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(_) => folder.exists(),
+    };
+    if is_occupied {
         return Err(Error::Usage(format!(
             "{shown} exists and is no empty folder: name another one"
         )));
@@ -166,7 +173,8 @@ async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::
     }
 
     let path = path.to_owned();
-    artifact::send(client, &Source::prepare(move || folder::pack(&path, None)).await?).await
+    let archive = Source::prepare(move || folder::pack(&path, None)).await?;
+    artifact::send(client, &archive).await
 }
 
 /// Returns the stack's notable properties, separated by commas.
@@ -209,7 +217,8 @@ fn describe(stack: &Stack) -> String {
             Some(max) => format!("{min} to {max}"),
             None => format!("{min} or more"),
         };
-        let abilities = [(grow, ", can grow"), (shrink, ", can shrink")].map(|(can, it)| if *can { it } else { "" });
+        let abilities =
+            [(grow, ", can grow"), (shrink, ", can shrink")].map(|(can, text)| if *can { text } else { "" });
         let successor = successor
             .as_ref()
             .map(|role| format!(", a {role} can be promoted"))

@@ -36,10 +36,8 @@ pub(in crate::admin) struct FolderOptions {
 /// message suggests them.
 pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<Source, Error> {
     let entries = list(root, options)?;
-    let mut archive = Builder::new(BufWriter::with_capacity(
-        64 << 10,
-        Spool::new(root.display().to_string())?,
-    ));
+    let spool = Spool::new(root.display().to_string())?;
+    let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, spool));
     for (path, metadata) in &entries {
         append(&mut archive, &root.join(path), path, metadata)?;
     }
@@ -56,17 +54,15 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
     let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
     let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
 
-    let mut entries = vec![(
-        PathBuf::new(),
-        fs::metadata(root).map_err(|error| cannot_read(root, error))?,
-    )];
+    let root_metadata = fs::metadata(root).map_err(|error| cannot_read(root, error))?;
+    let mut entries = vec![(PathBuf::new(), root_metadata)];
     let mut folders = vec![PathBuf::new()];
-    let mut bytes = 0_u64;
+    let mut total_bytes = 0_u64;
 
     while let Some(folder) = folders.pop() {
-        let place = root.join(&folder);
-        for entry in fs::read_dir(&place).map_err(|error| cannot_read(&place, error))? {
-            let entry = entry.map_err(|error| cannot_read(&place, error))?;
+        let folder_path = root.join(&folder);
+        for entry in fs::read_dir(&folder_path).map_err(|error| cannot_read(&folder_path, error))? {
+            let entry = entry.map_err(|error| cannot_read(&folder_path, error))?;
             let metadata = entry.metadata().map_err(|error| cannot_read(&entry.path(), error))?;
             let path = folder.join(entry.file_name());
             if exclusions.has(&path, metadata.is_dir()) {
@@ -76,7 +72,7 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
             if metadata.is_dir() {
                 folders.push(path.clone());
             } else if metadata.is_file() {
-                bytes = bytes.saturating_add(metadata.len());
+                total_bytes = total_bytes.saturating_add(metadata.len());
             } else if metadata.is_symlink() {
                 let target = fs::read_link(entry.path()).map_err(|error| cannot_read(&entry.path(), error))?;
                 if options.is_none_or(|options| !options.outside_links) {
@@ -99,7 +95,7 @@ fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Me
         }
     }
 
-    if bytes > FOLDER_BYTES_MAX {
+    if total_bytes > FOLDER_BYTES_MAX {
         return Err(Error::Usage(format!(
             "{} has more than {} GiB: split it",
             root.display(),
@@ -130,10 +126,15 @@ fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Resul
     )))
 }
 
-/// Appends the file, folder or link at `from` to the archive, under the name `path`. Fails if a file changes while it
-/// is read.
-fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, metadata: &Metadata) -> Result<(), Error> {
-    let name = from.display().to_string();
+/// Appends the file, folder or link at `local_path` to the archive, under the name `path`. Fails if a file changes
+/// while it is read.
+fn append(
+    archive: &mut Builder<BufWriter<Spool>>,
+    local_path: &Path,
+    path: &Path,
+    metadata: &Metadata,
+) -> Result<(), Error> {
+    let name = local_path.display().to_string();
     let path = if path.as_os_str().is_empty() {
         Path::new(".")
     } else {
@@ -156,12 +157,12 @@ fn append(archive: &mut Builder<BufWriter<Spool>>, from: &Path, path: &Path, met
 
     if metadata.is_symlink() {
         header.set_entry_type(EntryType::Symlink);
-        let target = fs::read_link(from).map_err(|error| unreadable(&name, &error))?;
+        let target = fs::read_link(local_path).map_err(|error| unreadable(&name, &error))?;
         return archive.append_link(&mut header, path, target).map_err(cannot_pack);
     }
 
     header.set_entry_type(EntryType::Regular);
-    let mut content = File::open(from)
+    let mut content = File::open(local_path)
         .map_err(|error| unreadable(&name, &error))?
         .take(metadata.len());
     archive

@@ -77,7 +77,8 @@ impl Command {
 /// `-` means standard input.
 pub(super) async fn upload(client: &Client, file: &Path) -> Result<Digest, Error> {
     let opened = Opened::new(file)?;
-    send(client, &Source::prepare(move || Source::of_file(opened)).await?).await
+    let source = Source::prepare(move || Source::of_file(opened)).await?;
+    send(client, &source).await
 }
 
 pub(super) async fn upload_all(client: &Client, files: &[PathBuf]) -> Result<Vec<Digest>, Error> {
@@ -121,9 +122,6 @@ async fn list(client: &Client, json: bool) -> Result<(), Error> {
     };
 
     let head = ["SHA-256", "SIZE", "UPLOADED", "USED", "RELEASE"].map(str::to_owned);
-    output::print(output::table(
-        &std::iter::once(head)
-            .chain(artifacts.into_iter().map(row))
-            .collect::<Vec<_>>(),
-    ))
+    let rows: Vec<_> = std::iter::once(head).chain(artifacts.into_iter().map(row)).collect();
+    output::print(output::table(&rows))
 }

@@ -56,20 +56,15 @@ struct Upload<'a> {
 
 /// Uploads the bytes of `source` that the server does not have yet, and returns the content's SHA-256.
 pub(in crate::admin) async fn send(client: &Client, source: &Source) -> Result<Digest, Error> {
-    let path = format!("/api/artifacts/{}", source.sha256);
-    let bar = bar::new("uploading", Some(source.size));
-    let part = PART_FIRST;
-    let part_max = PART_MAX;
-    let outage = Outage::default();
     let mut upload = Upload {
         client,
         source,
-        path,
-        part,
-        part_max,
+        path: format!("/api/artifacts/{}", source.sha256),
+        part: PART_FIRST,
+        part_max: PART_MAX,
         has_restarted: false,
-        outage,
-        bar,
+        outage: Outage::default(),
+        bar: bar::new("uploading", Some(source.size)),
     };
 
     // The first request is not retried, so the command fails at once if no server answers.
@@ -109,17 +104,18 @@ impl Upload<'_> {
     /// Sends the part at an offset, and returns the next offset.
     async fn put(&mut self, offset: u64) -> Result<u64, Failure> {
         let size = self.source.size;
-        let begin = Instant::now();
+        let started_at = Instant::now();
         let length = usize::try_from(size - offset).map_or(self.part, |rest| rest.min(self.part));
         let path = format!("{}?offset={offset}&size={size}", self.path);
         let body = self.source.read(offset, length)?;
+
         let Status { received, .. } = parse(&self.client.call("PUT", &path, body).await?)?;
         if received != offset + length as u64 {
             return Err(Error::Failed(format!("{} has not taken the bytes from {offset} on", self.client)).into());
         }
 
         self.advance(received);
-        self.part = match begin.elapsed() {
+        self.part = match started_at.elapsed() {
             time if time < QUICK => self.part_max.min(self.part * 2),
             time if time > QUICK * 4 => PART_MIN.max(self.part / 2),
             _ => self.part,
@@ -138,13 +134,16 @@ impl Upload<'_> {
     /// Prepares the next attempt after a failure, or returns the error if a retry cannot help.
     async fn recover(&mut self, failure: Failure) -> Result<(), Error> {
         let Failure { status, error } = failure;
-        let shorter = PART_MIN.max(self.part / 2);
+        let halved = PART_MIN.max(self.part / 2);
 
         match (status, &error) {
-            (Some(413), _) if self.part > PART_MIN => (self.part, self.part_max) = (shorter, shorter),
+            (Some(413), _) if self.part > PART_MIN => {
+                self.part = halved;
+                self.part_max = halved;
+            }
             (Some(400), _) if !self.has_restarted => self.has_restarted = true,
             (Some(408 | 409 | 429), _) | (_, Error::Lost(_) | Error::NoServer(..)) => {
-                self.part = shorter;
+                self.part = halved;
                 let what = format!("the upload of {}", self.source.name);
                 self.outage.wait(&what, error, &self.bar).await?;
             }
@@ -162,9 +161,14 @@ impl Outage {
     }
 
     /// Pauses before the next attempt, or returns `error` after too long without progress. The first failure of an
-    /// outage is reported on standard error, where `what` names the transfer.
-    pub(in crate::admin) async fn wait(&mut self, what: &str, error: Error, bar: &ProgressBar) -> Result<(), Error> {
-        let since = *self.0.get_or_insert_with(|| {
+    /// outage is reported on standard error, where `transfer` names the transfer.
+    pub(in crate::admin) async fn wait(
+        &mut self,
+        transfer: &str,
+        error: Error,
+        bar: &ProgressBar,
+    ) -> Result<(), Error> {
+        let failing_since = *self.0.get_or_insert_with(|| {
             let cause = match &error {
                 Error::NoServer(place, cause) => format!("{place}: {cause}"),
                 error => error.to_string(),
@@ -172,13 +176,13 @@ impl Outage {
             let seconds = PATIENCE.as_secs();
             bar.suspend(|| {
                 output::complain(format_args!(
-                    "{what} is interrupted, and retried for {seconds} s: {cause}"
+                    "{transfer} is interrupted, and retried for {seconds} s: {cause}"
                 ));
             });
             Instant::now()
         });
 
-        if since.elapsed() > PATIENCE {
+        if failing_since.elapsed() > PATIENCE {
             return Err(error);
         }
         tokio::time::sleep(PAUSE).await;

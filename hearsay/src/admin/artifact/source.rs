@@ -60,10 +60,8 @@ impl Opened {
         }
 
         let (name, file) = if is_dash && !path.exists() {
-            (
-                "standard input".to_owned(),
-                io::stdin().as_fd().try_clone_to_owned().map(File::from),
-            )
+            let stdin = io::stdin().as_fd().try_clone_to_owned().map(File::from);
+            ("standard input".to_owned(), stdin)
         } else {
             (path.display().to_string(), File::open(path))
         };
@@ -84,7 +82,7 @@ impl Opened {
     pub(in crate::admin) fn peek(&mut self, max: usize) -> Result<Option<&[u8]>, Error> {
         let read = (&self.file).take(max as u64 + 1).read_to_end(&mut self.head);
         read.map_err(|error| unreadable(&self.name, &error))?;
-        Ok(Some(self.head.as_slice()).filter(|head| head.len() <= max))
+        Ok((self.head.len() <= max).then_some(self.head.as_slice()))
     }
 }
 
@@ -99,7 +97,13 @@ impl Source {
     /// Hashes an open file or pipe. Anything that cannot be read again from its beginning is copied to a temporary
     /// file.
     pub(in crate::admin) fn of_file(opened: Opened) -> Result<Self, Error> {
-        let Opened { name, metadata, mut file, start, head } = opened;
+        let Opened {
+            name,
+            metadata,
+            mut file,
+            start: start_offset,
+            head: peeked,
+        } = opened;
         if metadata.is_dir() {
             return Err(Error::Usage(format!(
                 "{name} is a folder: pack it with tar, or copy it with `hearsay put`"
@@ -112,9 +116,9 @@ impl Source {
         }
 
         // A length of 0 is not trusted, because the files of /proc have content but report no length.
-        if !metadata.is_file() || metadata.len() == 0 || start > 0 {
+        if !metadata.is_file() || metadata.len() == 0 || start_offset > 0 {
             let mut spool = Spool::new(name.clone())?;
-            for_each_chunk(head.chain(file), &name, |chunk| {
+            for_each_chunk(peeked.chain(file), &name, |chunk| {
                 spool.write_all(chunk).map_err(Error::failed)
             })?;
             let source = spool.finish()?;
@@ -144,7 +148,8 @@ impl Source {
             file,
             metadata,
         };
-        source.check_unchanged().map(|()| source)
+        source.check_unchanged()?;
+        Ok(source)
     }
 
     /// Reads `length` bytes at an offset. Fails if the file has changed since it was hashed.
@@ -210,13 +215,13 @@ impl io::Write for Spool {
 }
 
 fn for_each_chunk(
-    mut from: impl Read,
+    mut reader: impl Read,
     name: &str,
-    mut take: impl FnMut(&[u8]) -> Result<(), Error>,
+    mut consume: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut buffer = vec![0; CHUNK];
-    while let length @ 1.. = from.read(&mut buffer).map_err(|error| unreadable(name, &error))? {
-        take(&buffer[..length])?;
+    while let length @ 1.. = reader.read(&mut buffer).map_err(|error| unreadable(name, &error))? {
+        consume(&buffer[..length])?;
     }
     Ok(())
 }

@@ -27,14 +27,17 @@ struct Plan {
 
 /// Prints the command of each item. `list` is the text of the file of items, or `None` if the items are numbers.
 pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>, json: bool) -> Result<(), Error> {
-    let Plan { hosts } = parse(&submit::ask_for_plan(client, &as_job(batch)).await?)?;
+    let response = submit::ask_for_plan(client, &as_job(batch)).await?;
+    let Plan { hosts } = parse(&response)?;
 
     let listed = list
         .unwrap_or_default()
         .lines()
         .filter_map(batch::item_of_line)
         .map(str::to_owned);
-    let items = listed.chain((0..batch.count.unwrap_or(0)).map(|number| number.to_string()));
+    let numbered = (0..batch.count.unwrap_or(0)).map(|number| number.to_string());
+    let items = listed.chain(numbered);
+
     let template = batch.template();
     let is_terminal = io::stdout().is_terminal();
     let mut count = 0;

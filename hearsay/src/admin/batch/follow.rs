@@ -110,10 +110,8 @@ impl Follow {
         })?;
 
         if !self.prints_output && !self.json && batch.failed > 0 {
-            for item in show::items(client, id, State::Failed, NAMED_MAX)
-                .await
-                .unwrap_or_default()
-            {
+            let failed_items = show::items(client, id, State::Failed, NAMED_MAX).await;
+            for item in failed_items.unwrap_or_default() {
                 output::complain(failure(
                     item.number,
                     &item.item,
@@ -147,13 +145,13 @@ async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interru
         "cancelling batch {id}. Ctrl-C again stops waiting for its items"
     ));
 
-    let mut second = pin!(interrupts.next());
+    let mut second_signal = pin!(interrupts.next());
     let path = format!("/api/batches/{id}/cancel");
     tokio::select! {
         cancelled = persist(client, "POST", &path) => drop(cancelled.map_err(output::complain)),
-        () = &mut second => return,
+        () = &mut second_signal => return,
     }
-    second.await;
+    second_signal.await;
 }
 
 /// Runs `hearsay batch output`. Fails unless it has printed the complete output of a successful batch.
@@ -162,17 +160,18 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
     client.get(&format!("/api/batches/{id}")).await?;
 
     let mut printer = Printer::new(json);
-    let (batch, stop) = print(client, id, follows, &mut printer).await?;
+    let (batch, stopped_at) = print(client, id, follows, &mut printer).await?;
     let is_whole = batch.state == State::Successful && !printer.has_gaps;
     drop(printer);
 
-    match stop {
+    match stopped_at {
         Some(number) if number < batch.count => Err(Error::Failed(format!(
             "{}. The output ends before item {number}: --follow waits for the rest",
             batch.summary()
         ))),
         _ if batch.state != State::Successful => Err(Error::Failed(batch.summary())),
-        _ => is_whole.then_some(()).ok_or(Error::Reported),
+        _ if is_whole => Ok(()),
+        _ => Err(Error::Reported),
     }
 }
 
@@ -193,52 +192,57 @@ async fn print(
     follows: bool,
     printer: &mut Printer,
 ) -> Result<(Batch, Option<u32>), Error> {
-    let begin = Instant::now();
-    let mut at = Position::default();
-    let mut identity = Identity::default();
+    let started_at = Instant::now();
+    let mut position = Position::default();
+    let mut reuse_guard = Identity::default();
     loop {
-        let path = format!("/api/batches/{id}/output?number={}&offset={}", at.number, at.offset);
+        let path = format!(
+            "/api/batches/{id}/output?number={}&offset={}",
+            position.number, position.offset
+        );
         let Page { batch, parts, next } = parse(&persist(client, "GET", &path).await?)?;
-        identity.confirm(batch.created_at, format_args!("batch {id}"))?;
+        reuse_guard.confirm(batch.created_at, format_args!("batch {id}"))?;
         printer.parts(&batch, &parts)?;
         let Some(next) = next else { return Ok((batch, None)) };
 
-        let ended = batch.count - batch.pending - batch.running;
+        let ended_items = batch.count - batch.pending - batch.running;
         // The next page is requested without a pause only if much output is waiting. A few more items may have ended,
         // but a request for each one would keep the server busy.
-        let is_behind = !parts.is_empty() && (!follows || next.offset > 0 || ended > next.number + batch.running + 100);
-        if parts.is_empty() && !(follows && batch.state.is_open()) {
+        let is_behind =
+            !parts.is_empty() && (!follows || next.offset > 0 || ended_items > next.number + batch.running + 100);
+        let waits_for_more = follows && batch.state.is_open();
+        if parts.is_empty() && !waits_for_more {
             return Ok((batch, Some(next.number)));
         }
 
-        if follows && batch.state.is_open() {
+        if waits_for_more {
             printer.progress(&batch);
             if !is_behind {
-                pause(begin).await;
+                pause(started_at).await;
             }
         }
-        at = next;
+        position = next;
     }
 }
 
 /// Polls a batch until it has ended. Returns the batch, both parsed and as the server's JSON.
 async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Batch, String), Error> {
-    let begin = Instant::now();
-    let mut identity = Identity::default();
+    let started_at = Instant::now();
+    let mut reuse_guard = Identity::default();
     loop {
         let text = persist(client, "GET", &format!("/api/batches/{id}")).await?;
         let batch: Batch = parse(&text)?;
-        identity.confirm(batch.created_at, format_args!("batch {id}"))?;
+        reuse_guard.confirm(batch.created_at, format_args!("batch {id}"))?;
 
         if !batch.state.is_open() {
             return Ok((batch, text));
         }
         printer.progress(&batch);
-        pause(begin).await;
+        pause(started_at).await;
     }
 }
 
-/// Sleeps until the next poll. `begin` is the time at which the waiting began.
-async fn pause(begin: Instant) {
-    sleep((begin.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+/// Sleeps until the next poll. `started_at` is the time at which the waiting began.
+async fn pause(started_at: Instant) {
+    sleep((started_at.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
 }

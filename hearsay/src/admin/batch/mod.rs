@@ -69,13 +69,9 @@ impl Command {
             Self::Output { id, follow } => follow::output(client, id, follow, json).await,
             Self::Cancel { id } => follow::cancel(client, id, json).await,
             Self::Retry { id, detach } => {
-                let follow = Follow::new(detach, false, json)?;
-                follow
-                    .run(
-                        client,
-                        &client.send("POST", &format!("/api/batches/{id}/retry"), "").await?,
-                    )
-                    .await
+                let follower = Follow::new(detach, false, json)?;
+                let response = client.send("POST", &format!("/api/batches/{id}/retry"), "").await?;
+                follower.run(client, &response).await
             }
             Self::Rm { id } => client.send("DELETE", &format!("/api/batches/{id}"), "").await.map(drop),
         }

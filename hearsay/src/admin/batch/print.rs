@@ -58,11 +58,10 @@ impl Printer {
         let style = style.expect("the template is valid").progress_chars("=> ");
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr_with_hz(10));
         let bar = bar.with_style(style).with_finish(ProgressFinish::AndClear);
-        let is_terminal = io::stdout().is_terminal();
         Self {
             bar,
             is_json,
-            is_terminal,
+            is_terminal: io::stdout().is_terminal(),
             is_in_line: false,
             has_gaps: false,
             obstacle: None,
@@ -85,11 +84,13 @@ impl Printer {
         }
         self.bar.set_message(format!("{running} running, {failed} failed"));
 
-        let obstacle = batch.reason.clone().filter(|_| pending > 0);
-        if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+        let wait_reason = batch.reason.clone().filter(|_| pending > 0);
+        if let Some(reason) = &wait_reason
+            && wait_reason != self.obstacle
+        {
             self.complain(&format!("batch {id} {}", escape(reason)));
         }
-        self.obstacle = obstacle;
+        self.obstacle = wait_reason;
     }
 
     /// Prints a message to standard error without disturbing the progress bar.
@@ -151,19 +152,15 @@ impl Printer {
 
         if last && state == State::Failed {
             output::complain(failure(number, &item, &host, job, reason.as_deref()));
+
+            let tail = String::from_utf8_lossy(&self.withheld);
+            let last_lines: Vec<&str> = tail.lines().rev().take(END_LINES_MAX).collect();
+            for line in last_lines.into_iter().rev() {
+                output::ask(format_args!("  {}\n", escape(line)));
+            }
         }
         if last {
-            let end = String::from_utf8_lossy(&std::mem::take(&mut self.withheld)).into_owned();
-            let lines: Vec<&str> = end
-                .lines()
-                .rev()
-                .take(END_LINES_MAX)
-                .filter(|_| state == State::Failed)
-                .collect();
-            lines
-                .into_iter()
-                .rev()
-                .for_each(|line| output::ask(format_args!("  {}\n", escape(line))));
+            self.withheld.clear();
         }
         Ok(())
     }
@@ -171,7 +168,7 @@ impl Printer {
     /// Writes output to a terminal, with control characters escaped. After an item's last part it completes the line,
     /// so that the next item starts on a new one.
     fn show(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
-        let safe = |c: char| {
+        let escape_char = |c: char| {
             if "\n\t".contains(c) {
                 c.to_string()
             } else {
@@ -181,11 +178,15 @@ impl Printer {
         let mut text: String = String::from_utf8_lossy(bytes)
             .replace("\r\n", "\n")
             .chars()
-            .map(safe)
+            .map(escape_char)
             .collect();
-        self.is_in_line = text.chars().next_back().map_or(self.is_in_line, |last| last != '\n');
-        if is_last && std::mem::take(&mut self.is_in_line) {
+
+        if !text.is_empty() {
+            self.is_in_line = !text.ends_with('\n');
+        }
+        if is_last && self.is_in_line {
             text.push('\n');
+            self.is_in_line = false;
         }
         output::write(text.as_bytes())
     }

@@ -64,8 +64,9 @@ pub(super) struct Options {
 impl Batch {
     /// Returns the command as one quoted line that is safe on a terminal.
     fn command(&self) -> String {
-        let word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
-        escape(&self.command.iter().map(word).collect::<Vec<_>>().join(" "))
+        let quote_word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
+        let words: Vec<String> = self.command.iter().map(quote_word).collect();
+        escape(&words.join(" "))
     }
 
     /// Returns a line break and a line with the options that are set, or an empty string if none is.
@@ -148,12 +149,12 @@ pub(super) fn name_hosts(hosts: &[String]) -> String {
 
 /// Truncates a text to `SHOWN_MAX` characters, and escapes it for a terminal.
 pub(super) fn shorten(text: &str) -> String {
-    let end = if text.chars().nth(SHOWN_MAX).is_some() {
+    let ellipsis = if text.chars().nth(SHOWN_MAX).is_some() {
         "..."
     } else {
         ""
     };
-    escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + end
+    escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + ellipsis
 }
 
 /// Runs `hearsay batch ls`. A limit of 0 lists all batches.

@@ -105,22 +105,27 @@ impl Arguments {
         let (_, exec, options) = launch.read(command)?;
         let on = Select::try_from(target::read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
         let mut batch = NewBatch::new(on, exec.command);
-        (batch.count, batch.retries, batch.timeout) = (count, self.retries, self.timeout);
-        (batch.options, batch.env_file, batch.max_failures) = (options, exec.env_file, self.max_failures);
-        (batch.options.stdout_only, batch.placeholder, batch.expand) =
-            (self.stdout_only, self.placeholder, self.expand);
+        batch.count = count;
+        batch.retries = self.retries;
+        batch.timeout = self.timeout;
+        batch.options = options;
+        batch.options.stdout_only = self.stdout_only;
+        batch.env_file = exec.env_file;
+        batch.max_failures = self.max_failures;
+        batch.placeholder = self.placeholder;
+        batch.expand = self.expand;
 
         // The batch is checked with a dummy item, so that a mistake shows before a long list is read and uploaded.
         batch.items = each.is_some().then(|| vec![String::new()]);
         batch.check().map_err(Error::Usage)?;
 
         warn_of_unexpanded(&batch);
-        let has_variable = batch
+        let uses_item_variable = batch
             .command
             .iter()
             .chain(&batch.options.script)
-            .any(|it| it.contains("HEARSAY_ITEM"));
-        if each.is_some() && !has_variable && !batch.template().has_item() {
+            .any(|text| text.contains("HEARSAY_ITEM"));
+        if each.is_some() && !uses_item_variable && !batch.template().has_item() {
             let placeholder = batch.placeholder.as_deref().unwrap_or(batch::PLACEHOLDER);
             output::complain(format_args!(
                 "warning: the command has no {placeholder}, so it gets the item only in HEARSAY_ITEM"
@@ -134,17 +139,19 @@ impl Arguments {
 
         if let Some(text) = list {
             let items = text.lines().filter_map(batch::item_of_line);
-            (batch.items, batch.artifact) = match text.len() {
-                ..=INLINE_MAX => (Some(items.map(str::to_owned).collect()), None),
-                _ => (None, Some(upload(client, items).await?)),
-            };
+            if text.len() <= INLINE_MAX {
+                batch.items = Some(items.map(str::to_owned).collect());
+                batch.artifact = None;
+            } else {
+                batch.items = None;
+                batch.artifact = Some(upload(client, items).await?);
+            }
         }
 
-        let follow = Follow::new(detach, !quiet, json)?;
+        let follower = Follow::new(detach, !quiet, json)?;
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
-        follow
-            .run(client, &submit::send(client, "/api/batches", &body, key).await?)
-            .await
+        let response = submit::send(client, "/api/batches", &body, key).await?;
+        follower.run(client, &response).await
     }
 }
 
@@ -155,7 +162,7 @@ fn warn_of_unexpanded(batch: &NewBatch) {
         .template()
         .unexpanded()
         .into_iter()
-        .map(|it| format!("`{}`", shorten(it)))
+        .map(|pattern| format!("`{}`", shorten(pattern)))
         .collect();
     if !quoted.is_empty() && batch.placeholder.is_none() {
         output::complain(format_args!(
@@ -170,9 +177,10 @@ fn warn_of_unexpanded(batch: &NewBatch) {
 fn read_list(path: &Path) -> Result<String, Error> {
     let name = if path == "-" { Path::new("standard input") } else { path };
     let remedy = "split the batch";
-    let bytes = match path == "-" {
-        true => input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?,
-        false => input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?,
+    let bytes = if path == "-" {
+        input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?
+    } else {
+        input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?
     };
 
     // UTF-16 text contains NUL bytes too, but is recognised by its byte order mark.
@@ -183,18 +191,19 @@ fn read_list(path: &Path) -> Result<String, Error> {
 
     let text = input::decode(&bytes, name)?;
     let mut count = 0;
-    let mut padded = None;
-    for (item, line) in text
-        .lines()
-        .zip(1..)
-        .filter_map(|(text, line)| Some((batch::item_of_line(text)?, line)))
-    {
+    let mut first_padded_line = None;
+    for (content, line) in text.lines().zip(1..) {
+        let Some(item) = batch::item_of_line(content) else {
+            continue;
+        };
         batch::check_item(item).map_err(|detail| Error::Usage(format!("{}:{line}: {detail}", name.display())))?;
-        padded = padded.or((item != item.trim()).then_some(line));
+        if first_padded_line.is_none() && item != item.trim() {
+            first_padded_line = Some(line);
+        }
         count += 1;
     }
 
-    if let Some(line) = padded {
+    if let Some(line) = first_padded_line {
         let name = name.display();
         output::complain(format_args!(
             "warning: {name}:{line}: the spaces around the item are part of it"
@@ -221,9 +230,6 @@ async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Resul
     })?;
 
     // The file has no name, so nothing is left of it if this process is killed.
-    artifact::upload(
-        client,
-        Path::new(&format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file))),
-    )
-    .await
+    let path = format!("/dev/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&file));
+    artifact::upload(client, Path::new(&path)).await
 }

@@ -121,66 +121,59 @@ impl Demo {
             self.start(&name, "agent", &flags, ("HEARSAY_SERVER", token.as_ref()))?;
         }
 
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         loop {
-            let all: Vec<Host> = client.read("/api/hosts").await?;
-            let Some(host) = all.iter().find(|host| !host.connected) else {
-                if all.len() >= hosts as usize {
-                    let count = all.len();
-                    let password = self.folder.join("server/first-password");
-                    return output::print(format_args!(
-                        "{count} hosts: hearsay exec --on all -- uname -r\npage http://127.0.0.1:{http}/ · account admin, password in {}",
-                        password.display()
-                    ));
-                }
-                if Instant::now() > until {
-                    return Err(Error::Failed(format!(
-                        "only {} of {hosts} hosts are there: start afresh with `hearsay demo down`",
-                        all.len()
-                    )));
-                }
-                sleep(LOOK).await;
-                continue;
-            };
+            let enrolled: Vec<Host> = client.read("/api/hosts").await?;
+            let count = enrolled.len();
+            let disconnected = enrolled.iter().find(|host| !host.connected);
+            if disconnected.is_none() && count >= hosts as usize {
+                let password = self.folder.join("server/first-password");
+                return output::print(format_args!(
+                    "{count} hosts: hearsay exec --on all -- uname -r\npage http://127.0.0.1:{http}/ · account admin, password in {}",
+                    password.display()
+                ));
+            }
 
-            if Instant::now() > until {
-                let log = self.folder.join(format!("{}.log", host.name));
-                return Err(Error::Failed(format!(
-                    "{} does not connect: see {}",
-                    host.name,
-                    log.display()
-                )));
+            if Instant::now() > deadline {
+                let message = match disconnected {
+                    Some(host) => {
+                        let log = self.folder.join(format!("{}.log", host.name));
+                        format!("{} does not connect: see {}", host.name, log.display())
+                    }
+                    None => format!("only {count} of {hosts} hosts are there: start afresh with `hearsay demo down`"),
+                };
+                return Err(Error::Failed(message));
             }
             sleep(LOOK).await;
         }
     }
 
-    /// Ensures that the server runs with the `given` flags, restarting it if they have changed. If none are given, the
+    /// Ensures that the server runs with `given_flags`, restarting it if they have changed. If none are given, the
     /// flags of its last start apply.
-    async fn start_server(&self, given: Vec<String>) -> Result<ServerPorts, Error> {
+    async fn start_server(&self, given_flags: Vec<String>) -> Result<ServerPorts, Error> {
         let saved_ports = ServerPorts::read(&self.folder).map_err(Error::failed)?;
         let mut ports = saved_ports
             .map_or_else(|| ServerPorts::draw(&self.folder), Ok)
             .map_err(Error::failed)?;
 
-        let file = self.folder.join("server-flags");
+        let flags_file = self.folder.join("server-flags");
         let unreadable =
-            |error: io::Error| Error::Failed(format!("cannot read {}: {error}. Move it away", file.display()));
-        let saved = stored::read(&file)
+            |error: io::Error| Error::Failed(format!("cannot read {}: {error}. Move it away", flags_file.display()));
+        let saved_flags = stored::read(&flags_file)
             .map_err(unreadable)?
             .map(|text| serde_json::from_str(&text));
-        let saved: Vec<String> = saved
+        let saved_flags: Vec<String> = saved_flags
             .transpose()
             .map_err(|error| unreadable(error.into()))?
             .unwrap_or_default();
-        let is_changed = !given.is_empty() && given != saved;
+        let is_changed = !given_flags.is_empty() && given_flags != saved_flags;
 
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         while let Some(pid) = self.server()? {
             if !is_changed {
                 return Ok(ports);
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 return Err(Error::Failed(format!("the server does not end: pid {pid}")));
             }
             let _ = kill_process(pid, Signal::TERM);
@@ -189,18 +182,18 @@ impl Demo {
 
         // Another program can take a port between its choice and the server's start. Once the server has run, the login
         // and the hosts know its ports, so only a new demo can choose others.
-        let flags = if is_changed { given } else { saved };
-        let mut redraws = if saved_ports.is_none() { REDRAWS_MAX } else { 0 };
+        let flags = if is_changed { given_flags } else { saved_flags };
+        let mut retries_left = if saved_ports.is_none() { REDRAWS_MAX } else { 0 };
         while !self.launch_server(ports, &flags).await? {
-            if redraws == 0 || ports.are_free() {
+            if retries_left == 0 || ports.are_free() {
                 return Err(self.explain_server_exit());
             }
-            redraws -= 1;
+            retries_left -= 1;
             ports = ServerPorts::draw(&self.folder).map_err(Error::failed)?;
         }
 
         if is_changed {
-            base::atomic::write(&file, json!(flags).to_string().as_bytes())
+            base::atomic::write(&flags_file, json!(flags).to_string().as_bytes())
                 .map_err(|error| self.cannot_write(&error))?;
         }
         Ok(ports)
@@ -224,7 +217,7 @@ impl Demo {
         arguments.extend_from_slice(flags);
         let mut server = self.start("server", "server", &arguments, ("NOTIFY_SOCKET", socket_path.as_ref()))?;
 
-        let until = Instant::now() + SERVER_START_TIMEOUT;
+        let deadline = Instant::now() + SERVER_START_TIMEOUT;
         let mut message = [0; 64];
         let is_ready = loop {
             if let Ok(Ok(length)) = timeout(LOOK, socket.recv(&mut message)).await
@@ -235,7 +228,7 @@ impl Demo {
             if server.try_wait().is_ok_and(|status| status.is_some()) {
                 break Ok(false);
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 let log = self.folder.join("server.log");
                 break Err(Error::Failed(format!(
                     "the server is still starting. Its log is {}",
@@ -278,14 +271,14 @@ impl Demo {
             return Err(Error::Failed("there is no demo: hearsay demo up 3".to_owned()));
         }
 
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             let running = self.running().map_err(Error::failed)?;
             let steps = self.of_steps().map_err(Error::failed)?;
             if running.is_empty() && steps.is_empty() {
                 break;
             }
-            if Instant::now() > until {
+            if Instant::now() > deadline {
                 let pids: Vec<_> = running
                     .iter()
                     .map(|(pid, _)| pid)
@@ -305,7 +298,8 @@ impl Demo {
             }
             for pid in steps {
                 // A daemon may have overwritten its environment, but is still in the group of its supervisor.
-                let _ = (kill_process_group(pid, Signal::KILL), kill_process(pid, Signal::KILL));
+                let _ = kill_process_group(pid, Signal::KILL);
+                let _ = kill_process(pid, Signal::KILL);
             }
 
             // Most processes exit at once. A slow one gets some time before its next signal.
@@ -319,15 +313,11 @@ impl Demo {
 
         // Only delete what is recognisably a demo and its login.
         let has_login = self.owns_login()?;
-        let remove_login = |()| {
-            if has_login {
-                fs::remove_file(&self.login)
-            } else {
-                Ok(())
-            }
-        };
-        let removed = fs::remove_dir_all(&self.folder).and_then(remove_login);
-        removed.map_err(|error| self.cannot_write(&error))
+        fs::remove_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
+        if has_login {
+            fs::remove_file(&self.login).map_err(|error| self.cannot_write(&error))?;
+        }
+        Ok(())
     }
 
     /// Returns whether the login is the demo's. The user may have logged in elsewhere since the demo began.
@@ -400,12 +390,12 @@ impl Demo {
         let url: Url = format!("127.0.0.1:{port}").parse().map_err(Error::failed)?;
         let client = Client::server(url.clone(), Trust::System, String::new());
         let password = self.folder.join("server/first-password");
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
 
         loop {
             match client.get("/healthz").await {
                 Ok(_) => break,
-                Err(error) if Instant::now() > until => {
+                Err(error) if Instant::now() > deadline => {
                     let log = self.folder.join("server.log");
                     return Err(Error::Failed(format!("{error}. Its log is {}", log.display())));
                 }
@@ -433,11 +423,10 @@ impl Demo {
             let arguments = fs::read(entry.path().join("cmdline")).ok()?;
             let arguments = arguments
                 .split(|&byte| byte == 0)
-                .map(|it| String::from_utf8_lossy(it).into_owned());
+                .map(|bytes| String::from_utf8_lossy(bytes).into_owned());
             let arguments: Vec<String> = arguments.collect();
-            let is_ours = arguments
-                .get(1)
-                .is_some_and(|command| ["server", "agent", "runner"].contains(&&**command))
+            let command = arguments.get(1).map(String::as_str);
+            let is_ours = matches!(command, Some("server" | "agent" | "runner"))
                 && arguments.iter().any(|argument| argument.contains(&folder));
             is_ours.then_some((pid, arguments))
         };
@@ -448,17 +437,20 @@ impl Demo {
     /// steps run, and the daemons that the hooks have started. Cancelling a task would not stop them.
     fn of_steps(&self) -> io::Result<Vec<Pid>> {
         let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
-        let task = format!("HEARSAY_TASK={folder}");
-        let step = format!("HEARSAY_STEP={folder}");
+        let task_variable = format!("HEARSAY_TASK={folder}");
+        let step_variable = format!("HEARSAY_STEP={folder}");
         let read = |entry: fs::DirEntry| {
             let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
-            let read = |name| fs::read(entry.path().join(name)).map(|it| String::from_utf8_lossy(&it).into_owned());
+            let read =
+                |name| fs::read(entry.path().join(name)).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
             let arguments = read("cmdline").ok()?;
             let variables = read("environ").ok()?;
-            let has = |words: &str, start: &str| words.split('\0').any(|word| word.starts_with(start));
+            let has_entry = |words: &str, prefix: &str| words.split('\0').any(|word| word.starts_with(prefix));
 
             let is_step = arguments.split('\0').nth(1) == Some("step");
-            (has(&variables, &step) || is_step && (has(&variables, &task) || has(&arguments, &folder))).then_some(pid)
+            let is_our_step = is_step && (has_entry(&variables, &task_variable) || has_entry(&arguments, &folder));
+            let is_started_by_step = has_entry(&variables, &step_variable);
+            (is_our_step || is_started_by_step).then_some(pid)
         };
         Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
     }

@@ -90,9 +90,9 @@ impl Collector {
     }
 
     fn append(&mut self, host: String, data: &[u8], missing: u64) {
-        let open = self.open.entry(host).or_default();
-        open.0.extend_from_slice(data);
-        open.1 += missing;
+        let (output, total_missing) = self.open.entry(host).or_default();
+        output.extend_from_slice(data);
+        *total_missing += missing;
         self.memory += data.len();
     }
 
@@ -100,21 +100,23 @@ impl Collector {
     fn end(&mut self, task: Task) {
         self.tasks.remove(&task.host);
         let (output, missing) = self.open.remove(&task.host).unwrap_or_default();
-        let known = self
-            .distinct
-            .get(&*output)
-            .cloned()
-            .inspect(|known| self.memory -= known.len());
-        let output = known.unwrap_or_else(|| output.into());
+        let output: Rc<[u8]> = match self.distinct.get(output.as_slice()) {
+            Some(shared) => {
+                self.memory -= shared.len();
+                Rc::clone(shared)
+            }
+            None => output.into(),
+        };
+
         self.distinct.insert(Rc::clone(&output));
         self.ended.push(Outcome { task, output, missing });
     }
 
     /// Returns the outcomes of the current stage, including its unfinished tasks, sorted by host.
     fn end_stage(&mut self) -> Vec<Outcome> {
-        std::mem::take(&mut self.tasks)
-            .into_values()
-            .for_each(|task| self.end(task));
+        for task in std::mem::take(&mut self.tasks).into_values() {
+            self.end(task);
+        }
         self.ended.sort_by(|a, b| a.task.host.cmp(&b.task.host));
         std::mem::take(&mut self.ended)
     }
@@ -124,14 +126,14 @@ impl Collector {
 pub(in crate::admin) async fn json(client: &Client, id: JobId, filter: &Filter) -> Result<Value, Error> {
     let mut job: Value = client.read(&format!("/api/jobs/{id}")).await?;
     let stages = read(client, id, filter).await?;
+
     // In JSON, every task has its own copy of the output, so shared output counts once for each task.
-    if stages
+    let total_bytes: usize = stages
         .iter()
         .flat_map(|(_, outcomes)| outcomes)
-        .map(|it| it.output.len())
-        .sum::<usize>()
-        > MEMORY_MAX
-    {
+        .map(|outcome| outcome.output.len())
+        .sum();
+    if total_bytes > MEMORY_MAX {
         return Err(too_much(id));
     }
 

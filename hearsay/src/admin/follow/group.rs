@@ -15,22 +15,26 @@ use crate::output;
 /// The largest number of hosts that are listed one by one. Longer lists use ranges, such as `h[1-20]`.
 const NAMED_MAX: usize = 10;
 
-/// Prints the groups of each stage, the largest first. `count` is the number of stages of the job.
-pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], count: usize) -> Result<(), Error> {
+/// Prints the groups of each stage, the largest first. `stage_count` is the number of stages of the job.
+pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], stage_count: usize) -> Result<(), Error> {
     for (stage, outcomes) in stages.iter().filter(|(_, outcomes)| !outcomes.is_empty()) {
-        let mut out = heading(stage, count);
+        let mut out = heading(stage, stage_count);
         for group in groups(outcomes) {
             let hosts: Vec<&str> = group.iter().map(|outcome| outcome.task.host.as_str()).collect();
             let unit = if hosts.len() == 1 { "host" } else { "hosts" };
             let state = state(group[0])
                 .map(|state| format!("  {}", output::escape(&state)))
                 .unwrap_or_default();
-            let silence = if group[0].output.is_empty() && state.is_empty() {
+            let no_output_note = if group[0].output.is_empty() && state.is_empty() {
                 "  no output"
             } else {
                 ""
             };
-            out += &format!("=== {} ({} {unit}){state}{silence}\n", list_hosts(&hosts), hosts.len());
+            out += &format!(
+                "=== {} ({} {unit}){state}{no_output_note}\n",
+                list_hosts(&hosts),
+                hosts.len()
+            );
 
             let mut lines = Lines::default();
             lines.push(&group[0].output, "", &mut out);
@@ -78,11 +82,11 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
             _ => run[0].digits.to_owned(),
         });
         let ranges = ranges.collect::<Vec<_>>().join(",");
-        let Numbered { before, after, .. } = &family[0];
+        let Numbered { before: prefix, after: suffix, .. } = &family[0];
         if family.len() > 1 {
-            format!("{before}[{ranges}]{after}")
+            format!("{prefix}[{ranges}]{suffix}")
         } else {
-            format!("{before}{ranges}{after}")
+            format!("{prefix}{ranges}{suffix}")
         }
     });
     families.collect::<Vec<_>>().join(",")
@@ -100,9 +104,16 @@ struct Numbered<'a> {
 
 impl<'a> Numbered<'a> {
     fn new(name: &'a str) -> Self {
-        let (stem, after) = name.split_at(name.trim_end_matches(|it: char| !it.is_ascii_digit()).len());
-        let (before, digits) = stem.split_at(stem.trim_end_matches(|it: char| it.is_ascii_digit()).len());
-        Self { before, after, number: digits.parse().ok(), digits }
+        let stem = name.trim_end_matches(|character: char| !character.is_ascii_digit());
+        let suffix = &name[stem.len()..];
+        let prefix = stem.trim_end_matches(|character: char| character.is_ascii_digit());
+        let digits = &stem[prefix.len()..];
+        Self {
+            before: prefix,
+            after: suffix,
+            number: digits.parse().ok(),
+            digits,
+        }
     }
 
     /// Returns whether both names have a number, and differ in nothing else.

@@ -28,9 +28,8 @@ pub(in crate::admin) struct Live {
 impl Live {
     /// Returns a printer for all hosts of a job, which puts the host's name before each line.
     pub(in crate::admin) fn of_job(job: &Job) -> Self {
-        let width = job.tasks().map(|(_, task)| task.host.len()).max();
         Self {
-            width,
+            width: job.tasks().map(|(_, task)| task.host.len()).max(),
             is_raw: false,
             stages: job.stages.len(),
             lines: BTreeMap::new(),
@@ -107,18 +106,22 @@ impl Live {
 }
 
 /// Returns the heading before the output of a stage, or an empty string if the job has only one stage.
-pub(super) fn heading(stage: &Stage, stages: usize) -> String {
-    if stages < 2 {
+pub(super) fn heading(stage: &Stage, stage_count: usize) -> String {
+    if stage_count < 2 {
         return String::new();
     }
 
     let title = stage.name.clone().unwrap_or_else(|| {
         let command = stage.command().split_whitespace().collect::<Vec<_>>().join(" ");
-        let cut = command
+        let truncated = command
             .char_indices()
             .nth(HEADING_MAX)
             .map(|(end, _)| format!("{}…", &command[..end]));
-        cut.unwrap_or(command)
+        truncated.unwrap_or(command)
     });
-    format!("--- stage {} of {stages}: {}\n", stage.number, output::escape(&title))
+    format!(
+        "--- stage {} of {stage_count}: {}\n",
+        stage.number,
+        output::escape(&title)
+    )
 }

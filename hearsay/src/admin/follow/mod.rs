@@ -91,10 +91,8 @@ pub(super) async fn run(
 
 /// Waits until a job has ended, successfully or not. Prints no output, only notices about what the job waits for.
 pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts) -> Result<(), Error> {
-    cancel_on_signal(client, job.id, interrupts, async {
-        watch(client, job, false, None).await.map(drop)
-    })
-    .await
+    let work = async { watch(client, job, false, None).await.map(drop) };
+    cancel_on_signal(client, job.id, interrupts, work).await
 }
 
 /// Runs `work`, which follows the job `id`. The first signal cancels the job while `work` continues, and the second
@@ -124,10 +122,10 @@ pub(super) async fn cancel_on_signal(
 
 /// Sends a request without a body, and retries it for a while if the server is unreachable, as during a restart.
 pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
-    let until = Instant::now() + RECONNECT_TIMEOUT;
+    let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match client.send(method, path, "").await {
-            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < until => sleep(RECONNECT_PAUSE).await,
+            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < deadline => sleep(RECONNECT_PAUSE).await,
             result => return result,
         }
     }
@@ -146,11 +144,12 @@ async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
     Err(error)
 }
 
-/// Follows a job, and prints its output and its summary in the chosen style. `is_own` is true if this process has
+/// Follows a job, and prints its output and its summary in the chosen style. `is_submitter` is true if this process has
 /// started the job.
-async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bool) -> Result<(), Error> {
+async fn report(client: &Client, job: &Job, style: Style, json: bool, is_submitter: bool) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
-    let watched = match watch(client, job, style.quiet, is_live.then(|| Live::of_job(job))).await {
+    let live = is_live.then(|| Live::of_job(job));
+    let watched = match watch(client, job, style.quiet, live).await {
         Err(Error::Closed) if style.cancel_on_close => {
             output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
             cancel(client, job.id).await?;
@@ -159,7 +158,7 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_own: bo
             }
             watch(client, job, true, None).await
         }
-        Err(Error::Closed) => finish_unseen(client, job, is_own).await,
+        Err(Error::Closed) => finish_unseen(client, job, is_submitter).await,
         Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
     };
@@ -221,7 +220,9 @@ async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live
 
     while let Some(frame) = stream.next().await? {
         progress.note(&frame);
-        live.as_mut().map_or(Ok(()), |live| live.print(&frame))?;
+        if let Some(live) = &mut live {
+            live.print(&frame)?;
+        }
     }
     Ok(progress)
 }
@@ -230,14 +231,14 @@ async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live
 ///
 /// If this process has started the job, and the job is a single command on all hosts at once, it is cancelled as it
 /// would be under ssh, because it may be endless. Any other job counts as a rollout, which must not stop halfway.
-async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progress, Error> {
-    let mut end = pin!(watch(client, job, true, None));
-    if let Ok(progress) = timeout(CLOSED_GRACE, &mut end).await {
+async fn finish_unseen(client: &Client, job: &Job, is_submitter: bool) -> Result<Progress, Error> {
+    let mut job_end = pin!(watch(client, job, true, None));
+    if let Ok(progress) = timeout(CLOSED_GRACE, &mut job_end).await {
         return progress;
     }
 
-    let is_command = matches!(&job.stages[..], [it] if it.parallel == 0 && is_plain_command(&it.action));
-    if is_own && is_command {
+    let is_command = matches!(&job.stages[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
+    if is_submitter && is_command {
         output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
         cancel(client, job.id).await?;
     } else {
@@ -246,7 +247,7 @@ async fn finish_unseen(client: &Client, job: &Job, is_own: bool) -> Result<Progr
             job.id
         ));
     }
-    end.await
+    job_end.await
 }
 
 /// Returns whether an action runs a user's command, rather than writing a file, rebooting or running the agent's own
@@ -267,10 +268,9 @@ pub(super) async fn print_groups(
     for (stage, outcomes) in &mut stages {
         progress.has_hidden_output |= stage.output_hidden;
         outcomes.retain(|outcome| !only_failures || outcome.task.state != State::Successful);
-        outcomes
-            .iter()
-            .filter(|outcome| outcome.missing > 0)
-            .for_each(|it| progress.note_gap(&it.task.host));
+        for outcome in outcomes.iter().filter(|outcome| outcome.missing > 0) {
+            progress.note_gap(&outcome.task.host);
+        }
     }
     group::print(&stages, job.stages.len())
 }

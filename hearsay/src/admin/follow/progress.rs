@@ -55,11 +55,11 @@ impl Progress {
         match frame {
             Frame::Job(job) => {
                 self.state = job.state;
-                let reason = job
-                    .reason
-                    .as_ref()
-                    .filter(|_| job.state == State::Pending && !self.is_quiet);
-                if let Some(reason) = reason.filter(|&reason| self.obstacle.as_ref() != Some(reason)) {
+                if let Some(reason) = &job.reason
+                    && job.state == State::Pending
+                    && !self.is_quiet
+                    && self.obstacle.as_ref() != Some(reason)
+                {
                     output::complain(format_args!("job {id} {}", output::escape(reason)));
                     self.obstacle = Some(reason.clone());
                 }
@@ -70,7 +70,10 @@ impl Progress {
                 self.succeeded += usize::from(task.state == State::Successful);
             }
             Frame::Task(task) => {
-                if let Some(until) = task.start_by.filter(|_| task.state == State::Pending && !self.is_quiet) {
+                if let Some(until) = task.start_by
+                    && task.state == State::Pending
+                    && !self.is_quiet
+                {
                     let notice = format!(
                         "job {id} waits for {}, which is not connected, until {until}",
                         task.host
@@ -118,11 +121,11 @@ impl Progress {
     }
 }
 
-/// Prints a notice about a host, unless `told` shows that the host already had one. After `NOTICES_MAX` hosts, one last
-/// line stands for all others.
-fn notify(told: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
-    if told.len() <= NOTICES_MAX && told.insert(host.to_owned()) {
-        if told.len() <= NOTICES_MAX {
+/// Prints a notice about a host, unless `notified` shows that the host already had one. After `NOTICES_MAX` hosts, one
+/// last line stands for all others.
+fn notify(notified: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
+    if notified.len() <= NOTICES_MAX && notified.insert(host.to_owned()) {
+        if notified.len() <= NOTICES_MAX {
             output::complain(notice);
         } else {
             output::complain(format_args!("the same holds for more hosts: hearsay job show {id}"));

@@ -34,7 +34,7 @@ pub(crate) struct Filter {
     pub(crate) without_output: bool,
 }
 
-/// One piece of news from the stream: a state, the beginning of a stage, some output, or a gap of missing output.
+/// One item of the stream: a state, the beginning of a stage, some output, or a gap of missing output.
 #[derive(Debug)]
 pub(in crate::admin) enum Frame {
     Job(Job),
@@ -129,7 +129,12 @@ impl<'a> Stream<'a> {
             if let Some(frame) = self.position.advance(line)? {
                 // The states of the job and of unfinished tasks are sent again on each connection, so they do not count
                 // as progress.
-                if !matches!(&frame, Frame::Job(_)) && !matches!(&frame, Frame::Task(task) if task.state.is_open()) {
+                let is_progress = match &frame {
+                    Frame::Job(_) => false,
+                    Frame::Task(task) => !task.state.is_open(),
+                    _ => true,
+                };
+                if is_progress {
                     self.failing_since = None;
                 }
                 return Ok(Some(frame));
@@ -181,7 +186,7 @@ impl<'a> Stream<'a> {
         let max_bytes = without_output.then(|| "0".to_owned());
         let values = [
             ("host", host.clone()),
-            ("stage", stage.map(|it| it.to_string())),
+            ("stage", stage.map(|number| number.to_string())),
             ("max_bytes", max_bytes),
         ];
         for (name, value) in values.iter().filter_map(|(name, value)| Some((name, value.as_ref()?))) {
@@ -212,9 +217,9 @@ impl Position {
             } => {
                 let decode = || STANDARD.decode(base64.unwrap_or_default()).map_err(Error::failed);
                 let mut data = text.map_or_else(decode, |text| Ok(text.into_bytes()))?;
-                let new = self.count_new(&host, offset, data.len() as u64) as usize;
-                data.drain(..data.len() - new);
-                (new > 0).then_some(Frame::Output { host, data })
+                let new_bytes = self.count_new(&host, offset, data.len() as u64) as usize;
+                data.drain(..data.len() - new_bytes);
+                (new_bytes > 0).then_some(Frame::Output { host, data })
             }
             Line { gap: Some(Span { host, offset, bytes, .. }), .. } => {
                 let bytes = self.count_new(&host, offset, bytes.unwrap_or(0));
@@ -229,11 +234,11 @@ impl Position {
         if self.ended.contains(host) {
             return 0;
         }
-        let known = self.offsets.entry(host.to_owned()).or_default();
+        let received = self.offsets.entry(host.to_owned()).or_default();
         let end = offset.saturating_add(length);
-        let new = end.saturating_sub(*known).min(length);
-        *known = end.max(*known);
-        new
+        let new_bytes = end.saturating_sub(*received).min(length);
+        *received = end.max(*received);
+        new_bytes
     }
 }
 

@@ -64,7 +64,7 @@ impl Arguments {
             outside_links,
             target,
         } = self;
-        let is_folder = || {
+        let folder_error = || {
             Error::Usage(format!(
                 "{remote} is a folder: name a file, or add --recursive and end with its name"
             ))
@@ -78,9 +78,12 @@ impl Arguments {
             .file_name()
             .and_then(|name| name.to_str())
             .filter(|_| !path.ends_with('/'));
-        let name = name.ok_or_else(is_folder)?;
+        let name = name.ok_or_else(folder_error)?;
+
         let mut step = Get::new(path.to_owned());
-        (step.recursive, step.glob, step.exclude) = (recursive, glob, exclude);
+        step.recursive = recursive;
+        step.glob = glob;
+        step.exclude = exclude;
         step.check().map_err(Error::Usage)?;
 
         let mut spec = target.job(
@@ -98,12 +101,12 @@ impl Arguments {
         }
         submit::check(client, &spec).await?;
 
-        let (what, archive) = if step.is_archive() {
+        let (noun, archive) = if step.is_archive() {
             ("files", Some((step, outside_links)))
         } else {
             ("file", None)
         };
-        let has_warnings = archive.is_some();
+        let is_archive = archive.is_some();
         let destination = Arc::new(Destination::open(&folder, name, archive)?);
 
         let mut interrupts = Interrupts::catch()?;
@@ -114,7 +117,7 @@ impl Arguments {
             return Err(Error::Failed(format!("job {} CANCELED: no file was saved", job.id)));
         }
 
-        if has_warnings {
+        if is_archive {
             warn_of_skipped(client, &job).await?;
         }
         let failed = tokio::select! {
@@ -124,7 +127,7 @@ impl Arguments {
 
         let hosts = job.tasks().count();
         let summary = format!(
-            "job {}: saved the {what} of {} of {hosts} hosts",
+            "job {}: saved the {noun} of {} of {hosts} hosts",
             job.id,
             hosts - failed
         );
@@ -133,21 +136,17 @@ impl Arguments {
                 "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
             ));
         }
-        match failed > tolerated {
-            true => Err(Error::Failed(summary)),
-            false if json => Ok(()),
-            false => output::print(summary),
+        if failed > tolerated {
+            return Err(Error::Failed(summary));
         }
+        if json { Ok(()) } else { output::print(summary) }
     }
 }
 
 /// Prints the hosts' warnings about entries that they have left out of their archives.
 async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
-    for outcome in collect::read(client, job.id, &Filter::default())
-        .await?
-        .iter()
-        .flat_map(|(_, outcomes)| outcomes)
-    {
+    let stages = collect::read(client, job.id, &Filter::default()).await?;
+    for outcome in stages.iter().flat_map(|(_, outcomes)| outcomes) {
         let log = String::from_utf8_lossy(&outcome.output);
         for warning in log.lines().filter_map(|line| line.strip_prefix("hearsay: warning: ")) {
             output::complain(escape(&format!("warning: {}: {warning}", outcome.task.host)));
@@ -161,7 +160,7 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
     let bar = bar::new("saving", None);
     let width = job.tasks().map(|(_, task)| task.host.len()).max().unwrap_or(0);
 
-    let start = |task: &Task| {
+    let spawn_download = |task: &Task| {
         let client = client.clone();
         let destination = Arc::clone(destination);
         let bar = bar.clone();
@@ -184,12 +183,8 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
     let mut running = VecDeque::new();
     let mut failed = 0;
     loop {
-        running.extend(
-            tasks
-                .by_ref()
-                .take(DOWNLOADS_MAX - running.len())
-                .map(|(_, task)| start(task)),
-        );
+        let free_slots = DOWNLOADS_MAX - running.len();
+        running.extend(tasks.by_ref().take(free_slots).map(|(_, task)| spawn_download(task)));
         let Some(next) = running.pop_front() else {
             return Ok(failed);
         };
@@ -197,20 +192,20 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         failed += usize::from(saved.is_err());
 
         let line = match saved {
-            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) => match json {
-                true => json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string(),
-                false => {
-                    let plural = if files == 1 { "" } else { "s" };
-                    escape(&format!(
-                        "{host:width$}  {path}  {files} file{plural}, {}",
-                        HumanBytes(bytes)
-                    ))
-                }
-            },
+            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) if json => {
+                json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string()
+            }
             Ok(Saved::File { path, size, sha256 }) if json => {
                 json!({ "host": host, "path": path, "size": size, "sha256": sha256 }).to_string()
             }
             Err(error) if json => json!({ "host": host, "error": error.replacen("  ", ": ", 1) }).to_string(),
+            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) => {
+                let plural = if files == 1 { "" } else { "s" };
+                escape(&format!(
+                    "{host:width$}  {path}  {files} file{plural}, {}",
+                    HumanBytes(bytes)
+                ))
+            }
             Ok(Saved::File { path, size, .. }) => escape(&format!("{host:width$}  {path}  {}", HumanBytes(size))),
             Err(error) => escape(&format!("{host:width$}  {error}")),
         };

@@ -53,7 +53,8 @@ struct Partial {
     hash: Sha256,
     received: u64,
     /// The checksum and the size that the server has announced.
-    expected: (Digest, u64),
+    expected_sha256: Digest,
+    expected_size: u64,
 }
 
 impl Destination {
@@ -111,7 +112,7 @@ impl Destination {
                     outage.end();
                 }
 
-                let is_whole = partial.received >= partial.expected.1;
+                let is_whole = partial.received >= partial.expected_size;
                 if is_whole {
                     Ok(())
                 } else {
@@ -127,8 +128,10 @@ impl Destination {
             }
         };
 
-        let (sha256, size) = partial.expected.clone();
-        if Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize())) != sha256 {
+        let sha256 = partial.expected_sha256.clone();
+        let size = partial.expected_size;
+        let actual_sha256 = Digest::from(<[u8; 32]>::from(partial.hash.clone().finalize()));
+        if actual_sha256 != sha256 {
             return Err(Error::Failed(
                 "the file has arrived with another SHA-256: get it again".to_owned(),
             ));
@@ -138,12 +141,8 @@ impl Destination {
             let work = move || {
                 // The archive is unlinked first, so that nothing is left of it even if this process is killed.
                 unlinkat(&partial.place.folder, &partial.place.name, AtFlags::empty())?;
-                unpack(
-                    &partial.file,
-                    &partial.place.folder,
-                    &get.selection().map_err(io::Error::other)?,
-                    outside_links,
-                )
+                let selection = get.selection().map_err(io::Error::other)?;
+                unpack(&partial.file, &partial.place.folder, &selection, outside_links)
             };
             let totals = tokio::task::spawn_blocking(work).await.map_err(Error::failed)?;
             Saved::Archive {
@@ -169,31 +168,24 @@ impl Destination {
     fn create(&self, host: &str, answer: &Answer) -> io::Result<Partial> {
         let headers = || {
             let mode = u32::from_str_radix(answer.header("file-mode")?, 8).ok()?;
-            Some((
-                mode,
-                (
-                    answer.header("file-sha256")?.parse().ok()?,
-                    answer.header("file-size")?.parse().ok()?,
-                ),
-            ))
+            let sha256: Digest = answer.header("file-sha256")?.parse().ok()?;
+            let size: u64 = answer.header("file-size")?.parse().ok()?;
+            Some((mode, sha256, size))
         };
-        let (mode, expected) = headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
+        let (mode, expected_sha256, expected_size) =
+            headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
 
-        let place = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
+        let temporary = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let file = openat(
-            &place.folder,
-            &place.name,
-            flags,
-            Mode::from_raw_mode(mode & 0o755 | 0o400),
-        )?
-        .into();
+        let mode = Mode::from_raw_mode(mode & 0o755 | 0o400);
+        let file = File::from(openat(&temporary.folder, &temporary.name, flags, mode)?);
         Ok(Partial {
-            place,
+            place: temporary,
             file,
             hash: Sha256::new(),
             received: 0,
-            expected,
+            expected_sha256,
+            expected_size,
         })
     }
 }

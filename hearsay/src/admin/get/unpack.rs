@@ -84,14 +84,14 @@ fn check_headers(file: &File) -> io::Result<()> {
 /// Refuses an entry that was not asked for, or a link that may lead out of the folder unless `outside_links` is true.
 fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, outside_links: bool) -> io::Result<()> {
     let depth = path.components().count();
-    let is_asked = depth >= selection.levels.len()
+    let is_requested = depth >= selection.levels.len()
         && path.components().all(|part| matches!(part, Component::Normal(_)))
         && selection
             .levels
             .iter()
             .zip(path)
             .all(|(level, name)| level.matches(name));
-    if !is_asked {
+    if !is_requested {
         return Err(io::Error::other("the host has sent this, which was not asked for"));
     }
 
@@ -99,8 +99,8 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
         return Ok(());
     };
     // The number of folders between the link and the requested folder, or `None` if the link itself was requested.
-    let below = depth.checked_sub(selection.levels.len() + 1);
-    if outside_links || below.is_some_and(|below| is_link_inside(&target, below)) {
+    let link_depth = depth.checked_sub(selection.levels.len() + 1);
+    if outside_links || link_depth.is_some_and(|link_depth| is_link_inside(&target, link_depth)) {
         return Ok(());
     }
     Err(io::Error::other(format!(
@@ -126,19 +126,12 @@ fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Re
 
     let temporary = Temporary::new(folder)?;
     if entry.header().entry_type().is_symlink() {
-        symlinkat(
-            &*entry.link_name()?.unwrap_or_default(),
-            &temporary.folder,
-            &temporary.name,
-        )?;
+        let target = entry.link_name()?.unwrap_or_default();
+        symlinkat(&*target, &temporary.folder, &temporary.name)?;
     } else {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mut file = File::from(openat(
-            &temporary.folder,
-            &temporary.name,
-            flags,
-            Mode::from_raw_mode(mode | 0o400),
-        )?);
+        let mode = Mode::from_raw_mode(mode | 0o400);
+        let mut file = File::from(openat(&temporary.folder, &temporary.name, flags, mode)?);
         if io::copy(entry, &mut file)? != entry.size() {
             return Err(io::Error::other("the archive ends within this file"));
         }
@@ -158,12 +151,12 @@ mod tests {
     /// Unpacks an archive as the answer to a `get` of `/etc/a`, and returns the error. Each entry has a type, a path
     /// and a link target. Also asserts that nothing was written outside `top/a`.
     fn refusal(entries: &[(EntryType, &str, &str)], outside_links: bool) -> String {
-        let place = tempfile::tempdir().unwrap();
-        fs::create_dir(place.path().join("top")).unwrap();
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("top")).unwrap();
         let mut archive = Builder::new(tempfile::tempfile().unwrap());
         for &(kind, path, target) in entries {
             let mut header = Header::new_gnu();
-            let path = path.replace("PLACE", place.path().to_str().unwrap());
+            let path = path.replace("PLACE", root.path().to_str().unwrap());
             // The raw header is filled in, because the `tar` crate would refuse to set such hostile paths.
             header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
             header.as_old_mut().linkname[..target.len()].copy_from_slice(target.as_bytes());
@@ -174,7 +167,7 @@ mod tests {
             archive.append(&header, io::empty()).unwrap();
         }
 
-        let top = File::open(place.path().join("top")).unwrap().into();
+        let top = File::open(root.path().join("top")).unwrap().into();
         let get = Get::new("/etc/a".to_owned());
         let error = unpack(
             &archive.into_inner().unwrap(),
@@ -184,9 +177,9 @@ mod tests {
         )
         .unwrap_err();
 
-        assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
         assert!(
-            fs::read_dir(place.path().join("top"))
+            fs::read_dir(root.path().join("top"))
                 .unwrap()
                 .all(|entry| entry.unwrap().file_name() == "a")
         );

@@ -51,13 +51,10 @@ impl Arguments {
         let inventory = read(&files)?;
         let enrolled: Vec<Enrolled> = client.read("/api/hosts").await?;
         let chosen: Option<BTreeSet<String>> = match on {
-            Some(on) => Some(
-                label::choose(client, &on)
-                    .await?
-                    .into_iter()
-                    .map(|host| host.name)
-                    .collect(),
-            ),
+            Some(on) => {
+                let hosts = label::choose(client, &on).await?;
+                Some(hosts.into_iter().map(|host| host.name).collect())
+            }
             None => None,
         };
 
@@ -67,16 +64,15 @@ impl Arguments {
 
         // If no host of the inventory matches, nothing is changed. With a wrong file, or with names in another form,
         // `--prune` would otherwise strip the labels of all hosts.
-        let is_foreign = plan.hosts.iter().all(|change| change.alias.is_none());
-        if is_foreign {
+        let matches_no_host = plan.hosts.iter().all(|change| change.alias.is_none());
+        if matches_no_host {
             plan.hosts.clear();
         }
 
         for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
             let removed = change.removed.iter().map(|label| (label.as_str(), None));
-            let merge: BTreeMap<_, _> = removed
-                .chain(change.added.iter().map(|it| (&**it, Some(VALUE))))
-                .collect();
+            let added = change.added.iter().map(|label| (label.as_str(), Some(VALUE)));
+            let merge: BTreeMap<_, _> = removed.chain(added).collect();
             change.error = label::merge(client, &change.host, &merge)
                 .await
                 .err()
@@ -90,7 +86,7 @@ impl Arguments {
             print(&plan, dry_run)
         };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
-            0 if is_foreign => Err(Error::Failed(
+            0 if matches_no_host => Err(Error::Failed(
                 "no host of the inventory is enrolled and chosen: compare with `hearsay host ls`. \
                  --short-names ignores domains"
                     .to_owned(),
@@ -115,18 +111,19 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
         }
 
         let name = if path == "-" { Path::new("standard input") } else { path };
-        let bytes = match path == "-" {
-            true => input::read(Ok(io::stdin()), name, BYTES_MAX, "split it")?,
-            false => input::read(File::open(path), name, BYTES_MAX, "split it")?,
+        let bytes = if path == "-" {
+            input::read(Ok(io::stdin()), name, BYTES_MAX, "split it")?
+        } else {
+            input::read(File::open(path), name, BYTES_MAX, "split it")?
         };
 
         let is_yaml = path
             .extension()
-            .is_some_and(|end| ["yml", "yaml", "json"].iter().any(|it| end == *it));
+            .is_some_and(|extension| matches!(extension.to_str(), Some("yml" | "yaml" | "json")));
         let locate = |(line, detail): (usize, String)| escape(&format!("{}:{line}: {detail}", name.display()));
         let warnings = inventory
             .read(&input::decode(&bytes, name)?, is_yaml)
-            .map_err(|it| Error::Usage(locate(it)))?;
+            .map_err(|error| Error::Usage(locate(error)))?;
         for warning in BTreeSet::from_iter(warnings).into_iter().take(NAMED_MAX) {
             output::complain(format_args!("warning: {}", locate(warning)));
         }
@@ -152,10 +149,12 @@ fn warn(plan: &Plan) {
             "warning: not enrolled: {names}. After `hearsay host add`, import again"
         ));
     }
-    let kept = plan
-        .hosts
-        .iter()
-        .flat_map(|it| it.kept.iter().map(move |label| format!("{label} on {}", it.host)));
+    let kept = plan.hosts.iter().flat_map(|change| {
+        change
+            .kept
+            .iter()
+            .map(move |label| format!("{label} on {}", change.host))
+    });
     if let Some(labels) = list(kept.collect()) {
         output::complain(format_args!(
             "these labels are not from the inventory, and stay without --prune: {labels}"
@@ -182,7 +181,7 @@ fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
             .alias
             .as_ref()
             .filter(|alias| **alias != change.host)
-            .map(|it| format!(" ({})", escape(it)));
+            .map(|alias| format!(" ({})", escape(alias)));
         let signed = |sign, labels: &[String]| labels.iter().map(|label| format!("{sign}{label}")).collect::<Vec<_>>();
         let labels = [signed('+', &change.added), signed('-', &change.removed)]
             .concat()

@@ -64,11 +64,11 @@ pub(super) struct Change {
 }
 
 impl Plan {
-    /// Plans the import. Only the hosts whose names `chosen` accepts are changed.
+    /// Plans the import. Only the hosts whose names `is_chosen` accepts are changed.
     pub(super) fn new(
         inventory: &Resolved,
         enrolled: &[Enrolled],
-        chosen: impl Fn(&str) -> bool,
+        is_chosen: impl Fn(&str) -> bool,
         rules: &Rules,
     ) -> Result<Self, String> {
         // A letter is appended, because the prefix is only the beginning of a name, and may be empty.
@@ -84,27 +84,25 @@ impl Plan {
             };
         }
 
-        let known: BTreeSet<&String> = labels.values().collect();
+        let group_labels: BTreeSet<&String> = labels.values().collect();
         let aliases = pair(&inventory.hosts, enrolled, rules.short_names);
-        for host in enrolled.iter().filter(|host| chosen(&host.name)) {
+        for host in enrolled.iter().filter(|host| is_chosen(&host.name)) {
             let alias = aliases.get(host.name.as_str()).copied();
             let groups = alias.into_iter().flat_map(|alias| &inventory.hosts[alias].groups);
             let wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
 
-            let others = host.labels.iter().filter(|&(label, value)| {
+            let unwanted = host.labels.iter().filter(|&(label, value)| {
                 value == VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
             });
             // Without `--prune`, a label is removed only if the inventory has both the host and that group.
-            let (removed, kept) = others
+            let (removed, kept) = unwanted
                 .map(|(label, _)| label.clone())
-                .partition(|label| rules.prune || alias.is_some() && known.contains(label));
+                .partition(|label| rules.prune || alias.is_some() && group_labels.contains(label));
 
-            let added = host.lacking(&wanted)?;
-            let alias = alias.map(str::to_owned);
             let change = Change {
                 host: host.name.clone(),
-                alias,
-                added,
+                alias: alias.map(str::to_owned),
+                added: host.lacking(&wanted)?,
                 removed,
                 kept,
                 error: None,
@@ -154,8 +152,8 @@ impl Rules {
 impl Enrolled {
     /// Returns the wanted labels that the host does not have yet. Fails if it has one of them with another value.
     fn lacking(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
-        let mut own = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
-        if let Some((label, value)) = own.find(|(_, value)| *value != VALUE) {
+        let mut present = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
+        if let Some((label, value)) = present.find(|(_, value)| *value != VALUE) {
             let name = &self.name;
             return Err(format!(
                 "{name} has the label {label}={value}, which its group would replace: add --prefix, or run \
@@ -190,8 +188,9 @@ fn pair<'a>(
     enrolled: &'a [Enrolled],
     short_names: bool,
 ) -> BTreeMap<&'a str, &'a str> {
-    type Way = (fn(&str, &Host) -> Option<String>, fn(&Enrolled) -> Option<String>);
-    let ways: [Way; 5] = [
+    /// The functions that give the key of an inventory's host and of an enrolled host. Equal keys are a match.
+    type Comparison = (fn(&str, &Host) -> Option<String>, fn(&Enrolled) -> Option<String>);
+    let comparisons: [Comparison; 5] = [
         (|name, _| Some(name.to_owned()), |host| Some(host.name.clone())),
         (
             |name, _| Some(name.to_lowercase()),
@@ -208,24 +207,29 @@ fn pair<'a>(
         (|name, _| short(name), |host| short(&host.name)),
     ];
 
+    // The last comparison is that of the short names.
+    let used = if short_names {
+        comparisons.len()
+    } else {
+        comparisons.len() - 1
+    };
+
     let mut pairs = BTreeMap::new();
     let mut taken = BTreeSet::new();
-    for (listed_key, enrolled_key) in &ways[..ways.len() - usize::from(!short_names)] {
-        let mut sides = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
-        for (name, key) in hosts
-            .iter()
-            .filter_map(|(name, host)| Some((name, listed_key(name, host)?)))
-        {
-            sides.entry(key).or_default().0.push(name);
+    for (listed_key, enrolled_key) in &comparisons[..used] {
+        let mut names_by_key = BTreeMap::<String, (Vec<&str>, Vec<&str>)>::new();
+        for (name, host) in hosts {
+            if let Some(key) = listed_key(name, host) {
+                names_by_key.entry(key).or_default().0.push(name);
+            }
         }
-        for (name, key) in enrolled
-            .iter()
-            .filter_map(|host| Some((&host.name, enrolled_key(host)?)))
-        {
-            sides.entry(key).or_default().1.push(name);
+        for host in enrolled {
+            if let Some(key) = enrolled_key(host) {
+                names_by_key.entry(key).or_default().1.push(&host.name);
+            }
         }
 
-        for (listed, enrolled) in sides.into_values() {
+        for (listed, enrolled) in names_by_key.into_values() {
             if let ([alias], [name]) = (&listed[..], &enrolled[..])
                 && !pairs.contains_key(name)
                 && taken.insert(*alias)

@@ -27,7 +27,7 @@ impl From<toml::de::Error> for Mistake {
 }
 
 impl Mistake {
-    /// Converts the mistake into an error with the file's path and the line number. `text` is the file's content.
+    /// Converts this into a usage error with the file's path and the line number. `text` is the file's content.
     fn explain(self, path: &Path, text: &str) -> Error {
         let Self(span, message) = self;
         let path = path.display();
@@ -35,20 +35,24 @@ impl Mistake {
             return Error::Usage(format!("{path}: {message}"));
         };
 
-        let index = before.matches('\n').count();
+        let line_index = before.matches('\n').count();
         // Web pages and word processors put these characters in place of plain spaces and quotes.
         let lookalike = text
             .lines()
-            .nth(index)
-            .and_then(|line| line.chars().find(|&it| "\u{a0}\u{200b}“”‘’".contains(it)));
-        let hint = lookalike.map(|it| {
+            .nth(line_index)
+            .and_then(|line| line.chars().find(|&character| "\u{a0}\u{200b}“”‘’".contains(character)));
+        let hint = lookalike.map(|character| {
             format!(
                 ". The line has U+{:04X}, which is no plain space or quote",
-                u32::from(it)
+                u32::from(character)
             )
         });
 
-        Error::Usage(format!("{path}:{}: {message}{}", index + 1, hint.unwrap_or_default()))
+        Error::Usage(format!(
+            "{path}:{}: {message}{}",
+            line_index + 1,
+            hint.unwrap_or_default()
+        ))
     }
 }
 
@@ -57,13 +61,13 @@ impl Mistake {
 pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents), Error> {
     let text = input::text(path, input::FILE_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let (mut spec, folders) = parse(&text, folder, values).map_err(|mistake| mistake.explain(path, &text))?;
+    let (mut spec, folder_options) = parse(&text, folder, values).map_err(|error| error.explain(path, &text))?;
 
-    let mut contents = Contents::default();
-    let folders = folders
+    let mut local_files = Contents::default();
+    let folder_options = folder_options
         .into_iter()
         .chain(std::iter::repeat_with(FolderOptions::default));
-    for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folders) {
+    for ((stage, number), options) in spec.job.stage.iter_mut().zip(1..).zip(folder_options) {
         let Action::File(file) = &mut stage.action else {
             continue;
         };
@@ -77,18 +81,18 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents)
                 file.to
             )));
         }
-        contents.add(number, &from, file, false, options, |mode| {
+        local_files.add(number, &from, file, false, options, |mode| {
             format!("set mode = \"{mode:o}\"")
         })?;
     }
 
-    Ok((spec, contents))
+    Ok((spec, local_files))
 }
 
 /// Parses a job file, and returns the job and each stage's options for copying a local folder. Paths in the file are
 /// relative to `folder`.
 fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), Mistake> {
-    let mut folders = Vec::new();
+    let mut folder_options = Vec::new();
     let mut document = DeTable::parse(text)?;
     let job = document.get_mut();
     parameters::substitute(job, values)?;
@@ -101,14 +105,14 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<F
                 continue;
             };
             read_host_lists(stage, folder)?;
-            folders.push(take_folder_options(stage)?);
+            folder_options.push(take_folder_options(stage)?);
             if let Some(DeValue::Table(exec)) = stage.get_mut("exec").map(Spanned::get_mut) {
                 read_script(exec, folder)?;
             }
         }
     }
 
-    Ok((JobSpec::deserialize(Deserializer::from(document))?, folders))
+    Ok((JobSpec::deserialize(Deserializer::from(document))?, folder_options))
 }
 
 /// Removes the keys for copying a folder from a stage's `file` table, and returns them. They are added to the job again
@@ -118,17 +122,15 @@ fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake
     if let Some(DeValue::Table(file)) = stage.get_mut("file").map(Spanned::get_mut)
         && file.contains_key("from")
     {
-        for (key, value) in ["outside_links", "delete", "exclude"]
-            .into_iter()
-            .filter_map(|key| file.remove_entry(key))
-        {
-            options.insert(key, value);
+        for name in ["outside_links", "delete", "exclude"] {
+            if let Some((key, value)) = file.remove_entry(name) {
+                options.insert(key, value);
+            }
         }
     }
-    Ok(FolderOptions::deserialize(Deserializer::from(Spanned::new(
-        0..0,
-        options,
-    )))?)
+
+    let deserializer = Deserializer::from(Spanned::new(0..0, options));
+    Ok(FolderOptions::deserialize(deserializer)?)
 }
 
 /// Replaces each `@FILE` in a table's `on` by the hosts that the file lists.
@@ -139,12 +141,9 @@ fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake
         other => other.as_str().map(|text| vec![text]),
     };
     if let Some(terms) = terms {
-        let terms = target::read_lists(&terms.join(","), folder);
-        *on.get_mut() = DeValue::String(
-            terms
-                .map_err(|error| Mistake(Some(on.span()), error.to_string()))?
-                .into(),
-        );
+        let expanded = target::read_lists(&terms.join(","), folder)
+            .map_err(|error| Mistake(Some(on.span()), error.to_string()))?;
+        *on.get_mut() = DeValue::String(expanded.into());
     }
     Ok(())
 }
@@ -154,10 +153,11 @@ fn read_script(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
     let Some(value) = exec.remove("script_file") else {
         return Ok(());
     };
-    let mistake = |message: String| Mistake(Some(value.span()), message);
+    let error_at_key = |message: String| Mistake(Some(value.span()), message);
     let name = value.get_ref().as_str().filter(|_| !exec.contains_key("script"));
-    let name = name.ok_or_else(|| mistake("`script_file` is the path of a local file, in place of `script`".into()))?;
-    let script = input::script(&folder.join(name)).map_err(|error| mistake(error.to_string()))?;
+    let name =
+        name.ok_or_else(|| error_at_key("`script_file` is the path of a local file, in place of `script`".into()))?;
+    let script = input::script(&folder.join(name)).map_err(|error| error_at_key(error.to_string()))?;
 
     let name = Path::new(name)
         .file_name()

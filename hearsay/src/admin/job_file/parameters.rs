@@ -40,10 +40,11 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
     const FORM: &str = "`parameters` is a table of NAME = \"default\", or NAME = {} for one without a default";
 
     let empty = DeTable::new();
-    let table = declarations.map(|it| {
-        it.get_ref()
+    let table = declarations.map(|declared| {
+        declared
+            .get_ref()
             .as_table()
-            .ok_or_else(|| Mistake(Some(it.span()), FORM.to_owned()))
+            .ok_or_else(|| Mistake(Some(declared.span()), FORM.to_owned()))
     });
     let table = table.transpose()?.unwrap_or(&empty);
 
@@ -63,9 +64,9 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
 
     for (name, declaration) in table {
         let name = name.get_ref();
-        let mistake = |message| Mistake(Some(declaration.span()), message);
+        let declaration_error = |message| Mistake(Some(declaration.span()), message);
         if !is_name(name) {
-            return Err(mistake(format!(
+            return Err(declaration_error(format!(
                 "`{name}` is not a name: use letters, digits, `_` and `-`"
             )));
         }
@@ -75,7 +76,7 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
             DeValue::Integer(number) => Some(number.to_string()),
             DeValue::Boolean(value) => Some(value.to_string()),
             DeValue::Table(table) if table.is_empty() => None,
-            _ => return Err(mistake(FORM.to_owned())),
+            _ => return Err(declaration_error(FORM.to_owned())),
         };
 
         // A required parameter must not be empty, because an empty value may come from an unset shell variable.
@@ -84,7 +85,7 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
             .filter(|value| default.is_some() || !value.is_empty())
             .or(default);
         let value = value.ok_or_else(|| {
-            mistake(format!(
+            declaration_error(format!(
                 "`{name}` is required and cannot be empty: add --param {name}=VALUE"
             ))
         })?;
@@ -107,7 +108,7 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
     match value.get_mut() {
         DeValue::String(text) => {
             *text = replace(text, values, is_code)
-                .map_err(|it| Mistake(Some(span), it))?
+                .map_err(|message| Mistake(Some(span), message))?
                 .into()
         }
         DeValue::Table(table) => {
@@ -128,7 +129,8 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
                 let is_flags = word.starts_with('-') && !word.starts_with("--");
                 let precedes_code = is_code && (word.starts_with(['-', '+']) || is_option_name);
                 is_option_name = word.starts_with(['-', '+']) && word.ends_with(['o', 'O']);
-                is_code = precedes_code || (has_interpreter && (is_flags && word.contains('c') || word == "--command"));
+                let is_command_flag = (is_flags && word.contains('c')) || word == "--command";
+                is_code = precedes_code || (has_interpreter && is_command_flag);
                 has_interpreter |= word
                     .rsplit('/')
                     .next()
@@ -150,10 +152,8 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
     while let Some((before, after)) = text.split_once("{{") {
         out.push_str(before);
         let (inside, rest) = after.split_at(after.find(['{', '}']).unwrap_or(after.len()));
-        let (name, Some(rest)) = (
-            inside.trim(),
-            rest.strip_prefix("}}").filter(|_| is_name(inside.trim())),
-        ) else {
+        let name = inside.trim();
+        let Some(rest) = rest.strip_prefix("}}").filter(|_| is_name(name)) else {
             out.push_str("{{");
             text = after.strip_prefix("{{").unwrap_or(after);
             continue;

@@ -23,9 +23,9 @@ pub(super) struct Proof {
 }
 
 impl Proof {
-    /// Checks the server's certificate, and returns the rule of trust to save in the login. `old` is the rule of the
-    /// previous login to the same server, if there is one.
-    pub(super) async fn establish(self, url: &Url, old: Option<Trust>) -> Result<Trust, Error> {
+    /// Checks the server's certificate, and returns the rule of trust to save in the login. `old_trust` is the rule
+    /// of the previous login to the same server, if there is one.
+    pub(super) async fn establish(self, url: &Url, old_trust: Option<Trust>) -> Result<Trust, Error> {
         if !url.is_https {
             if self.ca.is_some() || self.fingerprint.is_some() {
                 return Err(Error::Usage(format!(
@@ -42,8 +42,8 @@ impl Proof {
 
         let found = chain.fingerprint();
         let pinned = Trust::Pinned(chain.own.clone());
-        let passes = |trust: Trust| trust.check(&chain, url.name()).map(|()| trust);
-        match (self.fingerprint, authorities, old) {
+        let verify = |trust: Trust| trust.check(&chain, url.name()).map(|()| trust);
+        match (self.fingerprint, authorities, old_trust) {
             (Some(given), ..) if given == found => Ok(pinned),
             (Some(given), ..) => Err(Error::Failed(format!(
                 "the certificate of {url} has the fingerprint {found}, not {given}. The password was not sent: compare \
@@ -52,7 +52,7 @@ impl Proof {
             // If the `--ca` file contains the server's own certificate, as with a self-signed one, that certificate is
             // pinned, whatever names it has.
             (None, Some(authorities), _) if authorities.contains(&chain.own) => Ok(pinned),
-            (None, Some(authorities), _) => passes(Trust::Authorities(authorities)).map_err(|reason| match reason {
+            (None, Some(authorities), _) => verify(Trust::Authorities(authorities)).map_err(|reason| match reason {
                 Distrust::Authority(_) => Error::Failed(format!(
                     "the certificate of {url} is not from an authority in {}: name its root, and let the server \
                      present all intermediate certificates",
@@ -62,12 +62,12 @@ impl Proof {
             }),
             // The pinned certificate must still match. If the system's authorities also confirm it, they replace the
             // pin.
-            (None, None, Some(old @ Trust::Pinned(_))) => passes(old)
-                .map(|_| passes(Trust::System).unwrap_or(pinned))
+            (None, None, Some(old_trust @ Trust::Pinned(_))) => verify(old_trust)
+                .map(|_| verify(Trust::System).unwrap_or(pinned))
                 .map_err(refused),
-            (None, None, Some(old)) => passes(old).map_err(refused),
+            (None, None, Some(old_trust)) => verify(old_trust).map_err(refused),
             // At a first login, a certificate that no authority confirms is pinned after a warning.
-            (None, None, None) => Ok(passes(Trust::System).unwrap_or_else(|reason| {
+            (None, None, None) => Ok(verify(Trust::System).unwrap_or_else(|reason| {
                 warn(url, &chain, &reason);
                 pinned
             })),

@@ -63,13 +63,13 @@ impl Login {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let wrong = |error: toml::de::Error| error.message().to_owned();
-        let table: toml::Table = text.parse().map_err(wrong)?;
+        let error_message = |error: toml::de::Error| error.message().to_owned();
+        let table: toml::Table = text.parse().map_err(error_message)?;
         // The version is checked first, because a newer file may have keys that `Stored` would refuse.
         if let Some(version) = table
             .get("version")
             .and_then(toml::Value::as_integer)
-            .filter(|&it| it > VERSION)
+            .filter(|&version| version > VERSION)
         {
             return Err(format!(
                 "it has version {version}, which needs a newer release of this program"
@@ -78,7 +78,7 @@ impl Login {
 
         let Stored {
             server, certificate, authorities, account, token, ..
-        } = table.try_into().map_err(wrong)?;
+        } = table.try_into().map_err(error_message)?;
         let decode = |text: &String| {
             let bytes = STANDARD
                 .decode(text)
@@ -109,7 +109,10 @@ impl Login {
         let (certificate, authorities) = match &self.trust {
             Trust::System => (None, None),
             Trust::Pinned(pinned) => (Some(STANDARD.encode(pinned)), None),
-            Trust::Authorities(all) => (None, Some(all.iter().map(|it| STANDARD.encode(it)).collect())),
+            Trust::Authorities(certificates) => (
+                None,
+                Some(certificates.iter().map(|der| STANDARD.encode(der)).collect()),
+            ),
         };
 
         let fits_version_1 = self.url.path.is_empty() && self.url.is_https == certificate.is_some();
@@ -118,17 +121,15 @@ impl Login {
         } else {
             (Some(VERSION), self.url.to_string())
         };
-        let account = self.account.clone();
-        let token = self.token.clone();
-        toml::to_string(&Stored {
+        let stored = Stored {
             version,
             server,
             certificate,
             authorities,
-            account,
-            token,
-        })
-        .map_err(Error::failed)
+            account: self.account.clone(),
+            token: self.token.clone(),
+        };
+        toml::to_string(&stored).map_err(Error::failed)
     }
 
     /// Writes the file, which only its owner can read.

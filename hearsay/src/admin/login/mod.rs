@@ -58,28 +58,20 @@ impl Arguments {
             ));
         }
         let password = password::read_password(&format!("password of {name}: "))?;
-        log_in(
-            &path,
-            Login { url, trust, account: name, token: String::new() },
-            &password,
-        )
-        .await
+        let login = Login { url, trust, account: name, token: String::new() };
+        log_in(&path, login, &password).await
     }
 }
 
 /// Logs in to a server on this machine, and saves the login at `path`.
 pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
-    log_in(
-        path,
-        Login {
-            url,
-            trust: Trust::System,
-            account: name.to_owned(),
-            token: String::new(),
-        },
-        password,
-    )
-    .await
+    let login = Login {
+        url,
+        trust: Trust::System,
+        account: name.to_owned(),
+        token: String::new(),
+    };
+    log_in(path, login, password).await
 }
 
 /// Exchanges the password for a token, and saves the login with that token at `path`.
@@ -117,11 +109,11 @@ pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<Strin
 /// Returns the path of the login file: `HEARSAY_LOGIN` if it is set, and otherwise `hearsay/login.toml` in the user's
 /// configuration folder.
 pub(crate) fn file() -> Result<PathBuf, Error> {
-    let usual = || {
+    let default_path = || {
         let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?;
         Some(folder.join("hearsay/login.toml"))
     };
-    let file = variable(VARIABLE).or_else(usual);
+    let file = variable(VARIABLE).or_else(default_path);
     file.ok_or_else(|| Error::Usage(format!("there is no HOME for the login: name a file with {VARIABLE}")))
 }
 

@@ -19,12 +19,12 @@ pub(crate) fn read_new_password(name: &str) -> Result<String, Error> {
     Ok(password)
 }
 
-pub(super) fn read_password(question: &str) -> Result<String, Error> {
-    read_secret(question).map_err(|error| Error::Failed(format!("cannot read a password: {error}")))
+pub(super) fn read_password(prompt: &str) -> Result<String, Error> {
+    read_secret(prompt).map_err(|error| Error::Failed(format!("cannot read a password: {error}")))
 }
 
-/// Reads one line. On a terminal, it prints the question first and turns off the echo.
-fn read_secret(question: &str) -> io::Result<String> {
+/// Reads one line. On a terminal, it prints the prompt first and turns off the echo.
+fn read_secret(prompt: &str) -> io::Result<String> {
     let input = io::stdin();
     let mut line = String::new();
     if !input.is_terminal() {
@@ -32,15 +32,15 @@ fn read_secret(question: &str) -> io::Result<String> {
         return Ok(line.trim_end_matches(['\r', '\n']).to_owned());
     }
 
-    output::ask(question);
-    let old = tcgetattr(&input)?;
-    let mut hidden = old.clone();
-    hidden.local_modes.remove(LocalModes::ECHO);
-    tcsetattr(&input, OptionalActions::Flush, &hidden)?;
+    output::ask(prompt);
+    let original = tcgetattr(&input)?;
+    let mut without_echo = original.clone();
+    without_echo.local_modes.remove(LocalModes::ECHO);
+    tcsetattr(&input, OptionalActions::Flush, &without_echo)?;
 
     // An error is returned only after the echo has been restored.
     let read = input.read_line(&mut line);
-    tcsetattr(&input, OptionalActions::Flush, &old)?;
+    tcsetattr(&input, OptionalActions::Flush, &original)?;
     output::ask("\n");
     read.map(|_| line.trim_end_matches(['\r', '\n']).to_owned())
 }

@@ -56,9 +56,8 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        self.rollout
-            .run(client, Family::Patches, &self.body(client).await?.to_string(), json)
-            .await
+        let body = self.body(client).await?.to_string();
+        self.rollout.run(client, Family::Patches, &body, json).await
     }
 
     /// Validates the flags, uploads the files of `--previous`, and returns the JSON body of the request.
@@ -77,8 +76,9 @@ impl Arguments {
         self.sources.add_to(&mut body);
         rollout.add_to(&mut body)?;
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
-            time.into_iter()
-                .for_each(|time| body[field] = duration::format(time).into());
+            if let Some(time) = time {
+                body[field] = duration::format(time).into();
+            }
         }
 
         // The request is validated here, so that a mistake is found before any file is uploaded.

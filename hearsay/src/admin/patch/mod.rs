@@ -82,7 +82,8 @@ struct Sources {
 impl Sources {
     /// Adds the flags to the JSON body of a request.
     fn add_to(&self, body: &mut Value) {
-        (body["no_refresh"], body["manager"]) = (self.no_refresh.into(), json!(self.dnf.then_some(Manager::Dnf)));
+        body["no_refresh"] = self.no_refresh.into();
+        body["manager"] = json!(self.dnf.then_some(Manager::Dnf));
     }
 }
 
@@ -112,12 +113,13 @@ impl Packages {
             ];
 
             // The architecture is shown only if the same package is also listed for another architecture.
-            let is_other =
-                |it: &Group| it.upgrade.name == upgrade.name && it.upgrade.architecture != upgrade.architecture;
+            let is_other_architecture = |other: &Group| {
+                other.upgrade.name == upgrade.name && other.upgrade.architecture != upgrade.architecture
+            };
             let architecture = self
                 .packages
                 .iter()
-                .any(is_other)
+                .any(is_other_architecture)
                 .then(|| format!(":{}", upgrade.architecture));
 
             let name = upgrade.name.clone() + &architecture.unwrap_or_default();
@@ -135,8 +137,7 @@ impl Packages {
         let mut groups = Vec::from_iter(&self.packages);
         groups.sort_by_key(|group| !group.upgrade.security);
         let head = ["PACKAGE", "FROM", "TO", "NOTE", "HOSTS"].map(String::from);
-        crate::output::table(&Vec::from_iter(
-            std::iter::once(head).chain(groups.into_iter().map(row)),
-        ))
+        let rows: Vec<_> = std::iter::once(head).chain(groups.into_iter().map(row)).collect();
+        crate::output::table(&rows)
     }
 }

@@ -61,17 +61,13 @@ impl Arguments {
         };
 
         let mut found: Value = client.read(&format!("/api/patches/pending?on={}", encode(&on))).await?;
-        found["packages"]
-            .as_array_mut()
-            .into_iter()
-            .for_each(|all| all.retain(|it| !self.security || it["security"] == true));
+        if let Some(packages) = found["packages"].as_array_mut() {
+            packages.retain(|package| !self.security || package["security"] == true);
+        }
 
         // If a host's search has just failed, the server still has its earlier result, so the failure is added here.
-        for (_, task) in job
-            .iter()
-            .flat_map(Job::tasks)
-            .filter(|(_, task)| task.failure().is_some())
-        {
+        let tasks = job.iter().flat_map(Job::tasks);
+        for (_, task) in tasks.filter(|(_, task)| task.failure().is_some()) {
             let mut rows = found["hosts"].as_array_mut().into_iter().flatten();
             if let Some(row) = rows.find(|row| row["host"] == task.host) {
                 row["problem"] = task.reason.clone().or_else(|| task.failure()).into();
@@ -118,7 +114,7 @@ impl Arguments {
         });
         notes::grouped(lines).iter().try_for_each(output::print)?;
 
-        let names = |only_security: bool| {
+        let count_packages = |only_security: bool| {
             let groups = found
                 .packages
                 .iter()
@@ -131,17 +127,17 @@ impl Arguments {
             .flat_map(|group| &group.hosts)
             .collect::<BTreeSet<_>>()
             .len();
-        let all = names(false);
-        let security = names(true);
-        let count = hosts.len();
+        let total = count_packages(false);
+        let security = count_packages(true);
+        let host_count = hosts.len();
         let kind = if self.security { "security updates" } else { "updates" };
 
-        match all {
+        match total {
             // An empty list may be incomplete, so it does not show that nothing is pending.
             0 if hosts.iter().any(|host| host.doubt().is_some()) => Ok(()),
             0 => output::print(format_args!("no {kind} are pending")),
             _ => output::print(format_args!(
-                "pending packages: {all}, for security: {security}, on {affected} of {count} hosts"
+                "pending packages: {total}, for security: {security}, on {affected} of {host_count} hosts"
             )),
         }
     }

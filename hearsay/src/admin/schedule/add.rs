@@ -16,7 +16,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-#[command(group = ArgGroup::new("work").required(true).args(["job", "patch", "sync"]), mut_args = adapt)]
+#[command(group = ArgGroup::new("work").required(true).args(["job", "patch", "sync"]), mut_args = adapt_patch_flag)]
 pub(crate) struct Arguments {
     /// Name of the schedule.
     name: String,
@@ -47,7 +47,7 @@ pub(crate) struct Arguments {
 
 /// Adapts a flag of `patch apply` to this command, so that it is accepted only with the kinds of work that it applies
 /// to. The command's own flags are returned unchanged.
-fn adapt(flag: Arg) -> Arg {
+fn adapt_patch_flag(flag: Arg) -> Arg {
     match flag.get_id().as_str() {
         "name" | "cron" | "zone" | "replace" | "job" | "param" | "sync" | "patch" => flag,
         "dry_run" => flag
@@ -83,22 +83,23 @@ impl Arguments {
         } else {
             None
         };
-        if let Some(old) = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape)) {
+        let old_cron = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape));
+        if let Some(old) = old_cron {
             output::complain(format_args!(
                 "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
             ));
         }
 
         if let Some(file) = job {
-            let (mut spec, mut contents) = job_file::read(&file, &param)?;
+            let (mut spec, mut local_files) = job_file::read(&file, &param)?;
             if !dry_run {
                 // A dry run comes first, so that a mistake in the name or the time is found before the upload.
                 body["job"] = json!(spec);
                 client.send("POST", &path(true), &body.to_string()).await?;
-                contents.upload(client, &mut spec).await?;
+                local_files.upload(client, &mut spec).await?;
             }
 
-            contents.private.iter().for_each(PrivateFile::warn_in_advance);
+            local_files.private.iter().for_each(PrivateFile::warn_in_advance);
             body["job"] = json!(spec);
         } else if let Some(component) = sync {
             body["sync"] = json!({ "component": component });
@@ -107,10 +108,7 @@ impl Arguments {
             body["patch"] = apply.body(client).await?;
         }
 
-        show::saved(
-            &client.send("POST", &path(dry_run), &body.to_string()).await?,
-            dry_run,
-            json,
-        )
+        let response = client.send("POST", &path(dry_run), &body.to_string()).await?;
+        show::saved(&response, dry_run, json)
     }
 }

@@ -87,7 +87,7 @@ impl Command {
             Self::Add(arguments) => arguments.run(client, json).await,
             Self::Ls => show::list(&client.get(PATH).await?, json),
             Self::Show { name } => show::details(&client.get(&path(&name)?).await?, json),
-            Self::Run(run) => run.run(client, json).await,
+            Self::Run(arguments) => arguments.run(client, json).await,
             Self::Pause { name } => show::state(&client.send("POST", &(path(&name)? + "/pause"), "").await?, json),
             Self::Resume { name } => show::state(&client.send("POST", &(path(&name)? + "/resume"), "").await?, json),
             Self::Rm { name } => client.send("DELETE", &path(&name)?, "").await.map(drop),

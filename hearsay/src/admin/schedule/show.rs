@@ -99,8 +99,8 @@ impl Schedule {
         }
     }
 
-    /// Prints the schedule's summary line and at most `next` upcoming due times.
-    fn print_head(&self, next: usize) -> Result<(), Error> {
+    /// Prints the schedule's summary line and at most `due_times_max` upcoming due times.
+    fn print_head(&self, due_times_max: usize) -> Result<(), Error> {
         let Self { name, kind, owner, .. } = self;
         let paused = if self.paused { ", paused" } else { "" };
         output::print(escape(&format!(
@@ -108,8 +108,10 @@ impl Schedule {
             self.when()
         )))?;
 
-        let mut times = self.next.iter().take(next).enumerate();
-        times.try_for_each(|(index, due)| field(if index == 0 { "next" } else { "" }, &due.local))
+        for (index, due) in self.next.iter().take(due_times_max).enumerate() {
+            field(if index == 0 { "next" } else { "" }, &due.local)?;
+        }
+        Ok(())
     }
 }
 
@@ -124,18 +126,25 @@ pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
         return output::print_json(text);
     }
 
-    let row = |it: &Schedule| {
-        let next = it
+    let row = |schedule: &Schedule| {
+        let next = schedule
             .next
             .first()
-            .map_or(if it.paused { "paused" } else { "-" }, |due| &due.local);
-        [&it.name, &it.kind, &it.owner, &it.when(), next, &it.last()].map(escape)
+            .map_or(if schedule.paused { "paused" } else { "-" }, |due| &due.local);
+        [
+            &schedule.name,
+            &schedule.kind,
+            &schedule.owner,
+            &schedule.when(),
+            next,
+            &schedule.last(),
+        ]
+        .map(escape)
     };
     let head = ["NAME", "WORK", "OWNER", "WHEN", "NEXT", "LAST"].map(str::to_owned);
     let schedules: Vec<Schedule> = parse(text)?;
-    output::print(output::table(&Vec::from_iter(
-        std::iter::once(head).chain(schedules.iter().map(row)),
-    )))
+    let rows: Vec<_> = std::iter::once(head).chain(schedules.iter().map(row)).collect();
+    output::print(output::table(&rows))
 }
 
 /// Prints the response to `schedule pause` or `schedule resume`.
@@ -177,15 +186,17 @@ pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
     field("last", &schedule.last())?;
 
     for (key, value) in schedule.patch.iter().flatten() {
-        let words = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let plain_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         match value {
             Value::Null | Value::Bool(false) => {}
             Value::Array(list) if list.is_empty() => {}
-            Value::Array(list) => field(key, &Vec::from_iter(list.iter().map(words)).join(" "))?,
-            value => field(key, &words(value))?,
+            Value::Array(list) => field(key, &Vec::from_iter(list.iter().map(plain_text)).join(" "))?,
+            value => field(key, &plain_text(value))?,
         }
     }
-    schedule.job.map_or(Ok(()), print_job)?;
+    if let Some(job) = schedule.job {
+        print_job(job)?;
+    }
 
     let row = |event: &Event| {
         let detail = event

@@ -51,35 +51,36 @@ pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Opti
 /// Prints the output of the operation's jobs, unless `is_quiet` is set, until the operation is settled: it has ended,
 /// or its rollback is deferred. Returns the operation and its JSON text.
 async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
-    let mut shown = BTreeSet::new();
-    let mut identity = Identity::default();
+    let mut shown_jobs = BTreeSet::new();
+    let mut reuse_guard = Identity::default();
 
     loop {
         let text = persist(client, "GET", &format!("/api/service-operations/{id}")).await?;
         let operation: Operation = parse(&text)?;
         // A server that was restored from a backup may have given the same number to another operation.
-        identity.confirm(operation.created_at, format_args!("operation {id}"))?;
+        reuse_guard.confirm(operation.created_at, format_args!("operation {id}"))?;
 
         let is_settled = !operation.state.is_open() || operation.deferred;
         // A deferred rollback continues with further jobs, but this command does not wait for them.
-        let next = operation
+        let next_job = operation
             .jobs
             .iter()
             .copied()
             .filter(|_| !operation.deferred)
-            .find(|job| !shown.contains(job));
+            .find(|job| !shown_jobs.contains(job));
 
         // No output is printed for an operation that was already settled before any of its jobs was shown.
-        match next.filter(|_| !(is_quiet || is_settled && shown.is_empty())) {
+        let skips_output = is_quiet || (is_settled && shown_jobs.is_empty());
+        match next_job.filter(|_| !skips_output) {
             Some(job) => {
                 // The jobs after the operation's own job belong to its rollback.
-                if job != id && shown.len() == 1 {
+                if job != id && shown_jobs.len() == 1 {
                     say(format_args!(
                         "rolling back: {}",
                         escape(operation.reason.as_deref().unwrap_or_default())
                     ));
                 }
-                shown.insert(job);
+                shown_jobs.insert(job);
                 print_output(client, job).await?;
             }
             None if is_settled => return Ok((operation, text)),
@@ -98,14 +99,16 @@ fn say(line: impl std::fmt::Display) {
 async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
     let filter = Filter { follow: true, ..Filter::default() };
     let mut stream = Stream::new(client, job, &filter);
-    let mut heading = None;
+    let mut heading: Option<String> = None;
     // The output of each host that does not form a complete line yet.
-    let mut rests = BTreeMap::<String, Vec<u8>>::new();
+    let mut partial_lines = BTreeMap::<String, Vec<u8>>::new();
 
     while let Some(frame) = stream.next().await? {
         match frame {
             Frame::Job(job) if job.state == job::State::Pending => {
-                job.reason.into_iter().for_each(|reason| say(escape(&reason)));
+                if let Some(reason) = &job.reason {
+                    say(escape(reason));
+                }
             }
 
             Frame::Stage(stage) => {
@@ -120,19 +123,19 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
             }
 
             Frame::Output { host, data } => {
-                let rest = rests.entry(host.clone()).or_default();
-                rest.extend(data);
-                let complete = rest.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
+                let buffer = partial_lines.entry(host.clone()).or_default();
+                buffer.extend(data);
+                let complete_bytes = buffer.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
 
-                for line in String::from_utf8_lossy(rest.drain(..complete).as_slice()).lines() {
-                    heading
-                        .take()
-                        .into_iter()
-                        .for_each(|heading| say(format_args!("--- {}", escape(&heading))));
+                for line in String::from_utf8_lossy(buffer.drain(..complete_bytes).as_slice()).lines() {
+                    if let Some(heading) = heading.take() {
+                        say(format_args!("--- {}", escape(&heading)));
+                    }
+
                     // The agent's program reports its own errors with this prefix.
                     let line = line
                         .strip_prefix("hearsay: ")
-                        .map_or(line.to_owned(), |it| format!("failed: {it}"));
+                        .map_or(line.to_owned(), |message| format!("failed: {message}"));
                     say(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
                 }
             }

@@ -189,11 +189,11 @@ impl Named {
             return Ok(path(cluster));
         }
 
-        let all: Vec<Status> = client.read("/api/services").await?;
-        let clusters: Vec<&str> = all
+        let services: Vec<Status> = client.read("/api/services").await?;
+        let clusters: Vec<&str> = services
             .iter()
-            .filter(|it| it.name == *name)
-            .map(|it| it.cluster.as_str())
+            .filter(|service| service.name == *name)
+            .map(|service| service.cluster.as_str())
             .collect();
         match clusters[..] {
             [cluster] => Ok(path(cluster)),
@@ -211,7 +211,7 @@ impl Named {
 impl Command {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let (plain, route, body) = match self {
-            Self::Add(new) => return new.run(client, json).await,
+            Self::Add(arguments) => return arguments.run(client, json).await,
             Self::Ls { cluster } => return show::list(client, cluster.as_deref(), json).await,
             Self::Status(service) => return show::status(client, &service.path(client).await?, json).await,
             Self::History(service) => return show::history(client, &service.path(client).await?, json).await,
@@ -233,13 +233,8 @@ impl Command {
 
                 // A wrong name must be found before a large package is uploaded.
                 plain.service.path(client).await?;
-                (
-                    plain,
-                    "settings",
-                    content
-                        .add_to(client, json!({ "settings": settings, "stack": stack }))
-                        .await?,
-                )
+                let body = json!({ "settings": settings, "stack": stack });
+                (plain, "settings", content.add_to(client, body).await?)
             }
 
             Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
@@ -255,15 +250,8 @@ impl Command {
         };
 
         let path = format!("{}/{route}", plain.service.path(client).await?);
-        plain
-            .manner
-            .run(
-                client,
-                (if route == "settings" { "PUT" } else { "POST" }, &path),
-                body,
-                json,
-            )
-            .await
+        let method = if route == "settings" { "PUT" } else { "POST" };
+        plain.manner.run(client, (method, &path), body, json).await
     }
 }
 
@@ -286,13 +274,7 @@ impl New {
             "settings": pairs(&set, "a setting is NAME=VALUE")?,
         });
 
-        manner
-            .run(
-                client,
-                ("POST", "/api/services"),
-                content.add_to(client, body).await?,
-                json,
-            )
-            .await
+        let body = content.add_to(client, body).await?;
+        manner.run(client, ("POST", "/api/services"), body, json).await
     }
 }

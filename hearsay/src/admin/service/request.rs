@@ -113,7 +113,8 @@ impl Manner {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
             body[field] = json!(time.map(duration::format));
         }
-        (body["force"], body["skip_absent"]) = (self.force.into(), self.skip_absent.into());
+        body["force"] = self.force.into();
+        body["skip_absent"] = self.skip_absent.into();
 
         if self.dry_run {
             let text = client

@@ -41,8 +41,8 @@ pub(super) struct Status {
 /// be read, it prints nothing.
 pub(in crate::admin) async fn warn_of_members(client: &Client, host: &str) {
     let services: Vec<Status> = client.read("/api/services").await.unwrap_or_default();
-    let is_concerned = |it: &&Status| it.members.iter().any(|member| member.host == host);
-    for Status { name, .. } in services.iter().filter(is_concerned) {
+    let has_member_there = |service: &&Status| service.members.iter().any(|member| member.host == host);
+    for Status { name, .. } in services.iter().filter(has_member_there) {
         output::complain(format_args!(
             "warning: {host} is still a member of {name}, and may still run it. Stop it on the machine, and run \
              `hearsay service shrink {name} --on {host}`"
@@ -131,15 +131,14 @@ fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]
 
 /// Returns one line for each changed setting, and for each host that joins, leaves or changes its role.
 fn list_changes(changes: &Changes) -> Vec<String> {
-    let line = |(name, [old, new]): (&String, &[serde_json::Value; 2])| match (
-        name.strip_prefix("member."),
-        old.as_str(),
-        new.as_str(),
-    ) {
-        (Some(host), None, Some(role)) => format!("{host} joins as {role}"),
-        (Some(host), Some(_), Some(role)) => format!("{host} becomes {role}"),
-        (Some(host), ..) => format!("{host} leaves"),
-        _ => escape(&format!("{name} {old} -> {new}")),
+    let line = |(name, [old, new]): (&String, &[serde_json::Value; 2])| {
+        let host = name.strip_prefix("member.");
+        match (host, old.as_str(), new.as_str()) {
+            (Some(host), None, Some(role)) => format!("{host} joins as {role}"),
+            (Some(host), Some(_), Some(role)) => format!("{host} becomes {role}"),
+            (Some(host), ..) => format!("{host} leaves"),
+            _ => escape(&format!("{name} {old} -> {new}")),
+        }
     };
     changes.iter().map(line).collect()
 }
@@ -148,7 +147,7 @@ impl Operation {
     /// Returns one line with the operation's state, followed by the reason for that state or by the result.
     pub(super) fn summary(&self) -> String {
         let Self { id, service, kind, settings_version, .. } = self;
-        let end = match (&self.reason, kind.as_str()) {
+        let detail = match (&self.reason, kind.as_str()) {
             (Some(reason), _) => format!(": {}", escape(reason)),
             (None, "stop" | "remove") => String::new(),
             (None, "shrink" | "replace" | "promote") if !self.changes.is_empty() => {
@@ -156,13 +155,13 @@ impl Operation {
             }
             (None, _) => format!(": settings version {settings_version}"),
         };
-        format!("{kind} {service} {} (job {id}){end}", self.state.name())
+        format!("{kind} {service} {} (job {id}){detail}", self.state.name())
     }
 
     /// Returns the lines that tell the user what is left to do after the operation: members that are not rolled back,
     /// advice on how to continue, skipped hosts, and the operation's notes.
     pub(super) fn remarks(&self) -> Vec<String> {
-        let debt = |Debt { host, role, reason, .. }: &Debt| {
+        let describe_unrestored = |Debt { host, role, reason, .. }: &Debt| {
             format!(
                 "{role} on {host} is not rolled back: {}",
                 escape(reason.as_deref().unwrap_or("waiting"))
@@ -194,10 +193,10 @@ impl Operation {
         let skipped = (!skipped.is_empty()).then(|| format!("left out, and unchanged: {skipped}"));
         self.unrestored
             .iter()
-            .map(debt)
+            .map(describe_unrestored)
             .chain(advice)
             .chain(skipped)
-            .chain(self.notes.iter().map(|it| escape(it)))
+            .chain(self.notes.iter().map(|note| escape(note)))
             .collect()
     }
 }
@@ -238,29 +237,25 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
     let mut services = Vec::new();
     for text in client.read::<Vec<Box<RawValue>>>("/api/services").await? {
         let service: Status = parse(text.get())?;
-        services.extend(
-            cluster
-                .is_none_or(|cluster| service.cluster == cluster)
-                .then_some((service, text)),
-        );
+        if cluster.is_none_or(|cluster| service.cluster == cluster) {
+            services.push((service, text));
+        }
     }
 
     if json {
         return services.iter().try_for_each(|(_, text)| output::print(text));
     }
 
-    let row = |(it, _): &(Status, _)| {
-        let stack = format!("{} {}", it.stack, it.stack_version);
-        let version = it.settings_version.to_string();
-        let healthy = format!("{}/{}", it.count(State::Healthy), it.members.len());
+    let row = |(service, _): &(Status, _)| {
+        let (wanted, _) = service.wanted();
         [
-            it.name.clone(),
-            it.cluster.clone(),
-            stack,
-            it.wanted().0.to_owned(),
-            healthy,
-            version,
-            it.notes().join(", "),
+            service.name.clone(),
+            service.cluster.clone(),
+            format!("{} {}", service.stack, service.stack_version),
+            wanted.to_owned(),
+            format!("{}/{}", service.count(State::Healthy), service.members.len()),
+            service.settings_version.to_string(),
+            service.notes().join(", "),
         ]
     };
     let head = ["SERVICE", "CLUSTER", "STACK", "WANTED", "HEALTHY", "SETTINGS", "NOTES"];
@@ -272,7 +267,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     let text = client.get(path).await?;
     let service: Status = parse(&text)?;
     let Status { name, stack, stack_version, settings_version, .. } = &service;
-    let (wanted, good) = service.wanted();
+    let (wanted, wanted_state) = service.wanted();
 
     let untested = if service.untested { " (untested)" } else { "" };
     let mut lines = vec![format!(
@@ -281,7 +276,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     if let Some(operation) = service
         .operation
         .as_ref()
-        .filter(|it| it.state != update::State::Successful)
+        .filter(|operation| operation.state != update::State::Successful)
     {
         lines.push(format!("last operation: {}", operation.summary()));
         lines.extend(operation.remarks());
@@ -313,11 +308,11 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     ));
 
     let printed = output::print(if json { text } else { lines.join("\n") });
-    match service.members.len() - service.count(good) {
+    match service.members.len() - service.count(wanted_state) {
         0 => printed,
         count => Err(Error::Failed(format!(
             "not {}: {count} of {} members",
-            good.name(),
+            wanted_state.name(),
             service.members.len()
         ))),
     }
@@ -340,8 +335,8 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
         settings,
         defaults,
     } = parse(&text)?;
-    let more = [("package", package), ("secrets in", env_file)];
-    let more = more
+    let extras = [("package", package), ("secrets in", env_file)];
+    let extras = extras
         .into_iter()
         .filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
     let row = |(name, value): (&String, &serde_json::Value)| {
@@ -355,10 +350,10 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
             escape(&default.unwrap_or_default()),
         ]
     };
-    let more = more.collect::<String>();
+    let extras = extras.collect::<String>();
     let rows = table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row));
     output::print(format_args!(
-        "settings version {version}: {stack} {stack_version}{more}\n{rows}"
+        "settings version {version}: {stack} {stack_version}{extras}\n{rows}"
     ))
 }
 
@@ -369,21 +364,18 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
         return output::print_json(&text);
     }
 
-    let row = |it: Operation| {
-        let detail: Vec<String> = list_changes(&it.changes)
+    let row = |operation: Operation| {
+        let detail: Vec<String> = list_changes(&operation.changes)
             .into_iter()
-            .chain(it.reason.as_deref().map(escape))
+            .chain(operation.reason.as_deref().map(escape))
             .collect();
-        let id = it.id.to_string();
-        let version = it.settings_version.to_string();
-        let state = it.state.name().to_owned();
         [
-            id,
-            it.kind,
-            state,
-            version,
-            it.author,
-            it.created_at.to_string(),
+            operation.id.to_string(),
+            operation.kind,
+            operation.state.name().to_owned(),
+            operation.settings_version.to_string(),
+            operation.author,
+            operation.created_at.to_string(),
             detail.join("; "),
         ]
     };
@@ -393,13 +385,14 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
 
 impl fmt::Display for Preview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        list_changes(&self.changes)
-            .iter()
-            .try_for_each(|line| writeln!(f, "{line}"))?;
+        for line in list_changes(&self.changes) {
+            writeln!(f, "{line}")?;
+        }
         for Diff { role, file, hosts, diff } in &self.diffs {
             writeln!(f, "--- {} of {role} on {}", escape(file), hosts.join(", "))?;
-            diff.lines()
-                .try_for_each(|line| writeln!(f, "{}", escape(&line.replace('\t', "    "))))?;
+            for line in diff.lines() {
+                writeln!(f, "{}", escape(&line.replace('\t', "    ")))?;
+            }
         }
 
         let changed = self.members.iter().filter(|member| member.changed).count();

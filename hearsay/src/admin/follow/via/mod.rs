@@ -86,15 +86,11 @@ impl Via {
 
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
-        let needs_reader = matches!(&spec.job.stage[..], [it] if it.parallel == 0 && is_plain_command(&it.action))
-            && spec.options.stage(0).parallel_percent.is_none();
-        let work = submit(
-            client,
-            &message,
-            &key,
-            (!detach).then_some(Own { is_interrupted, needs_reader }),
-            json,
-        );
+        let is_command =
+            matches!(&spec.job.stage[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
+        let needs_reader = is_command && spec.options.stage(0).parallel_percent.is_none();
+        let cancel_triggers = (!detach).then_some(Own { is_interrupted, needs_reader });
+        let work = submit(client, &message, &key, cancel_triggers, json);
         if detach {
             return work.await;
         }
@@ -133,19 +129,26 @@ impl Via {
         }
         follower.finish()?;
 
-        match host.filter(|host| follower.track.hosts().all(|it| it != host)) {
+        match host.filter(|host| follower.track.hosts().all(|name| name != host)) {
             Some(host) => Err(Error::Failed(format!("job {id} has started no task on {host}"))),
             None => Ok(()),
         }
     }
 }
 
-/// Sends the job's message, and waits for the server's answer. If `own` is given, it then follows the job to its end.
-async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>, json: bool) -> Result<(), Error> {
-    let mut trouble = None;
-    let answered = timeout(ANSWER_MAX, request(&mut client, message, key, &mut trouble)).await;
+/// Sends the job's message, and waits for the server's answer. If `cancel_triggers` is given, it then follows the job
+/// to its end.
+async fn submit(
+    mut client: Client,
+    message: &Value,
+    key: &str,
+    cancel_triggers: Option<Own>,
+    json: bool,
+) -> Result<(), Error> {
+    let mut last_error = None;
+    let answered = timeout(ANSWER_MAX, request(&mut client, message, key, &mut last_error)).await;
     let Ok((sent, answer, received)) = answered else {
-        let cause = trouble.map(|error| format!(" ({error})")).unwrap_or_default();
+        let cause = last_error.map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(Error::Unanswered(format!(
             "no server has answered through {client} within {} s{cause}. The job may still start: with --key '{key}' a \
              repetition starts it once",
@@ -161,7 +164,7 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
         output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
     }
 
-    let Some(own) = own else {
+    let Some(cancel_triggers) = cancel_triggers else {
         return if json {
             output::print(json!(answer))
         } else {
@@ -176,7 +179,7 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
     } else {
         follower.show(received)?;
     }
-    follower.run(Some(own)).await?;
+    follower.run(Some(cancel_triggers)).await?;
 
     let printed = follower.finish();
     let summary = follower.verdict()?;
@@ -187,18 +190,18 @@ async fn submit(mut client: Client, message: &Value, key: &str, own: Option<Own>
 /// Sends a job, and waits for the server's answer. Returns the sent message, the answer, and all messages received
 /// meanwhile, which may be about the job.
 ///
-/// Failures are retried without limit, and the latest one is stored in `trouble`.
+/// Failures are retried without limit, and the latest one is stored in `last_error`.
 async fn request(
     client: &mut Client,
     message: &Value,
     key: &str,
-    trouble: &mut Option<server::Error>,
+    last_error: &mut Option<server::Error>,
 ) -> (Sent, Status, Vec<Received>) {
     // Sending again is safe, because the idempotency key prevents a second job.
     let sent = loop {
         match client.send(message).await {
             Ok(sent) => break sent,
-            Err(error) => *trouble = Some(error),
+            Err(error) => *last_error = Some(error),
         }
         sleep(RECONNECT_PAUSE).await;
     };
@@ -206,20 +209,20 @@ async fn request(
     // All messages are kept, because the job's output may arrive before the answer.
     let mut received = Vec::new();
     loop {
-        let known = received.len();
+        let old_count = received.len();
         match client.receive().await {
             Ok(more) => received.extend(more),
             Err(error) => {
-                *trouble = Some(error);
+                *last_error = Some(error);
                 sleep(RECONNECT_PAUSE).await;
             }
         }
 
-        let is_its_job = |it: &&Status| it.what == "job.submitted" && it.key.as_deref() == Some(key);
-        let new = || statuses(&received[known..]);
-        let answer = new()
-            .find(|it| sent.is_answered_by(it))
-            .or_else(|| new().find(is_its_job))
+        let is_its_job = |status: &&Status| status.what == "job.submitted" && status.key.as_deref() == Some(key);
+        let new_statuses = || statuses(&received[old_count..]);
+        let answer = new_statuses()
+            .find(|status| sent.is_answered_by(status))
+            .or_else(|| new_statuses().find(is_its_job))
             .cloned();
         if let Some(answer) = answer {
             return (sent, answer, received);
@@ -258,37 +261,40 @@ impl Follower {
             self.step().await?;
         }
 
-        if !self.track.has_beginning && self.track.end.is_none() && repeated.state.is_some_and(|it| !it.is_open()) {
+        let has_ended = repeated.state.is_some_and(|state| !state.is_open());
+        if has_ended && !self.track.has_beginning && self.track.end.is_none() {
             self.track.end = Some(repeated);
         }
         Ok(())
     }
 
-    /// Reads until the job has ended and its output is complete. `own` is given if this process has started the job,
-    /// and only then may it be cancelled.
-    async fn run(&mut self, own: Option<Own>) -> Result<(), Error> {
-        let mut heard_at = Instant::now();
+    /// Reads until the job has ended and its output is complete. `cancel_triggers` is given if this process has
+    /// started the job, and only then may it be cancelled.
+    async fn run(&mut self, cancel_triggers: Option<Own>) -> Result<(), Error> {
+        let mut last_news_at = Instant::now();
         let mut closed_at = None;
         let mut has_cancelled = false;
         while self.track.end.is_none() || !self.track.has_all_output() {
             if self.unprinted.is_some() && closed_at.is_none() {
-                let Some(Own { needs_reader, .. }) = own else { break };
-                let doing = if needs_reader { "cancelling" } else { "waiting for" };
-                output::complain(format_args!("standard output was closed: {doing} job {}", self.id));
+                let Some(Own { needs_reader, .. }) = cancel_triggers else {
+                    break;
+                };
+                let verb = if needs_reader { "cancelling" } else { "waiting for" };
+                output::complain(format_args!("standard output was closed: {verb} job {}", self.id));
                 closed_at = Some(Instant::now());
             }
 
             let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_GRACE);
-            let must_cancel = own
+            let must_cancel = cancel_triggers
                 .as_ref()
-                .is_some_and(|it| *it.is_interrupted.borrow() || (it.needs_reader && is_unread));
+                .is_some_and(|triggers| *triggers.is_interrupted.borrow() || (triggers.needs_reader && is_unread));
             if must_cancel && !has_cancelled && self.track.end.is_none() {
                 has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
             }
 
             if self.step().await? || !self.client.has_caught_up() {
-                heard_at = Instant::now();
-            } else if self.track.end.is_some() && heard_at.elapsed() > ANSWER_MAX {
+                last_news_at = Instant::now();
+            } else if self.track.end.is_some() && last_news_at.elapsed() > ANSWER_MAX {
                 output::complain(format_args!(
                     "warning: part of the output of job {} has not arrived",
                     self.id
@@ -327,8 +333,9 @@ impl Follower {
     fn show(&mut self, received: Vec<Received>) -> Result<bool, Error> {
         // The server may still refuse this process's message, because the followed job may come from an earlier message
         // with the same key.
-        let is_refusal =
-            |it: &&Status| it.job.is_none() && self.sent.as_ref().is_some_and(|sent| sent.is_answered_by(it));
+        let is_refusal = |status: &&Status| {
+            status.job.is_none() && self.sent.as_ref().is_some_and(|sent| sent.is_answered_by(status))
+        };
         if let Some(refusal) = statuses(&received).find(is_refusal) {
             return Err(Error::Failed(output::escape(&refusal.detail)));
         }
@@ -347,7 +354,9 @@ impl Follower {
     /// Prints the unfinished lines and the failures that were held back, or returns the earlier error of standard
     /// output.
     fn finish(&mut self) -> Result<(), Error> {
-        self.unprinted.take().map_or(Ok(()), Err)?;
+        if let Some(error) = self.unprinted.take() {
+            return Err(error);
+        }
         self.screen.finish()?;
         self.track.rest().iter().try_for_each(|news| self.screen.print(news))
     }
@@ -357,13 +366,12 @@ impl Follower {
         let Track { succeeded, ended, has_beginning, end, .. } = &self.track;
         let state = end.as_ref().and_then(|end| end.state).unwrap_or(State::Failed);
         let head = format!("job {} {}", self.id, state.name());
+        let end_with_detail = end
+            .as_ref()
+            .filter(|end| end.what == "job.ended" && !end.detail.is_empty());
 
         // Tasks that never had their turn have no events, so the counts are complete only for a successful job.
-        match (
-            state,
-            end.as_ref()
-                .filter(|end| end.what == "job.ended" && !end.detail.is_empty()),
-        ) {
+        match (state, end_with_detail) {
             (State::Successful, _) if !has_beginning => Ok(head),
             (State::Successful, _) => {
                 let unit = if *ended == self.track.hosts().count() {

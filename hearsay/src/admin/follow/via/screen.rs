@@ -37,18 +37,25 @@ impl Screen {
     }
 
     pub(super) fn print(&mut self, news: &News) -> Result<(), Error> {
-        let Filter { host: wanted, stage, .. } = &self.filter;
-        let fits = |host: Option<&String>| wanted.as_ref().zip(host).is_none_or(|(wanted, host)| wanted == host);
+        let Filter { host: wanted_host, stage, .. } = &self.filter;
+        let is_wanted = |host: Option<&String>| {
+            wanted_host
+                .as_ref()
+                .zip(host)
+                .is_none_or(|(wanted, host)| wanted == host)
+        };
         match news {
-            News::Status(status) if self.json && fits(status.host.as_ref()) => output::print(json!(status)),
-            News::Output(log, missing) if fits(Some(&log.host)) && stage.is_none_or(|it| it == log.stage) => {
+            News::Status(status) if self.json && is_wanted(status.host.as_ref()) => output::print(json!(status)),
+            News::Output(log, missing)
+                if is_wanted(Some(&log.host)) && stage.is_none_or(|number| number == log.stage) =>
+            {
                 if self.json {
                     output::print(json!(log))
                 } else {
                     self.print_output(log, *missing)
                 }
             }
-            News::Failure(status) if !self.json && wanted.is_none() && stage.is_none() => {
+            News::Failure(status) if !self.json && wanted_host.is_none() && stage.is_none() => {
                 let prefix = self.prefix(status.host.as_deref().unwrap_or_default());
                 let text = format!("{}  {}", status.state.unwrap_or(State::Failed).name(), status.detail);
                 output::print(format_args!("{prefix}{}", output::escape(text.trim_end())))
@@ -69,7 +76,8 @@ impl Screen {
             return output::write(&log.data);
         }
 
-        if self.filter.stage.is_none() && std::mem::replace(&mut self.stage, log.stage) != log.stage {
+        if self.filter.stage.is_none() && self.stage != log.stage {
+            self.stage = log.stage;
             out = format!("--- stage {}\n", log.stage);
         }
 

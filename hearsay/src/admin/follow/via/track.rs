@@ -69,9 +69,8 @@ impl Track {
         let host = host
             .and_then(|host| self.hosts.get_mut(&host))
             .filter(|host| host.has_all_output());
-        news.into_iter()
-            .chain(host.and_then(|host| host.failure.take()).map(News::Failure))
-            .collect()
+        let failure = host.and_then(|host| host.failure.take()).map(News::Failure);
+        news.into_iter().chain(failure).collect()
     }
 
     fn note(&mut self, status: &Status) {
@@ -95,24 +94,19 @@ impl Track {
 
     /// Returns the part of a piece of output that has not been seen yet, or `None` for a duplicate.
     fn output(&mut self, mut log: Log) -> Option<News> {
-        let place = self
-            .hosts
-            .entry(log.host.clone())
-            .or_default()
-            .offsets
-            .entry(log.stage)
-            .or_insert(Some(0));
-        let next = (*place)?;
+        let host = self.hosts.entry(log.host.clone()).or_default();
+        let stored_offset = host.offsets.entry(log.stage).or_insert(Some(0));
+        let expected_offset = (*stored_offset)?;
         let end = log.offset.saturating_add(log.data.len() as u64);
-        if !log.last && end <= next {
+        if !log.last && end <= expected_offset {
             return None;
         }
 
-        *place = (!log.last).then_some(end);
-        let missing = log.offset.saturating_sub(next);
-        log.data
-            .drain(..next.saturating_sub(log.offset).min(log.data.len() as u64) as usize);
-        log.offset = log.offset.max(next);
+        *stored_offset = (!log.last).then_some(end);
+        let missing = log.offset.saturating_sub(expected_offset);
+        let repeated = expected_offset.saturating_sub(log.offset).min(log.data.len() as u64);
+        log.data.drain(..repeated as usize);
+        log.offset = log.offset.max(expected_offset);
         Some(News::Output(log, missing))
     }
 
@@ -146,15 +140,22 @@ mod tests {
 
     fn status(event: u64, what: &str, state: State) -> Received {
         let mut status = Status::default();
-        (status.event, status.job, status.what, status.state) = (event, Some(7), what.to_owned(), Some(state));
+        status.event = event;
+        status.job = Some(7);
+        status.what = what.to_owned();
+        status.state = Some(state);
         status.host = what.starts_with("task").then(|| "h1".to_owned());
         Received::Status(status)
     }
 
     fn log(job: JobId, offset: u64, data: &str) -> Received {
         let mut log = Log::default();
-        (log.job, log.stage, log.host, log.offset) = (job, 1, "h1".to_owned(), offset);
-        (log.data, log.last) = (data.into(), data.is_empty());
+        log.job = job;
+        log.stage = 1;
+        log.host = "h1".to_owned();
+        log.offset = offset;
+        log.data = data.into();
+        log.last = data.is_empty();
         Received::Log(log)
     }
 

@@ -17,53 +17,53 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
     let mut section = Section::Hosts;
     // A group may be mentioned before its own section, so such references are collected and checked at the end.
     let mut children = Vec::new();
-    let mut named = Vec::new();
+    let mut references = Vec::new();
 
     for (line, number) in text.lines().map(str::trim).zip(1..) {
-        let at = |detail| (number, detail);
+        let at_line = |detail| (number, detail);
         if line.is_empty() || line.starts_with(['#', ';']) {
             continue;
         }
 
-        if let Some(heading) = heading(line).map_err(at)? {
+        if let Some(heading) = heading(line).map_err(at_line)? {
             (group, section) = heading;
             match section {
-                Section::Variables => named.push((number, group)),
-                Section::Hosts | Section::Children => inventory.add_group(group).map_err(at)?,
+                Section::Variables => references.push((number, group)),
+                Section::Hosts | Section::Children => inventory.add_group(group).map_err(at_line)?,
             }
             continue;
         }
 
         match section {
-            Section::Hosts => read_host(line, group, inventory).map_err(at)?,
+            Section::Hosts => read_host(line, group, inventory).map_err(at_line)?,
             Section::Variables if line.contains('=') => {}
-            Section::Variables => return Err(at(format!("[{group}:vars] needs NAME=VALUE on each line"))),
+            Section::Variables => return Err(at_line(format!("[{group}:vars] needs NAME=VALUE on each line"))),
             Section::Children => {
                 let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
                 if !is_end(rest) {
-                    return Err(at(format!(
+                    return Err(at_line(format!(
                         "[{group}:children] needs one group on each line. {COMMENT}"
                     )));
                 }
-                named.push((number, child));
+                references.push((number, child));
                 children.push((group, child));
             }
         }
     }
 
-    if let Some((number, name)) = named
+    let undefined = references
         .into_iter()
-        .find(|(_, name)| !inventory.groups.contains_key(*name))
-    {
+        .find(|(_, name)| !inventory.groups.contains_key(*name));
+    if let Some((number, name)) = undefined {
         return Err((
             number,
             format!("there is no group `{name}`: correct the name, or add the section [{name}]"),
         ));
     }
 
-    children
-        .into_iter()
-        .for_each(|(parent, child)| inventory.add_child(parent, child));
+    for (parent, child) in children {
+        inventory.add_child(parent, child);
+    }
     Ok(())
 }
 
@@ -140,7 +140,11 @@ fn words(line: &str) -> Option<Vec<String>> {
         match (quote, character) {
             (None, '#') => break,
             (None, ' ' | '\t') => words.extend(word.take()),
-            (None, '"' | '\'') => (quote, word) = (Some(character), word.or(Some(String::new()))),
+            (None, '"' | '\'') => {
+                quote = Some(character);
+                // Even empty quotes begin a word.
+                word.get_or_insert_default();
+            }
             (Some(open), _) if open == character => quote = None,
             (None | Some('"'), '\\') => word.get_or_insert_default().push(characters.next()?),
             _ => word.get_or_insert_default().push(character),

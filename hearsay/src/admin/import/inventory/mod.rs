@@ -65,10 +65,10 @@ impl Inventory {
             }
         }
 
-        IMPLICIT
-            .iter()
-            .try_for_each(|name| self.add_group(name))
-            .map_err(|detail| (1, detail))?;
+        for name in IMPLICIT {
+            self.add_group(name).map_err(|detail| (1, detail))?;
+        }
+
         if is_named_yaml || is_yaml(text) {
             yaml::read(text, self)
         } else {
@@ -97,14 +97,12 @@ impl Inventory {
             host.groups.retain(|group| !IMPLICIT.contains(&group.as_str()));
         }
 
-        Ok(Resolved {
-            hosts,
-            groups: self
-                .groups
-                .into_keys()
-                .filter(|it| !IMPLICIT.contains(&it.as_str()))
-                .collect(),
-        })
+        let groups = self
+            .groups
+            .into_keys()
+            .filter(|group| !IMPLICIT.contains(&group.as_str()))
+            .collect();
+        Ok(Resolved { hosts, groups })
     }
 
     /// Returns the ancestors of each group, or an error if the groups form a cycle.
@@ -112,7 +110,8 @@ impl Inventory {
     /// This is a topological sort: a group is visited after all its parents, so a group in a cycle is never visited.
     fn ancestors(&mut self) -> Result<BTreeMap<String, BTreeSet<String>>, String> {
         let groups = self.groups.clone();
-        let mut parents: BTreeMap<&str, BTreeSet<&str>> = groups.keys().map(|it| (&**it, BTreeSet::new())).collect();
+        let mut parents: BTreeMap<&str, BTreeSet<&str>> =
+            groups.keys().map(|name| (name.as_str(), BTreeSet::new())).collect();
         for (parent, children) in &groups {
             for child in children {
                 parents.entry(child).or_default().insert(parent);
@@ -126,22 +125,22 @@ impl Inventory {
         }
 
         let mut ready: Vec<&str> = parents
-            .extract_if(.., |_, left| left.is_empty())
+            .extract_if(.., |_, unvisited| unvisited.is_empty())
             .map(|(name, _)| name)
             .collect();
         let mut ancestors = BTreeMap::<String, BTreeSet<String>>::new();
         while let Some(group) = ready.pop() {
-            let above = ancestors.entry(group.to_owned()).or_default().clone();
+            let inherited = ancestors.entry(group.to_owned()).or_default().clone();
             for child in &groups[group] {
-                self.spend(above.len() + 1)?;
+                self.spend(inherited.len() + 1)?;
                 ancestors
                     .entry(child.clone())
                     .or_default()
-                    .extend(above.iter().cloned().chain([group.to_owned()]));
-                if parents
+                    .extend(inherited.iter().cloned().chain([group.to_owned()]));
+                let was_last_parent = parents
                     .get_mut(child.as_str())
-                    .is_some_and(|left| left.remove(group) && left.is_empty())
-                {
+                    .is_some_and(|unvisited| unvisited.remove(group) && unvisited.is_empty());
+                if was_last_parent {
                     parents.remove(child.as_str());
                     ready.push(child);
                 }
@@ -179,16 +178,18 @@ impl Inventory {
     /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
     fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
         text::check("the name of the host", pattern, NAME_MAX)?;
-        address
-            .iter()
-            .try_for_each(|address| text::check("`ansible_host`", address, NAME_MAX))?;
+        if let Some(address) = address {
+            text::check("`ansible_host`", address, NAME_MAX)?;
+        }
 
         let names = pattern::expand(pattern)?;
         self.spend(names.len())?;
         for name in names {
             let host = self.hosts.entry(name).or_default();
             host.groups.insert(group.to_owned());
-            host.address = address.map(str::to_owned).or(host.address.take());
+            if let Some(address) = address {
+                host.address = Some(address.to_owned());
+            }
         }
 
         if self.hosts.len() > HOSTS_MAX {
@@ -198,8 +199,8 @@ impl Inventory {
     }
 
     /// Counts work against `STEPS_MAX`, and fails once the limit is exceeded.
-    fn spend(&mut self, steps: usize) -> Result<(), String> {
-        self.steps += steps;
+    fn spend(&mut self, amount: usize) -> Result<(), String> {
+        self.steps += amount;
         if self.steps > STEPS_MAX {
             return Err(format!(
                 "the inventory stands for more than {STEPS_MAX} entries and memberships: split it"
@@ -213,11 +214,14 @@ impl Resolved {
     /// Returns pairs of an empty group and a group with hosts whose names differ only in letter case and punctuation.
     /// In YAML, a mistyped child group creates such an empty group.
     pub(super) fn lookalikes(&self) -> impl Iterator<Item = (&String, &String)> {
-        let plain = |name: &str| name.to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
+        let normalize = |name: &str| {
+            name.to_lowercase()
+                .replace(|character: char| !character.is_alphanumeric(), "")
+        };
         let used: BTreeSet<&String> = self.hosts.values().flat_map(|host| &host.groups).collect();
-        let names: BTreeMap<String, &String> = used.iter().map(|&name| (plain(name), name)).collect();
+        let names: BTreeMap<String, &String> = used.iter().map(|&name| (normalize(name), name)).collect();
         let empty = self.groups.iter().filter(move |group| !used.contains(group));
-        empty.filter_map(move |group| Some((group, *names.get(&plain(group))?)))
+        empty.filter_map(move |group| Some((group, *names.get(&normalize(group))?)))
     }
 }
 

@@ -71,14 +71,10 @@ fn values(range: &str) -> Option<Vec<String>> {
         _ => return None,
     };
 
-    let letter = |text: &str| LETTERS.find(text).filter(|_| text.len() == 1);
-    if let Some((first, last)) = letter(first).zip(letter(last)) {
-        return Some(
-            (first..=last)
-                .step_by(step)
-                .map(|index| LETTERS[index..=index].to_owned())
-                .collect(),
-        );
+    let letter_index = |text: &str| LETTERS.find(text).filter(|_| text.len() == 1);
+    if let Some((first, last)) = letter_index(first).zip(letter_index(last)) {
+        let indices = (first..=last).step_by(step);
+        return Some(indices.map(|index| LETTERS[index..=index].to_owned()).collect());
     }
 
     // A leading zero asks for padding, and both ends must then have the same number of digits.
@@ -89,11 +85,6 @@ fn values(range: &str) -> Option<Vec<String>> {
     };
     let first: u64 = if first.is_empty() { 0 } else { first.parse().ok()? };
     let last: u64 = last.parse().ok().filter(|_| width == 0 || last.len() == width)?;
-    Some(
-        (first..=last)
-            .step_by(step)
-            .take(HOSTS_MAX + 1)
-            .map(|number| format!("{number:0width$}"))
-            .collect(),
-    )
+    let numbers = (first..=last).step_by(step).take(HOSTS_MAX + 1);
+    Some(numbers.map(|number| format!("{number:0width$}")).collect())
 }

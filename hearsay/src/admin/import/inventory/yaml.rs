@@ -123,16 +123,12 @@ impl Loader<'_> {
                 let nodes: Vec<Node> =
                     std::iter::from_fn(|| self.node(level + 1).transpose()).collect::<Result<_, _>>()?;
                 let depth = 1 + nodes.iter().map(|node| node.depth).max().unwrap_or(0);
-                let is_list = matches!(event, Event::SequenceStart(..));
-                (
-                    anchor,
-                    depth,
-                    if is_list {
-                        Value::List(nodes.into())
-                    } else {
-                        Value::Map(self.entries(&nodes)?.into())
-                    },
-                )
+                let value = if matches!(event, Event::SequenceStart(..)) {
+                    Value::List(nodes.into())
+                } else {
+                    Value::Map(self.entries(&nodes)?.into())
+                };
+                (anchor, depth, value)
             }
             _ => return Ok(None),
         };
