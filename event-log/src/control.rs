@@ -7,9 +7,9 @@
 //! experiment's log) until the master collects them, so that the measurement does not disturb the cluster. The node
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
 
-pub mod datagram;
 #[doc(hidden)]
-pub mod detailed;
+pub mod complete;
+pub mod datagram;
 pub mod extended;
 
 use std::net::SocketAddr;

@@ -1,9 +1,9 @@
 //! The master's TCP server for the nodes of an experiment. It authenticates each new connection, and turns the lines
 //! that arrive into [`Notice`]s for the *conductor*, the part of the master that runs the experiment.
 //!
-//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. *Extended*
-//! orders and reports were added in later versions of the protocol, so not every node understands them. The *token* is
-//! a secret that the master and its nodes share.
+//! An *order* is a message from the master to a node, and a *report* is a message in the other direction. Some orders
+//! were added in later versions of the protocol, so not every node understands them. The *token* is a secret that the
+//! master and its nodes share.
 //!
 //! ```text
 //! node                          collector                       conductor
@@ -25,8 +25,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use event_log::SCHEMA;
-use event_log::control::detailed::{self, DetailedOrder};
-use event_log::control::extended::{Any, AnyReport, ExtendedHello, ExtendedOrder, ExtendedReport};
+use event_log::control::complete::{NodeOrder, NodeReport};
+use event_log::control::extended::ExtendedHello;
 use event_log::control::{Order, Report};
 use thiserror::Error;
 use tokio::io::AsyncWriteExt;
@@ -103,18 +103,54 @@ pub enum Notice {
     },
 }
 
-/// A [`Notice`], or an extended report with the name of its node.
-pub(crate) type AnyNotice = Any<Notice, (String, ExtendedReport)>;
+/// The collector's own form of a [`Notice`]. It has the same fields, but can carry every report of the protocol.
+#[derive(Debug)]
+pub(crate) enum NodeEvent {
+    Hello {
+        name: String,
+        boot_id: String,
+        life: u64,
+        link: Link,
+    },
+    Report {
+        name: String,
+        link: u64,
+        at_ns: u64,
+        report: NodeReport,
+    },
+    Closed {
+        name: String,
+        link: u64,
+        at_ns: u64,
+    },
+    Refused {
+        peer: SocketAddr,
+        name: Option<String>,
+        reason: String,
+    },
+}
 
-/// An order of any version of the protocol.
-type AnyOrder = Any<Order, DetailedOrder>;
+impl NodeEvent {
+    /// Converts to the released type, or returns `None` for a report that this type cannot express.
+    fn into_notice(self) -> Option<Notice> {
+        let notice = match self {
+            Self::Hello { name, boot_id, life, link } => Notice::Hello { name, boot_id, life, link },
+            Self::Report { name, link, at_ns, report } => {
+                Notice::Report { name, link, at_ns, report: report.into_released()? }
+            }
+            Self::Closed { name, link, at_ns } => Notice::Closed { name, link, at_ns },
+            Self::Refused { peer, name, reason } => Notice::Refused { peer, name, reason },
+        };
+        Some(notice)
+    }
+}
 
 /// The sending half of a node's connection. Dropping the last clone closes the connection.
 #[derive(Debug, Clone)]
 pub struct Link {
     id: u64,
-    orders: mpsc::Sender<AnyOrder>,
-    /// True if the node said in its Hello that it understands extended orders.
+    orders: mpsc::Sender<NodeOrder>,
+    /// True if the node said in its Hello that it understands the orders that schema 1.4 added.
     is_extended: bool,
     /// The minor version of the schema (the format of messages and records) that the node uses.
     minor: u32,
@@ -137,28 +173,23 @@ impl Link {
     /// # Errors
     /// [`LinkDown`] if the connection is closed or its queue is full.
     pub fn send(&self, order: Order) -> Result<(), LinkDown> {
-        self.orders.try_send(Any::Basic(order)).map_err(|_| LinkDown)
+        self.orders.try_send(order.into()).map_err(|_| LinkDown)
     }
 
-    /// Returns true if the node understands extended orders.
+    /// Returns true if the node understands the orders that schema 1.4 added.
     pub(crate) fn is_extended(&self) -> bool {
         self.is_extended
     }
 
-    /// Queues an extended order. Returns false if the connection is closed, its queue is full, or the node would not
-    /// understand the order.
-    pub(crate) fn send_extended(&self, order: ExtendedOrder) -> bool {
-        self.send_detailed(DetailedOrder::Extended(order))
-    }
-
     /// Returns true if the node understands this order.
-    pub(crate) fn understands(&self, order: &DetailedOrder) -> bool {
-        self.is_extended && (self.minor >= detailed::SINCE_MINOR || matches!(order, DetailedOrder::Extended(_)))
+    pub(crate) fn understands(&self, order: &NodeOrder) -> bool {
+        order.is_understood_by(self.is_extended, self.minor)
     }
 
-    /// Does the same as [`Self::send_extended`] for a `DetailedOrder`, which also covers the orders of later schemas.
-    pub(crate) fn send_detailed(&self, order: DetailedOrder) -> bool {
-        self.understands(&order) && self.orders.try_send(Any::Extended(order)).is_ok()
+    /// Queues an order without waiting. Returns false if the connection is closed, its queue is full, or the node would
+    /// not understand the order.
+    pub(crate) fn send_order(&self, order: NodeOrder) -> bool {
+        self.understands(&order) && self.orders.try_send(order).is_ok()
     }
 }
 
@@ -192,7 +223,7 @@ pub struct Collector {
     addr: SocketAddr,
     token: Token,
     accept: JoinHandle<()>,
-    notices: mpsc::Receiver<AnyNotice>,
+    notices: mpsc::Receiver<NodeEvent>,
 }
 
 impl Collector {
@@ -235,37 +266,37 @@ impl Collector {
         self.addr
     }
 
-    /// Waits for the next notice, and discards extended reports on the way. This method is cancel safe.
+    /// Waits for the next notice, and discards the reports that [`Report`] cannot express. This method is cancel safe.
     ///
     /// # Panics
     /// Never: the accepting task holds a sender as long as `self` lives.
     pub async fn next(&mut self) -> Notice {
         loop {
-            if let Any::Basic(notice) = self.next_any().await {
+            if let Some(notice) = self.next_event().await.into_notice() {
                 return notice;
             }
         }
     }
 
-    /// Waits for the next notice or extended report.
-    pub(crate) async fn next_any(&mut self) -> AnyNotice {
+    /// Waits for the next event. This method is cancel safe.
+    pub(crate) async fn next_event(&mut self) -> NodeEvent {
         self.notices
             .recv()
             .await
             .expect("the accepting task holds a sender and ends only when self is dropped")
     }
 
-    /// Returns the next notice if one is already queued, and discards extended reports on the way.
+    /// Returns the next notice if one is already queued, and discards the reports that [`Report`] cannot express.
     pub fn try_next(&mut self) -> Option<Notice> {
         loop {
-            if let Any::Basic(notice) = self.try_next_any()? {
+            if let Some(notice) = self.try_next_event()?.into_notice() {
                 return Some(notice);
             }
         }
     }
 
-    /// Returns the next notice or extended report if one is already queued.
-    pub(crate) fn try_next_any(&mut self) -> Option<AnyNotice> {
+    /// Returns the next event if one is already queued.
+    pub(crate) fn try_next_event(&mut self) -> Option<NodeEvent> {
         self.notices.try_recv().ok()
     }
 }
@@ -281,7 +312,7 @@ impl Drop for Collector {
 struct Server {
     roster: Roster,
     token: Token,
-    notices: mpsc::Sender<AnyNotice>,
+    notices: mpsc::Sender<NodeEvent>,
     /// The id for the next connection.
     ids: Arc<AtomicU64>,
 }
@@ -339,7 +370,7 @@ impl Server {
             // The peer connected and left without sending anything: a port scan, or a node that was killed.
             Ok(Ok(None)) => return,
             Ok(Err(reason)) => {
-                let _ = send_line(&mut write, &Order::Reject { reason: reason.clone() }).await;
+                let _ = send_line(&mut write, &NodeOrder::Reject { reason: reason.clone() }).await;
                 return self.refuse(peer, None, reason).await;
             }
             Err(_) => {
@@ -357,13 +388,13 @@ impl Server {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         orders
-            .try_send(Any::Basic(Order::Welcome))
+            .try_send(NodeOrder::Welcome)
             .expect("the queue is empty and holds more than one");
         let Hello { name, addr, boot_id, life, is_extended, minor } = hello;
         let link = Link { id, orders, is_extended, minor };
         if self
             .notices
-            .send(Any::Basic(Notice::Hello { name: name.clone(), boot_id, life, link }))
+            .send(NodeEvent::Hello { name: name.clone(), boot_id, life, link })
             .await
             .is_err()
         {
@@ -381,10 +412,7 @@ impl Server {
         if let Some(reason) = offence {
             self.refuse(peer, Some(name.clone()), reason).await;
         }
-        let _ = self
-            .notices
-            .send(Any::Basic(Notice::Closed { name, link: id, at_ns }))
-            .await;
+        let _ = self.notices.send(NodeEvent::Closed { name, link: id, at_ns }).await;
     }
 
     /// Reads the Hello and demands a proof. Returns `None` if the peer left without sending anything, and an error if
@@ -400,7 +428,7 @@ impl Server {
         let report = parse(line)?;
         let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
 
-        let Report::Hello { schema, name, addr, boot_id, life, .. } = report else {
+        let NodeReport::Hello { schema, name, addr, boot_id, life, .. } = report else {
             return Err(format!("its first line is not a Hello but {}", excerpt(line)));
         };
         if schema.major != SCHEMA.major {
@@ -433,7 +461,7 @@ impl Server {
         write: &mut OwnedWriteHalf,
     ) -> Result<(), String> {
         let ours = token::challenge();
-        send_line(write, &Order::Challenge { challenge: ours })
+        send_line(write, &NodeOrder::Challenge { challenge: ours })
             .await
             .map_err(|error| error.to_string())?;
 
@@ -442,7 +470,7 @@ impl Server {
             .await
             .map_err(|error| error.to_string())?
             .ok_or("it left")?;
-        let Report::Proof { challenge, proof } = parse(line)? else {
+        let NodeReport::Proof { challenge, proof } = parse(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
         };
         if proof != self.token.prove(Side::Node, &challenge, &ours) {
@@ -450,7 +478,7 @@ impl Server {
         }
 
         let proof = self.token.prove(Side::Master, &challenge, &ours);
-        send_line(write, &Order::Proof { proof })
+        send_line(write, &NodeOrder::Proof { proof })
             .await
             .map_err(|error| error.to_string())
     }
@@ -474,22 +502,19 @@ impl Server {
             };
 
             let at_ns = clock::now_ns();
-            let notice = match parse(line) {
-                Ok(Report::Hello { .. } | Report::Proof { .. }) => {
+            let report = match parse(line) {
+                Ok(NodeReport::Hello { .. } | NodeReport::Proof { .. }) => {
                     return Some("it introduced itself twice over one connection".to_owned());
                 }
-                Ok(Report::Record { record }) if !record.what.can_be_of(addr) => {
+                Ok(NodeReport::Record { record }) if !record.what.can_be_of(addr) => {
                     return Some(format!("it sent a record that it cannot have made: {}", excerpt(line)));
                 }
-                Ok(report) => Any::Basic(Notice::Report { name: name.to_owned(), link, at_ns, report }),
-                // A line that is not a basic report may still be an extended one.
-                Err(reason) => match AnyReport::parse(line) {
-                    Ok(Any::Extended(report)) => Any::Extended((name.to_owned(), report)),
-                    _ => return Some(reason),
-                },
+                Ok(report) => report,
+                Err(reason) => return Some(reason),
             };
 
-            if self.notices.send(notice).await.is_err() {
+            let event = NodeEvent::Report { name: name.to_owned(), link, at_ns, report };
+            if self.notices.send(event).await.is_err() {
                 return None;
             }
         }
@@ -497,15 +522,12 @@ impl Server {
 
     /// Notifies the conductor that a peer was refused.
     async fn refuse(&self, peer: SocketAddr, name: Option<String>, reason: String) {
-        let _ = self
-            .notices
-            .send(Any::Basic(Notice::Refused { peer, name, reason }))
-            .await;
+        let _ = self.notices.send(NodeEvent::Refused { peer, name, reason }).await;
     }
 }
 
 /// Writes queued orders to the node, until the last `Link` is dropped or a write fails or times out.
-async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<AnyOrder>) {
+async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<NodeOrder>) {
     while let Some(order) = queue.recv().await {
         match tokio::time::timeout(WRITE_LIMIT, send_line(&mut write, &order)).await {
             Ok(Ok(())) => {}
@@ -521,7 +543,7 @@ async fn send_line(write: &mut OwnedWriteHalf, order: &impl serde::Serialize) ->
     write.write_all(&line).await
 }
 
-fn parse(line: &[u8]) -> Result<Report, String> {
+fn parse(line: &[u8]) -> Result<NodeReport, String> {
     serde_json::from_slice(line).map_err(|error| format!("it sent {}, which is no report: {error}", excerpt(line)))
 }
 

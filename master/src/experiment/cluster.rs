@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::Order;
-use event_log::control::detailed::DetailedOrder;
+use event_log::control::complete::NodeOrder;
 use event_log::plan::{Start, node_name, schedule};
 use event_log::record::RecordBody;
 use tokio::time::Instant;
@@ -181,7 +180,7 @@ impl<B: Backend> Conductor<B> {
             }
 
             let seeds = self.seeds(&name, &members);
-            if self.order(&name, Order::Join { seeds }) {
+            if self.order(&name, NodeOrder::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
                 members.push(name);
             }
@@ -200,9 +199,9 @@ impl<B: Backend> Conductor<B> {
         }
 
         let topology = self.extended().topology(&self.setting).clone();
-        let init = DetailedOrder::Init { nodes: self.fleet.addresses(), topology };
+        let init = NodeOrder::Init { nodes: self.fleet.addresses(), topology };
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
-            if node.link.as_ref().is_some_and(|link| link.send_detailed(init.clone())) {
+            if node.link.as_ref().is_some_and(|link| link.send_order(init.clone())) {
                 node.state = State::Joining;
             }
         }
@@ -229,7 +228,7 @@ impl<B: Backend> Conductor<B> {
         self.burst_ns = Some(clock::now_ns());
         for name in starting {
             let seeds = if name == seed.0 { Vec::new() } else { vec![seed.1] };
-            if self.order(&name, Order::Join { seeds }) {
+            if self.order(&name, NodeOrder::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
             }
         }
@@ -332,7 +331,7 @@ impl<B: Backend> Conductor<B> {
     async fn who_misses_whom(&mut self, behind: &[String]) -> Result<String, ExperimentError> {
         self.view_lists.clear();
         for name in behind {
-            self.order(name, Order::View { list: true });
+            self.order(name, NodeOrder::View { list: true });
         }
 
         let limit = Instant::now() + Duration::from_secs(3);

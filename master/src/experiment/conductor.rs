@@ -13,9 +13,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use event_log::control::detailed::DetailedOrder;
-use event_log::control::extended::{Any, ExtendedReport, Outage};
-use event_log::control::{Order, Report};
+use event_log::control::complete::{NodeOrder, NodeReport};
+use event_log::control::extended::Outage;
 use event_log::plan::schedule::{ScheduleError, Strike};
 use event_log::plan::{ExtendedPlan, Plan, Run};
 use event_log::record::RecordBody;
@@ -28,7 +27,7 @@ use super::restart::Restarts;
 use super::sweep::Sweep;
 use crate::backend::{Backend, BackendError};
 use crate::clock_sync::{self, EXCHANGES, Exchange, Offset};
-use crate::collector::{AnyNotice, Collector, Link, Notice, Roster};
+use crate::collector::{Collector, Link, NodeEvent, Roster};
 use crate::display::Display;
 use crate::fleet::{Fleet, State};
 use crate::store::{Store, StoreError};
@@ -145,7 +144,7 @@ pub struct Conductor<B> {
     pub(super) store: Store,
     /// The terminal output. The owner of the conductor prints the last lines.
     pub display: Display,
-    /// The number of live members that each node reported in its last response to [`Order::View`].
+    /// The number of live members that each node reported in its last response to [`NodeOrder::View`].
     pub(super) views: BTreeMap<String, u32>,
     /// The member lists of the nodes that were asked for them.
     pub(super) view_lists: BTreeMap<String, Vec<SocketAddr>>,
@@ -323,16 +322,16 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn stop_nodes(&mut self) {
         for node in self.fleet.iter() {
             if let Some(link) = &node.link {
-                let _ = link.send(Order::Stop);
+                link.send_order(NodeOrder::Stop);
             }
         }
 
         let limit = Instant::now() + Duration::from_secs(2);
         while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < limit {
-            let Ok(notice) = tokio::time::timeout_at(limit, self.collector.next()).await else {
+            let Ok(event) = tokio::time::timeout_at(limit, self.collector.next_event()).await else {
                 break;
             };
-            if let Notice::Closed { name, link, .. } = notice {
+            if let NodeEvent::Closed { name, link, .. } = event {
                 self.take_closed(&name, link);
             }
         }
@@ -341,29 +340,27 @@ impl<B: Backend> Conductor<B> {
     // ---- orders ----
 
     /// Sends an order. Returns false if the node is not connected, or if its queue of orders is full.
-    pub(super) fn order(&self, name: &str, order: Order) -> bool {
+    pub(super) fn order(&self, name: &str, order: NodeOrder) -> bool {
         let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
-        link.is_some_and(|link| link.send(order).is_ok())
+        link.is_some_and(|link| link.send_order(order))
     }
 
-    /// Does the same as [`Self::order`], for an order that was added in a later version of the protocol. Returns an
-    /// error if the node's executable is too old to understand the order.
-    pub(super) fn order_detailed(&self, name: &str, order: DetailedOrder) -> Result<bool, BackendError> {
+    /// Does the same as [`Self::order`], but returns an error if the node's executable is too old to understand the
+    /// order.
+    pub(super) fn order_if_understood(&self, name: &str, order: NodeOrder) -> Result<bool, BackendError> {
         let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else {
             return Ok(false);
         };
         if link.understands(&order) {
-            return Ok(link.send_detailed(order));
+            return Ok(link.send_order(order));
         }
 
         let (what, remedy) = match order {
-            DetailedOrder::Extended(_) => (
+            NodeOrder::LoseInBursts { .. } => (
                 "a loss in bursts",
                 "let the network lose the datagrams, with place = \"network\"",
             ),
-            DetailedOrder::StartFault { .. } => {
-                ("this fault", "let the network carry it out, with place = \"network\"")
-            }
+            NodeOrder::StartFault { .. } => ("this fault", "let the network carry it out, with place = \"network\""),
             _ => ("application traffic", "use the hearsay-node of this version"),
         };
         Err(BackendError::new(
@@ -403,7 +400,7 @@ impl<B: Backend> Conductor<B> {
     /// Orders a node to send its new records. The order also acknowledges the records that are stored already.
     fn order_collect(&self, name: &str) {
         // A node that is not connected now gets the order when it returns (see `take_hello`).
-        self.order(name, Order::Collect { acknowledged: self.store.next(name) });
+        self.order(name, NodeOrder::Collect { acknowledged: self.store.next(name) });
     }
 
     /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles
@@ -411,7 +408,7 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn barrier(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         for name in names {
             self.views.remove(name);
-            self.order(name, Order::View { list: false });
+            self.order(name, NodeOrder::View { list: false });
         }
 
         let limit = Instant::now() + Duration::from_secs(2);
@@ -434,7 +431,7 @@ impl<B: Backend> Conductor<B> {
             self.check_lost()?;
         }
 
-        match tokio::time::timeout_at(target, self.collector.next_any()).await {
+        match tokio::time::timeout_at(target, self.collector.next_event()).await {
             Ok(notice) => self.take(notice)?,
             Err(_) if lost.is_some() => self.check_lost()?,
             Err(_) => {}
@@ -446,7 +443,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Handles the notices that have arrived already.
     pub(super) fn drain(&mut self) -> Result<(), ExperimentError> {
-        while let Some(notice) = self.collector.try_next_any() {
+        while let Some(notice) = self.collector.try_next_event() {
             self.take(notice)?;
         }
         self.display.table(&self.fleet);
@@ -471,35 +468,27 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles one message from the collector.
-    fn take(&mut self, notice: AnyNotice) -> Result<(), ExperimentError> {
-        match notice {
-            Any::Basic(notice) => return self.take_basic(notice),
-            Any::Extended((name, ExtendedReport::Backlog { updates })) => drop(self.backlogs.insert(name, updates)),
-            Any::Extended((name, ExtendedReport::Request { outage })) => return self.take_request(name, outage),
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Handles a message that is not an extended report.
-    fn take_basic(&mut self, notice: Notice) -> Result<(), ExperimentError> {
-        match notice {
-            Notice::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
-            Notice::Report { name, link, at_ns, report } => {
+    fn take(&mut self, event: NodeEvent) -> Result<(), ExperimentError> {
+        match event {
+            NodeEvent::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
+            NodeEvent::Report { name, link, at_ns, report } => {
                 let current = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
-                // Reports of an old connection are ignored, because the node sends them again over the new one.
-                if current == Some(link) {
+                let is_sent_once = matches!(report, NodeReport::Backlog { .. } | NodeReport::Request { .. });
+
+                // The other reports of an old connection are ignored, because the node sends them again over the new
+                // one.
+                if is_sent_once || current == Some(link) {
                     self.take_report(name, at_ns, report)
                 } else {
                     Ok(())
                 }
             }
-            Notice::Closed { name, link, at_ns } => {
+            NodeEvent::Closed { name, link, at_ns } => {
                 self.closed_at_ns.insert(name.clone(), at_ns);
                 self.take_closed(&name, link);
                 Ok(())
             }
-            Notice::Refused { peer, name, reason } => {
+            NodeEvent::Refused { peer, name, reason } => {
                 let who = name.map_or_else(|| peer.to_string(), |name| format!("{name} ({peer})"));
                 self.warn_peer(format!("control connection of {who} refused: {reason}"))
             }
@@ -555,9 +544,9 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles a report of the node `name`, which the master read at the time `at_ns`.
-    fn take_report(&mut self, name: String, at_ns: u64, report: Report) -> Result<(), ExperimentError> {
+    fn take_report(&mut self, name: String, at_ns: u64, report: NodeReport) -> Result<(), ExperimentError> {
         match report {
-            Report::Record { record } => {
+            NodeReport::Record { record } => {
                 // A record that was seen before is ignored. Repeating the receipt of an event would be harmless, but
                 // old member states would replace newer ones.
                 if record.number >= self.store.next(&name) {
@@ -566,7 +555,7 @@ impl<B: Backend> Conductor<B> {
                 }
             }
 
-            Report::Collected { next } => {
+            NodeReport::Collected { next } => {
                 let stored = self.store.next(&name);
                 if next > stored {
                     self.warn(format!("{name} reports {next} records, but {stored} arrived"))?;
@@ -579,14 +568,14 @@ impl<B: Backend> Conductor<B> {
                 }
             }
 
-            Report::View { alive, members } => {
+            NodeReport::View { alive, members } => {
                 if !members.is_empty() {
                     self.view_lists.insert(name.clone(), members);
                 }
                 self.views.insert(name, alive);
             }
 
-            Report::Clock { sent_ns, clock_ns } => {
+            NodeReport::Clock { sent_ns, clock_ns } => {
                 let exchange = Exchange { sent_ns, remote_ns: clock_ns, received_ns: at_ns };
                 let exchanges = self.clocks.entry(name).or_default();
                 if exchanges.len() < EXCHANGES {
@@ -595,15 +584,20 @@ impl<B: Backend> Conductor<B> {
             }
 
             // A program's adapter refuses an order only if the program has failed. The first such failure ends the run.
-            Report::Refused { reason } if self.program().is_some() => {
+            NodeReport::Refused { reason } if self.program().is_some() => {
                 tracing::error!(name, reason, "the program failed");
                 if !std::mem::replace(&mut self.has_failed_program, true) {
                     return Err(BackendError::new(&name, format!("{reason} (see nodes/{name}.log)")).into());
                 }
             }
-            Report::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,
+            NodeReport::Refused { reason } => self.warn(format!("{name} refused an order: {reason}"))?,
+            NodeReport::Backlog { updates } => {
+                self.backlogs.insert(name, updates);
+            }
+            NodeReport::Request { outage } => self.take_request(name, outage)?,
+
             // The collector accepts these only during the handshake, and never forwards them.
-            Report::Hello { .. } | Report::Proof { .. } => {}
+            NodeReport::Hello { .. } | NodeReport::Proof { .. } => {}
         }
         Ok(())
     }
@@ -632,7 +626,7 @@ impl<B: Backend> Conductor<B> {
             self.clocks.remove(&name);
             let limit = Instant::now() + Duration::from_secs(5);
             for done in 1..=EXCHANGES {
-                self.order(&name, Order::ReadClock { sent_ns: clock::now_ns() });
+                self.order(&name, NodeOrder::ReadClock { sent_ns: clock::now_ns() });
                 while self.clocks.get(&name).map_or(0, Vec::len) < done && Instant::now() < limit {
                     self.pump(limit).await?;
                 }

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock;
+use event_log::control::complete::NodeOrder;
 use event_log::control::extended::{Any, Outage};
-use event_log::control::{Order, detailed};
 use event_log::plan::schedule::Strike;
 use event_log::plan::{Action, Crash, Place};
 use event_log::record::{APPLICATION_FAULTS, RecordBody};
@@ -223,11 +223,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Orders a node to start a fault. Returns false if the node is not connected.
     pub(super) fn order_fault(&self, name: &str, fault: u32, model: &Fault<SocketAddr>) -> Result<bool, BackendError> {
-        match detailed::order_for(fault, model) {
-            Any::Basic(order) => Ok(self.order(name, order)),
-            Any::Extended(order) => self.order_detailed(name, order),
-            _ => unreachable!("an order is of one of these sets"),
-        }
+        self.order_if_understood(name, NodeOrder::for_fault(fault, model))
     }
 
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
@@ -244,7 +240,7 @@ impl<B: Backend> Conductor<B> {
             self.tell_ordered(strike, name)?;
             if self.place_of(strike) == Place::Network {
                 self.order_by_datagram(name, strike.fault, Outage::Leave).await?;
-            } else if !self.order(name, Order::Leave) {
+            } else if !self.order(name, NodeOrder::Leave) {
                 self.warn(format!("{name} does not leave: it is not connected just now"))?;
                 continue;
             }

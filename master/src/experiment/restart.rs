@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::Order;
+use event_log::control::complete::NodeOrder;
 use netem::Fault;
 use netem::spec::Span;
 use tokio::time::Instant;
@@ -93,7 +93,7 @@ impl<B: Backend> Conductor<B> {
                     node.state = State::Alive;
                     self.start_traffic(&[name])?;
                 }
-                State::Joining if is_time => drop(self.order(&name, Order::View { list: false })),
+                State::Joining if is_time => drop(self.order(&name, NodeOrder::View { list: false })),
                 _ => {}
             }
         }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::control::Order;
+use event_log::control::complete::NodeOrder;
 use event_log::plan::{Action, Run, RunKey, origins};
 use event_log::record::{EventKey, RecordBody};
 use tokio::time::Instant;
@@ -109,7 +109,7 @@ impl<B: Backend> Conductor<B> {
     /// Ends all faults, collects the last records, and records that the run is complete.
     async fn end_run(&mut self) -> Result<(), ExperimentError> {
         for name in self.fleet.living() {
-            self.order(name, Order::Heal);
+            self.order(name, NodeOrder::Heal);
         }
 
         let living = owned(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
@@ -169,7 +169,7 @@ impl<B: Backend> Conductor<B> {
         };
 
         let payload_bytes = self.plan().events.payload_bytes;
-        if !self.order(&origin, Order::StartEvent { index, payload_bytes }) {
+        if !self.order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
             return self.warn(text).map(|()| None);
         }

@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use event_log::control::detailed::DetailedOrder;
-use event_log::control::extended::ExtendedOrder;
+use event_log::control::complete::NodeOrder;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned};
@@ -49,10 +48,10 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         };
         let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
-        let order = DetailedOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
+        let order = NodeOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
 
         for name in names {
-            if !self.order_detailed(name, order.clone())? {
+            if !self.order_if_understood(name, order.clone())? {
                 self.warn(format!("{name} sends no requests: it is not connected just now"))?;
             }
         }
@@ -69,7 +68,7 @@ impl<B: Backend> Conductor<B> {
         loop {
             self.backlogs.clear();
             let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
-            let asked = links.filter(|link| link.send_extended(ExtendedOrder::Backlog)).count();
+            let asked = links.filter(|link| link.send_order(NodeOrder::Backlog)).count();
 
             let next = Instant::now() + BACKLOG_INTERVAL;
             while self.backlogs.len() < asked && Instant::now() < deadline {

@@ -207,7 +207,7 @@ impl<B: Backend> Conductor<B> {
 
         // Queued messages are dropped, so that nodes that were still connecting are not mistaken for nodes of the next
         // cluster.
-        while self.collector.try_next_any().is_some() {}
+        while self.collector.try_next_event().is_some() {}
 
         (self.fleet, self.knowledge) = (Fleet::default(), Knowledge::default());
         (self.run, self.run_start) = (None, None);

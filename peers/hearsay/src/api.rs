@@ -11,7 +11,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
 use event_log::control::Impairment;
-use event_log::control::extended::{ExtendedReport, Outage};
+use event_log::control::complete::NodeReport;
+use event_log::control::extended::Outage;
 use gossip_node::http::{self, Body, Listen, Problem};
 use gossip_node::{Agent, Error};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
@@ -124,7 +125,7 @@ impl Faults {
 async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: Outage) -> Result<StatusCode, Problem> {
     match master {
         Some(master) => master
-            .try_send(ExtendedReport::Request { outage })
+            .try_send(NodeReport::Request { outage })
             .map_err(|_| Problem::new(429, "no room", "too many requests wait for the master: try again later"))?,
         None => {
             agent

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
-use event_log::control::extended::ExtendedReport;
+use event_log::control::complete::NodeReport;
 use event_log::token;
 use gossip_node::Agent;
 use tokio::process::{Child, Command};
@@ -31,7 +31,7 @@ const GUARD: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
 /// The channel for reports to the master, which conducts the experiment. `None` if the node has no master.
-pub(crate) type Master = Option<mpsc::Sender<ExtendedReport>>;
+pub(crate) type Master = Option<mpsc::Sender<NodeReport>>;
 
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
 #[derive(Debug)]

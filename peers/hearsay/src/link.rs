@@ -1,16 +1,16 @@
 //! Maintains the TCP connection from a node to the *master*, the program that conducts an experiment.
 //!
 //! A background task connects, authenticates and reconnects. It passes the master's *orders* to the node over one
-//! channel, and takes the node's *reports* from another. Both travel as lines of JSON. *Extended* orders and reports
-//! are those that the exhaustive enums `Order` and `Report` have no variant for.
+//! channel, and takes the node's *reports* from another. Both travel as lines of JSON. Most reports belong to one
+//! connection, and are dropped with it. The *extended* ones, which schema 1.4 added, wait for the next connection.
 
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock::now_ns;
-use event_log::control::detailed::DetailedOrder;
-use event_log::control::extended::{Any, ExtendedHello, ExtendedReport};
+use event_log::control::complete::{NodeOrder, NodeReport};
+use event_log::control::extended::ExtendedHello;
 use event_log::control::{Order, Report};
 use event_log::lines::LineReader;
 use event_log::token::{self, Side, Token};
@@ -52,8 +52,24 @@ pub enum Message {
     Lost,
 }
 
-/// Either a [`Message`], or an extended order, for which `Message` has no variant.
-pub(crate) type AnyMessage = Any<Message, DetailedOrder>;
+/// This crate's own form of a [`Message`], which can carry every order of the protocol.
+#[derive(Debug)]
+pub(crate) enum LinkEvent {
+    Connected(mpsc::Sender<Report>),
+    Order(NodeOrder),
+    Lost,
+}
+
+impl LinkEvent {
+    /// Converts to the released type, or returns `None` for an order that this type cannot express.
+    fn into_message(self) -> Option<Message> {
+        match self {
+            Self::Connected(reports) => Some(Message::Connected(reports)),
+            Self::Order(order) => order.into_released().map(Message::Order),
+            Self::Lost => Some(Message::Lost),
+        }
+    }
+}
 
 /// Keeps a connection to the master for as long as the returned receiver lives, and sends `hello` on each new
 /// connection. If this process has a [`Token`] in its environment, it obeys only a master that proves that it knows the
@@ -69,7 +85,7 @@ pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
                 Some(message) = messages.recv() => message,
                 () = basic.closed() => return,
             };
-            if let Any::Basic(message) = message {
+            if let Some(message) = message.into_message() {
                 let _ = basic.send(message).await;
             }
         }
@@ -78,20 +94,17 @@ pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
     receiver
 }
 
-/// Does the same as [`connect`], but also passes on extended orders, and returns a sender for extended reports. Those
+/// Does the same as [`connect`], but passes on every order, and returns a sender for extended reports. Those
 /// reports are queued while there is no connection.
 pub(crate) fn connect_extended(
     master: SocketAddr,
     hello: Report,
-) -> (mpsc::Receiver<AnyMessage>, mpsc::Sender<ExtendedReport>) {
+) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
     keep_connected(master, ExtendedHello::new(hello, true))
 }
 
 /// Spawns the task that connects to the master, and reconnects with exponential backoff.
-fn keep_connected(
-    master: SocketAddr,
-    hello: ExtendedHello,
-) -> (mpsc::Receiver<AnyMessage>, mpsc::Sender<ExtendedReport>) {
+fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
     let (messages, receiver) = mpsc::channel(ORDERS_MAX);
     let (sender, mut extended) = mpsc::channel(ORDERS_MAX);
     let token = Token::from_environment();
@@ -111,7 +124,7 @@ fn keep_connected(
                     // not keep such a node alive.
                     if welcome {
                         pause = RETRY_MIN;
-                        if messages.send(Any::Basic(Message::Lost)).await.is_err() {
+                        if messages.send(LinkEvent::Lost).await.is_err() {
                             return;
                         }
                     }
@@ -134,8 +147,8 @@ async fn serve(
     stream: TcpStream,
     hello: &ExtendedHello,
     token: Option<&Token>,
-    messages: &mpsc::Sender<AnyMessage>,
-    extended: &mut mpsc::Receiver<ExtendedReport>,
+    messages: &mpsc::Sender<LinkEvent>,
+    extended: &mut mpsc::Receiver<NodeReport>,
     welcome: &mut bool,
 ) -> String {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| notice_silence(&stream)) {
@@ -181,7 +194,7 @@ fn notice_silence(stream: &TcpStream) -> io::Result<()> {
 async fn write_reports(
     mut write: OwnedWriteHalf,
     mut outgoing: mpsc::Receiver<Report>,
-    extended: &mut mpsc::Receiver<ExtendedReport>,
+    extended: &mut mpsc::Receiver<NodeReport>,
     mut is_welcome: watch::Receiver<bool>,
 ) -> String {
     let mut lines = Vec::new();
@@ -225,7 +238,7 @@ async fn read_orders(
     mut lines: LineReader<OwnedReadHalf>,
     reports: mpsc::Sender<Report>,
     token: Option<&Token>,
-    messages: &mpsc::Sender<AnyMessage>,
+    messages: &mpsc::Sender<LinkEvent>,
     welcomed: &watch::Sender<bool>,
 ) -> String {
     let challenge = token::challenge();
@@ -240,13 +253,8 @@ async fn read_orders(
             Err(error) => return error.to_string(),
         };
 
-        let order = match Any::<Order, DetailedOrder>::parse(line) {
-            Ok(Any::Basic(order)) => order,
-            Ok(Any::Extended(order)) if proven => {
-                let _ = messages.send(Any::Extended(order)).await;
-                continue;
-            }
-            Ok(_) => return format!("the master does not know the token in {}", token::VARIABLE),
+        let order = match serde_json::from_slice::<NodeOrder>(line) {
+            Ok(order) => order,
             Err(error) => {
                 let text = String::from_utf8_lossy(&line[..line.len().min(80)]).into_owned();
                 return format!("the master sent {text:?}, which is no order: {error}");
@@ -254,15 +262,13 @@ async fn read_orders(
         };
 
         let message = match order {
-            Order::Challenge { challenge: theirs } => {
+            NodeOrder::Challenge { challenge: theirs } => {
                 let Some(token) = token else {
                     let reason = format!(
                         "it demands the token of its run, which {} does not have",
                         token::VARIABLE
                     );
-                    let _ = messages
-                        .send(Any::Basic(Message::Order(Order::Reject { reason })))
-                        .await;
+                    let _ = messages.send(LinkEvent::Order(NodeOrder::Reject { reason })).await;
                     return "this node has no token".to_owned();
                 };
 
@@ -271,31 +277,31 @@ async fn read_orders(
                 expected = Some(token.prove(Side::Master, &challenge, &theirs));
                 continue;
             }
-            Order::Proof { proof } if expected == Some(proof) => {
+            NodeOrder::Proof { proof } if expected == Some(proof) => {
                 proven = true;
                 continue;
             }
 
             // A rejection is accepted without proof. That gives away nothing, because any program at this address could
             // also end this node by staying silent.
-            order @ Order::Reject { .. } => Message::Order(order),
+            order @ NodeOrder::Reject { .. } => LinkEvent::Order(order),
             _ if !proven => return format!("the master does not know the token in {}", token::VARIABLE),
 
             // The master asks for the current time, so the response must be immediate. The agent may be busy, and is
             // bypassed.
-            Order::ReadClock { sent_ns } => {
+            NodeOrder::ReadClock { sent_ns } => {
                 let _ = reports.try_send(Report::Clock { sent_ns, clock_ns: now_ns() });
                 continue;
             }
 
-            Order::Welcome => {
+            NodeOrder::Welcome => {
                 welcomed.send_replace(true);
-                Message::Connected(reports.clone())
+                LinkEvent::Connected(reports.clone())
             }
-            order => Message::Order(order),
+            order => LinkEvent::Order(order),
         };
 
-        if messages.send(Any::Basic(message)).await.is_err() {
+        if messages.send(message).await.is_err() {
             return "the agent has ended".to_owned();
         }
     }

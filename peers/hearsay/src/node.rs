@@ -8,9 +8,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
-use event_log::control::detailed::DetailedOrder;
-use event_log::control::extended::{Any, ExtendedOrder, ExtendedReport};
-use event_log::control::{Order, Report};
+use event_log::control::Report;
+use event_log::control::complete::{NodeOrder, NodeReport};
 use event_log::token::Token;
 use gossip_core::{Command, CommandError, Instant};
 use gossip_node::compat::{self, Overrides};
@@ -25,7 +24,7 @@ use crate::application::{self, Application};
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
-use crate::link::{self, AnyMessage, Message};
+use crate::link::{self, LinkEvent};
 use crate::obey::Obedience;
 use crate::recording::RecordingFile;
 use crate::records::Reports;
@@ -86,7 +85,7 @@ struct Node {
     laboratory: Laboratory,
     reports: Reports,
     /// The channel for the reports that `Report` has no variant for. `None` without a master.
-    extended: Option<mpsc::Sender<ExtendedReport>>,
+    extended: Option<mpsc::Sender<NodeReport>>,
     /// The plan's application traffic, once the master has started it.
     traffic: Option<traffic::Running>,
 }
@@ -154,7 +153,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
     loop {
         let flow = tokio::select! {
             message = next_message(&mut messages) => {
-                if matches!(message, Any::Basic(Message::Lost)) {
+                if matches!(message, LinkEvent::Lost) {
                     orphaned = tokio::time::Instant::now() + patience;
                 }
                 node.on_message(message).await?
@@ -191,56 +190,21 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
 }
 
 impl Node {
-    async fn on_message(&mut self, message: AnyMessage) -> Result<Flow, NodeError> {
+    async fn on_message(&mut self, message: LinkEvent) -> Result<Flow, NodeError> {
         match message {
-            Any::Basic(Message::Connected(reports)) => self.reports.connected(reports),
-            Any::Basic(Message::Lost) => self.reports.lost(),
-            Any::Basic(Message::Order(Order::Reject { reason })) => return Err(NodeError::Rejected(reason)),
-            Any::Basic(Message::Order(order)) => return Ok(self.on_order(order).await?),
-            Any::Extended(order) => self.on_extended_order(order).await?,
-            _ => {}
+            LinkEvent::Connected(reports) => self.reports.connected(reports),
+            LinkEvent::Lost => self.reports.lost(),
+            LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
+            LinkEvent::Order(order) => return Ok(self.on_order(order).await?),
         }
         Ok(Flow::Continue)
     }
 
-    /// Carries out one of the newer orders that `Order` has no variant for.
-    async fn on_extended_order(&mut self, order: DetailedOrder) -> Result<(), Error> {
-        debug!(?order, "ordered");
-        match order {
-            DetailedOrder::StartFault { fault, model } => {
-                let laboratory = self.laboratory.clone();
-                self.agent
-                    .with(move |_| laboratory.lock().start_fault(now(), fault, &model))
-                    .await?;
-            }
-            DetailedOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
-                self.traffic =
-                    Some(traffic::Running::start(&self.agent, &self.laboratory, traffic, seed, nodes).await?);
-            }
-            DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst }) => {
-                let laboratory = self.laboratory.clone();
-                self.agent
-                    .with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst))
-                    .await?;
-            }
-            DetailedOrder::Extended(ExtendedOrder::Backlog) => {
-                let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
-                if let Some(extended) = &self.extended {
-                    let _ = extended.try_send(ExtendedReport::Backlog { updates: updates as u64 });
-                }
-            }
-            _ => self
-                .reports
-                .send(Report::Refused { reason: format!("{order:?} is not supported") }),
-        }
-        Ok(())
-    }
-
-    async fn on_order(&mut self, order: Order) -> Result<Flow, Error> {
+    async fn on_order(&mut self, order: NodeOrder) -> Result<Flow, Error> {
         debug!(?order, "ordered");
         let laboratory = self.laboratory.clone();
         match order {
-            Order::Join { mut seeds } => {
+            NodeOrder::Join { mut seeds } => {
                 seeds.truncate(gossip_core::SEEDS_MAX);
                 if let Err(error) = self
                     .agent
@@ -251,7 +215,7 @@ impl Node {
                 }
             }
 
-            Order::StartEvent { index, payload_bytes } => {
+            NodeOrder::StartEvent { index, payload_bytes } => {
                 let start = move |driver: &mut Driver| start_event(driver, &laboratory, index, payload_bytes);
                 if let Err(error) = self.agent.with(start).await? {
                     self.reports
@@ -261,15 +225,40 @@ impl Node {
 
             // The fault is started in the agent's own task, so that the agent's driver then sees the fault's new
             // deadline.
-            Order::Impair { fault, impairment } => {
+            NodeOrder::Impair { fault, impairment } => {
                 self.agent
                     .with(move |_| laboratory.lock().impair(now(), fault, impairment))
                     .await?;
             }
-            Order::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
-            Order::Leave => return Ok(Flow::Leave),
+            NodeOrder::LoseInBursts { fault, loss, burst } => {
+                self.agent
+                    .with(move |_| laboratory.lock().lose_in_bursts(now(), fault, loss, burst))
+                    .await?;
+            }
+            NodeOrder::StartFault { fault, model } => {
+                self.agent
+                    .with(move |_| laboratory.lock().start_fault(now(), fault, &model))
+                    .await?;
+            }
+            NodeOrder::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
 
-            Order::Collect { acknowledged } => {
+            NodeOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
+                let running = traffic::Running::start(&self.agent, &laboratory, traffic, seed, nodes).await?;
+                self.traffic = Some(running);
+            }
+            NodeOrder::StartTraffic { .. } | NodeOrder::Init { .. } => {
+                self.reports
+                    .send(Report::Refused { reason: format!("{order:?} is not supported") });
+            }
+
+            NodeOrder::Backlog => {
+                let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
+                if let Some(extended) = &self.extended {
+                    let _ = extended.try_send(NodeReport::Backlog { updates: updates as u64 });
+                }
+            }
+
+            NodeOrder::Collect { acknowledged } => {
                 let counters = self.agent.counters().await?;
                 let mut inside = laboratory.lock();
                 inside.records.acknowledge(acknowledged);
@@ -277,7 +266,7 @@ impl Node {
                 self.reports.send_records(&inside.records);
             }
 
-            Order::View { list } => {
+            NodeOrder::View { list } => {
                 let view = move |driver: &mut Driver| {
                     let live = driver.node().members().filter(|member| member.state.is_live());
                     let members = if list {
@@ -290,27 +279,28 @@ impl Node {
                 self.reports.send(self.agent.with(view).await?);
             }
 
-            Order::HoldClock { duration } => {
+            NodeOrder::HoldClock { duration } => {
                 self.agent
                     .with(move |_| laboratory.lock().hold_clock(now(), duration.get()))
                     .await?;
             }
-            Order::Stop => return Ok(Flow::Stop),
+            NodeOrder::Leave => return Ok(Flow::Leave),
+            NodeOrder::Stop => return Ok(Flow::Stop),
 
             // The connection task (`link`) handles these orders itself, except for `Reject`, which `on_message`
             // handles.
-            Order::Challenge { .. }
-            | Order::Proof { .. }
-            | Order::Welcome
-            | Order::Reject { .. }
-            | Order::ReadClock { .. } => {}
+            NodeOrder::Challenge { .. }
+            | NodeOrder::Proof { .. }
+            | NodeOrder::Welcome
+            | NodeOrder::Reject { .. }
+            | NodeOrder::ReadClock { .. } => {}
         }
         Ok(Flow::Continue)
     }
 
     /// Leaves the cluster gracefully, and waits until the master has the last records or no longer wants them, but at
     /// most for `FLUSH_MAX`.
-    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> Result<(), NodeError> {
+    async fn leave(mut self, messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> Result<(), NodeError> {
         if let Some(traffic) = self.traffic.take() {
             traffic.stop(&self.agent).await?;
         }
@@ -323,8 +313,8 @@ impl Node {
         let done = async {
             while self.reports.is_connected() {
                 match next_message(messages).await {
-                    Any::Basic(Message::Lost | Message::Order(Order::Stop)) => return,
-                    Any::Basic(Message::Order(Order::Collect { acknowledged })) if acknowledged >= next => return,
+                    LinkEvent::Lost | LinkEvent::Order(NodeOrder::Stop) => return,
+                    LinkEvent::Order(NodeOrder::Collect { acknowledged }) if acknowledged >= next => return,
                     _ => {}
                 }
             }
@@ -356,7 +346,7 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Waits for the next message from the master. Never returns if there is no master, or if the channel is closed.
-async fn next_message(messages: &mut Option<mpsc::Receiver<AnyMessage>>) -> AnyMessage {
+async fn next_message(messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> LinkEvent {
     match messages {
         Some(receiver) => match receiver.recv().await {
             Some(message) => message,

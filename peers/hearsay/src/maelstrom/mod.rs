@@ -14,10 +14,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
-use event_log::control::detailed::DetailedOrder;
-use event_log::control::extended::{Any, ExtendedOrder, ExtendedReport};
-use event_log::control::{Order, Report};
+use event_log::control::Report;
+use event_log::control::complete::{NodeOrder, NodeReport};
 use event_log::lines::LineError;
+use event_log::plan::Topology;
 use event_log::record::{EventKey, RecordBody, Via};
 use event_log::token::Token;
 use gossip_core::Instant;
@@ -32,7 +32,7 @@ use self::session::{DATAGRAM_MAX, Output, Session};
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
-use crate::link::{self, AnyMessage, Message};
+use crate::link::{self, LinkEvent};
 use crate::node::{NodeError, now};
 use crate::obey::Obedience;
 use crate::records::Reports;
@@ -59,7 +59,7 @@ struct Adapter {
     counters: Counters,
     reports: Reports,
     /// The channel for the reports that `Report` has no variant for.
-    extended: mpsc::Sender<ExtendedReport>,
+    extended: mpsc::Sender<NodeReport>,
     /// Addresses of all nodes, by index. Empty until the master has sent them.
     nodes: Vec<SocketAddr>,
     /// The conversation with the program. `None` until the master has sent the list of nodes.
@@ -151,7 +151,7 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
 /// Runs the event loop until the master stops or rejects the node, or until there has been no master for `patience`.
 async fn serve(
     mut adapter: Adapter,
-    mut messages: mpsc::Receiver<AnyMessage>,
+    mut messages: mpsc::Receiver<LinkEvent>,
     mut timer: Timer,
     master: SocketAddr,
     patience: Duration,
@@ -182,8 +182,8 @@ async fn serve(
             Some(line) = async { Some(adapter.process.as_mut()?.exchange(input).await) } => adapter.on_line(line).await,
             _ = adapter.socket.readable(), if takes_datagrams => {}
             Some(message) = messages.recv() => match message {
-                Any::Basic(Message::Order(Order::Stop)) => return Ok(()),
-                Any::Basic(Message::Order(Order::Reject { reason })) => return Err(NodeError::Rejected(reason)),
+                LinkEvent::Order(NodeOrder::Stop) => return Ok(()),
+                LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
                 message => {
                     orphaned = now() + patience;
                     adapter.on_message(message);
@@ -318,41 +318,36 @@ impl Adapter {
     }
 
     /// Handles a message from the connection to the master.
-    fn on_message(&mut self, message: AnyMessage) {
+    fn on_message(&mut self, message: LinkEvent) {
         match message {
-            Any::Basic(Message::Connected(reports)) => self.reports.connected(reports),
-            Any::Basic(Message::Lost) => self.reports.lost(),
-            Any::Basic(Message::Order(order)) => self.on_order(order),
-            Any::Extended(DetailedOrder::Init { nodes, topology }) if self.session.is_none() => {
-                let Some(own) = nodes.iter().position(|node| *node == self.address) else {
-                    return self.fail("is not among the nodes of its master".to_owned());
-                };
-                self.session = Some(Session::new(
-                    since_boot(now()),
-                    own as u32,
-                    nodes.len() as u32,
-                    topology,
-                ));
-                self.nodes = nodes;
-            }
-            Any::Extended(DetailedOrder::StartFault { fault, model }) => {
-                self.laboratory.lock().start_fault(now(), fault, &model);
-            }
-            Any::Extended(DetailedOrder::Extended(ExtendedOrder::LoseInBursts { fault, loss, burst })) => {
-                self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
-            }
-            Any::Extended(DetailedOrder::Extended(ExtendedOrder::Backlog)) => {
-                // The master asks how many membership updates are still being gossiped. A program has none.
-                let _ = self.extended.try_send(ExtendedReport::Backlog { updates: 0 });
-            }
-            other => self.fail(format!("cannot carry out {other:?}")),
+            LinkEvent::Connected(reports) => self.reports.connected(reports),
+            LinkEvent::Lost => self.reports.lost(),
+            LinkEvent::Order(order) => self.on_order(order),
         }
     }
 
-    fn on_order(&mut self, order: Order) {
+    /// Begins the session with the program, which the master's order `Init` describes.
+    fn start_session(&mut self, nodes: Vec<SocketAddr>, topology: Topology) {
+        let Some(own) = nodes.iter().position(|node| *node == self.address) else {
+            return self.fail("is not among the nodes of its master".to_owned());
+        };
+
+        self.session = Some(Session::new(
+            since_boot(now()),
+            own as u32,
+            nodes.len() as u32,
+            topology,
+        ));
+        self.nodes = nodes;
+    }
+
+    fn on_order(&mut self, order: NodeOrder) {
+        let has_session = self.session.is_some();
         let ready = self.session.as_mut().filter(|session| session.is_ready());
+
         match (order, ready) {
-            (Order::StartEvent { index, .. }, Some(session)) => {
+            (NodeOrder::Init { nodes, topology }, _) if !has_session => self.start_session(nodes, topology),
+            (NodeOrder::StartEvent { index, .. }, Some(session)) => {
                 let payload_bytes = session.broadcast(index).to_string().len() as u32;
                 let event = EventKey::new(self.address, index.into());
                 self.laboratory
@@ -360,13 +355,17 @@ impl Adapter {
                     .records
                     .record(now_ns(), RecordBody::EventStarted { event, index, payload_bytes });
             }
-            (Order::Impair { fault, impairment }, _) => self.laboratory.lock().impair(now(), fault, impairment),
-            (Order::Heal, _) => self.laboratory.lock().heal(now()),
-            (Order::Collect { acknowledged }, _) => {
+            (NodeOrder::Impair { fault, impairment }, _) => self.laboratory.lock().impair(now(), fault, impairment),
+            (NodeOrder::LoseInBursts { fault, loss, burst }, _) => {
+                self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
+            }
+            (NodeOrder::StartFault { fault, model }, _) => self.laboratory.lock().start_fault(now(), fault, &model),
+            (NodeOrder::Heal, _) => self.laboratory.lock().heal(now()),
+            (NodeOrder::Collect { acknowledged }, _) => {
                 self.laboratory.lock().records.acknowledge(acknowledged);
                 self.is_collecting = true;
             }
-            (Order::View { list }, ready) => {
+            (NodeOrder::View { list }, ready) => {
                 let members = if ready.is_some() {
                     self.nodes.clone()
                 } else {
@@ -377,6 +376,10 @@ impl Adapter {
                     alive,
                     members: if list { members } else { Vec::new() },
                 });
+            }
+            (NodeOrder::Backlog, _) => {
+                // The master asks how many membership updates are still being gossiped. A program has none.
+                let _ = self.extended.try_send(NodeReport::Backlog { updates: 0 });
             }
             (other, _) => self.fail(format!("cannot carry out {other:?}")),
         }
