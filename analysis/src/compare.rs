@@ -180,13 +180,13 @@ impl Comparison {
 /// Returns notes that warn the reader if the results' nodes were configured differently, used a behaviour that has
 /// since been removed, or ran another program than Hearsay.
 fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
-    let removed = |extras: &Extras| event_log::compat::manifest::removed(&extras.plan.plan);
+    let removed = |extras: &Extras| event_log::compat::manifest::removed(extras.plan.as_released());
     // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {
         let all = results
             .iter()
             .map(|(_, it)| it)
-            .filter(|it| it.plan.plan.setting(name).is_some() && it.program(name).is_none());
+            .filter(|it| it.plan.as_released().setting(name).is_some() && it.program(name).is_none());
         let all: Vec<_> = all
             .map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it)))
             .collect();

@@ -147,8 +147,8 @@ impl Measurement {
     pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Self, GateError> {
         let (mut plan, keys) = (plan.clone(), keys_of(plan));
         plan.extensions.idle = netem::spec::Span::default();
-        let planned = plan.plan.events.count;
-        let limit_ns = plan.plan.events.limit.get().as_nanos() as u64;
+        let planned = plan.events().count;
+        let limit_ns = plan.events().limit.get().as_nanos() as u64;
 
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
         let mut meter = Meter::new(show);
@@ -172,7 +172,7 @@ impl Measurement {
                 metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);
             }
 
-            plan.plan.seed = plan.plan.seed.wrapping_add(1);
+            plan.set_root_seed(plan.root_seed().wrapping_add(1));
         }
 
         let mut table = Table::with_columns((0..METRICS.len()).collect());

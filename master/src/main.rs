@@ -210,7 +210,7 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
         "{} is a valid plan: {} runs of {} events\n",
         path.display(),
         runs.len(),
-        plan.plan.events.count
+        plan.events().count
     );
     for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {
         let faults = plan.describe_faults(&key.setting);

@@ -105,7 +105,7 @@ impl State {
     /// Returns the state of a log that has only its manifest.
     pub(crate) fn new(manifest: ExtendedManifest) -> Self {
         let plan = manifest.plan();
-        let settings = plan.plan.settings.iter().map(|setting| setting.name.clone());
+        let settings = plan.settings().iter().map(|setting| setting.name.clone());
         Self {
             planned: manifest.runs(),
             with_program: settings.filter(|name| plan.program(name).is_some()).collect(),

@@ -101,7 +101,7 @@ impl Extras {
         } else {
             Ok(Plan {
                 protocol: plan.protocol(name).clone(),
-                ..plan.plan.clone()
+                ..plan.as_released().clone()
             })
         }
     }

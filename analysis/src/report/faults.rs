@@ -74,7 +74,7 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
     .sheet;
 
     if sheet.values.is_empty() {
-        let plan = &plan.plan;
+        let plan = plan.as_released();
         let networks = plan
             .settings
             .iter()

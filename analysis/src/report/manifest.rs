@@ -73,7 +73,7 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
 
 /// Adds a row for each thing that the plan asks for, by calling `row` with the row's name and value.
 fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
-    let plan = &extras.plan.plan;
+    let plan = extras.plan.as_released();
     if let Some(network) = &plan.network {
         row("network", network.to_string());
     }
@@ -155,7 +155,7 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
     }
 
     parts.extend(setting.network.as_ref().map(|network| format!("network: {network}")));
-    let own = Some(plan.protocol(name)).filter(|own| **own != plan.plan.protocol && program.is_none());
+    let own = Some(plan.protocol(name)).filter(|own| **own != plan.as_released().protocol && program.is_none());
     parts.extend(own.map(|own| format!("protocol: {}", keys(own))));
     parts.extend(program.map(|program| format!("program: {program}")));
     parts.extend(plan.traffic(name).map(|traffic| format!("traffic: {traffic}")));

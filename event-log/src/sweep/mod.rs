@@ -83,7 +83,7 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
     let plan = |it: &ExtendedManifest| {
         let mut plan = it.plan();
         // The effective seed is compared separately, and the command line may have overridden the plan's.
-        plan.plan.seed = 0;
+        plan.set_root_seed(0);
         serde_json::to_value(plan).expect("a plan is plain data, which JSON can hold")
     };
 

@@ -65,14 +65,13 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
 
     let mut rows = vec![output::header(HEADER)];
     for (number, (threads, plan)) in checked.iter().enumerate() {
-        output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.plan.name));
+        output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.name()));
         let reduce = |it: Measured| Cluster {
             all_know_ms: it.all_know_ms(),
             idle: it.idle.unwrap_or_default(),
             busy: it.busy,
         };
-        let runs =
-            measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.plan.name))?;
+        let runs = measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
             let clusters: Vec<&Cluster> = runs
@@ -118,7 +117,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
     let values = [time.value, low.max(0.0), high, slowest]
         .into_iter()
         .chain(traffic.map(|of| mean(of).value));
-    let names = [plan.plan.name.clone(), loss(plan, &key.setting).to_string()].into_iter();
+    let names = [plan.name().to_owned(), loss(plan, &key.setting).to_string()].into_iter();
     names
         .chain(values.map(|value| format!("{value:.2}")))
         .chain([key.size.to_string(), key.setting.clone()])
@@ -129,7 +128,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
 fn loss(plan: &ExtendedPlan, setting: &str) -> f64 {
     let in_network = plan
         .plan
-        .network_of(plan.plan.setting(setting).expect("a setting of the plan"))
+        .network_of(plan.as_released().setting(setting).expect("a setting of the plan"))
         .loss
         .value();
     let point = plan

@@ -31,7 +31,7 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
         .settings
         .iter()
         .filter_map(|setting| setting.network.as_ref())
-        .chain(&plan.plan.network);
+        .chain(&plan.as_released().network);
     if let Some(warning) = networks.filter_map(Network::warning).next() {
         output::warn(&format!("{}: {warning}", path.display()));
     }
@@ -46,13 +46,13 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
 
     let refused = |why: String| Err(format!("{}: {why}", folder.display()));
     let mut plan = manifest.plan();
-    if !plan.plan.application.is_empty() {
-        let application = plan.plan.application.join(" ");
+    if !plan.application().is_empty() {
+        let application = plan.application().join(" ");
         return refused(format!(
             "its nodes ran the application `{application}`, which cannot run in virtual time"
         ));
     }
-    if let Some(removed) = event_log::compat::manifest::removed(&plan.plan) {
+    if let Some(removed) = event_log::compat::manifest::removed(plan.as_released()) {
         return refused(format!(
             "it was made with {removed}, which this version cannot simulate"
         ));
@@ -64,31 +64,20 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
         ));
     }
 
-    remove_programs(&mut plan);
-    if plan.plan.settings.is_empty() {
+    // The simulator cannot run an external program.
+    plan.remove_program_settings();
+    if plan.settings().is_empty() {
         return refused("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
     }
     if is_of_serf(&log) {
         return refused("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
 
-    plan.plan.seed = manifest.manifest.seed;
+    plan.set_root_seed(manifest.manifest.seed);
     if manifest.manifest.backend != Backend::Sim {
         set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
     }
     Ok(plan)
-}
-
-/// Removes the settings whose nodes are an external program, which the simulator cannot run.
-fn remove_programs(plan: &mut ExtendedPlan) {
-    for index in (0..plan.plan.settings.len()).rev() {
-        if plan.program(&plan.plan.settings[index].name).is_some() {
-            plan.plan.settings.remove(index);
-            if index < plan.extensions.settings.len() {
-                plan.extensions.settings.remove(index);
-            }
-        }
-    }
 }
 
 /// Returns true if the first node that started in the log was a Serf agent.
@@ -114,13 +103,13 @@ fn is_of_serf(log: &Path) -> bool {
 
 /// Sets the latency of the settings that have no network of their own.
 pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
-    plan.plan.network.get_or_insert_default().latency = Latency::Constant(latency);
+    plan.network_mut().latency = Latency::Constant(latency);
 }
 
 /// Changes a plan to run `clusters` clusters of each size and setting, without idle time. These clusters give the band
 /// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
 pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
-    plan.plan.seed = netem::seed::child(plan.plan.seed, "band");
+    plan.set_root_seed(netem::seed::child(plan.root_seed(), "band"));
     (plan.extensions.repeat, plan.extensions.idle) = (clusters, Span::default());
     plan
 }

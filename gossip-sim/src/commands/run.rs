@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
         (None, Some(manifest), Some(folder)) => (manifest.plan(), folder),
         _ => unreachable!("the arguments have a plan or --resume"),
     };
-    plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
+    plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
     plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
 
     let mut sweep = Sweep::new(&plan, built(source));

@@ -50,7 +50,7 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     } else {
         plans::load(&arguments.plan)?
     };
-    plan.plan.seed = arguments.seed.unwrap_or(plan.plan.seed);
+    plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }

@@ -65,7 +65,7 @@ pub struct MemoryError {
 /// Estimates the peak memory of one run, in bytes. `docs/lab/simulation.md` compares the estimate with measurements.
 #[must_use]
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
-    let events = &plan.plan.events;
+    let events = plan.events();
     let joins = |action| {
         if let Action::Churn(it) = action {
             it.joins * it.duration.get().as_secs_f64()
@@ -96,7 +96,7 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
 
 /// Returns the actions of the faults in the run's setting.
 fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
-    plan.plan
+    plan.as_released()
         .setting(&run.key.setting)
         .into_iter()
         .flat_map(|setting| &setting.faults)

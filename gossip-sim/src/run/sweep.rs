@@ -151,7 +151,7 @@ impl<'a> Sweep<'a> {
     fn manifest(&self, started: SystemTime) -> ExtendedManifest {
         let mut manifest = describe(
             String::new(),
-            &self.plan.plan,
+            self.plan.as_released(),
             Backend::Sim,
             self.build.clone(),
             started,
@@ -251,7 +251,7 @@ impl<'a> Sweep<'a> {
     /// Returns an upper bound on the duration of a run, in nanoseconds. The log reserves this much time for each run,
     /// so that the timestamps of runs do not overlap.
     fn stretch(&self) -> Result<u64, SimError> {
-        let plan = &self.plan.plan;
+        let plan = self.plan.as_released();
         let limit = plan.events.limit.get();
 
         // This computes the time at which the last occurrence of a fault is over.

@@ -181,7 +181,7 @@ fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
         plan.extensions.idle,
         plan.extensions.judge,
         plan.extensions.image.clone(),
-        plan.plan.settings.iter().map(of).collect::<Vec<_>>(),
+        plan.settings().iter().map(of).collect::<Vec<_>>(),
     )
 }
 

@@ -213,7 +213,7 @@ impl<B: Backend> Conductor<B> {
 
         Ok(Self {
             backend,
-            seed: sweep.plan.plan.seed,
+            seed: sweep.plan.root_seed(),
             setting: String::new(),
             network: sweep.network.take(),
             sweep,

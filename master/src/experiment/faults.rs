@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use event_log::clock;
 use event_log::control::complete::NodeOrder;
-use event_log::control::extended::{Any, Outage};
+use event_log::control::extended::Outage;
 use event_log::plan::schedule::Strike;
 use event_log::plan::{Action, Crash, Place};
 use event_log::record::{APPLICATION_FAULTS, RecordBody};

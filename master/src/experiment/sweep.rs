@@ -56,7 +56,7 @@ impl Sweep {
 
     /// Returns true if the reflector will send a node a datagram with the order to sleep, leave or crash.
     pub(super) fn has_datagram_orders(&self) -> bool {
-        self.plan.plan.settings.iter().any(|setting| {
+        self.plan.settings().iter().any(|setting| {
             (0..).zip(&setting.faults).any(|(index, fault)| {
                 self.plan.place(&setting.name, index) == Place::Network
                     && matches!(fault.action(), Ok(Action::Sleep(_) | Action::Leave | Action::Crash(_)))

@@ -20,7 +20,7 @@ use crate::signals::Signals;
 /// container to exit.
 pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
-    let plan = &job.plan.plan;
+    let plan = job.plan.as_released();
     let system = |what| move |error| LaunchError::System(what, error);
 
     let resume = job

@@ -60,10 +60,10 @@ impl Folder {
                 .part
                 .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
                 .unwrap_or_default();
-            let name = format!("{}-{kind}-{}{part}", job.plan.plan.name, circumstances::stamp(started));
+            let name = format!("{}-{kind}-{}{part}", job.plan.name(), circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &text)?;
 
-            let manifest = circumstances::describe(name, &job.plan.plan, kind, built(request), started);
+            let manifest = circumstances::describe(name, job.plan.as_released(), kind, built(request), started);
             let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
             (manifest.awaited, manifest.node_program) = (awaited, job.node_program.clone());
             (
@@ -75,8 +75,8 @@ impl Folder {
         };
 
         log_to(&path.join(MASTER_LOG))?;
-        tracing::info!(plan = %request.plan.display(), seed = job.plan.plan.seed, backend = %kind, "begin");
-        let inputs = job.plan.plan.record.inputs.then(|| make_inputs(&path)).transpose()?;
+        tracing::info!(plan = %request.plan.display(), seed = job.plan.root_seed(), backend = %kind, "begin");
+        let inputs = job.plan.records_inputs().then(|| make_inputs(&path)).transpose()?;
 
         let mut runs = job.plan.runs();
         runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !done.contains(&run.index));
@@ -104,8 +104,10 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     let request = job.request;
     let old = &stored.manifest;
 
-    job.plan.plan.seed = request.seed.unwrap_or(old.seed);
-    job.plan.plan.record.inputs |= old.plan.record.inputs;
+    job.plan.set_root_seed(request.seed.unwrap_or(old.seed));
+    if old.plan.record.inputs {
+        job.plan.enable_recording_of_inputs();
+    }
     job.plan.extensions.place = job.extras.place.unwrap_or(stored.extensions.place);
     job.part = job.part.or(stored.part);
 
@@ -138,7 +140,7 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
             build.commit != old.commit,
             format!("commit {}, and this is {}", old.commit, build.commit),
         ),
-        (job.plan.plan.seed != old.seed, format!("--seed {}", old.seed)),
+        (job.plan.root_seed() != old.seed, format!("--seed {}", old.seed)),
         (job.part != stored.part, part),
         // Results with a schema before 1.5 did not record the nodes' executable.
         (

@@ -170,8 +170,10 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
         node_program,
     };
 
-    job.plan.plan.seed = request.seed.unwrap_or(job.plan.plan.seed);
-    job.plan.plan.record.inputs |= request.record_inputs;
+    job.plan.set_root_seed(request.seed.unwrap_or(job.plan.root_seed()));
+    if request.record_inputs {
+        job.plan.enable_recording_of_inputs();
+    }
     job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
     let backend = match &extras.resume {
         Some(result) => folder::adopt(&mut job, result)?,
@@ -234,12 +236,12 @@ impl Job<'_> {
 
     /// Returns true if the nodes start a user's application or a Maelstrom program. Both run in the folder of the plan.
     fn runs_in_plan_folder(&self) -> bool {
-        !self.plan.plan.application.is_empty() || self.plan.has_programs()
+        !self.plan.application().is_empty() || self.plan.has_programs()
     }
 
     /// Returns the number of nodes in the plan's largest cluster.
     fn size_max(&self) -> u32 {
-        self.plan.plan.cluster.sizes.iter().copied().max().unwrap_or(0)
+        self.plan.cluster().sizes.iter().copied().max().unwrap_or(0)
     }
 }
 
@@ -269,7 +271,7 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
     }
 
     let start = async {
-        let reflector = backend.reflect(job.plan.plan.seed).await?;
+        let reflector = backend.reflect(job.plan.root_seed()).await?;
         reflector
             .warning
             .iter()
@@ -291,7 +293,7 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
 
 /// Waits at `listen` for one standby for each node, and then runs the experiment on their nodes.
 async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
-    let plan = &job.plan.plan;
+    let plan = job.plan.as_released();
     let unsupported = [
         (
             job.plan.uses_reflector(),

@@ -63,7 +63,7 @@ async fn has_own_version(path: &Path) -> bool {
 /// Returns an error if the plan needs a feature that only Hearsay's own node has.
 pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
-    for setting in &plan.plan.settings {
+    for setting in plan.settings() {
         let name = &setting.name;
         if plan.program(name).is_some() || plan.traffic(name).is_some() {
             return refuse("program and traffic need hearsay-node: remove --node-binary");

@@ -4,6 +4,7 @@
 //! instead, and `ExtendedPlan` combines the two. A *setting* is a named variant within a plan, with its own faults.
 //! A *program* is a node for Maelstrom's broadcast workload that runs instead of Hearsay.
 
+mod access;
 mod faults;
 pub(super) mod keys;
 pub(super) mod options;

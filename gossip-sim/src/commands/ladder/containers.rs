@@ -24,7 +24,7 @@ const REAL_MIN: usize = 3;
 pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
     let mut plan = plans::of_result(result)?;
     let mut log = Log {
-        limit_ms: plan.plan.events.limit.get().as_secs_f64() * 1e3,
+        limit_ms: plan.events().limit.get().as_secs_f64() * 1e3,
         ..Log::default()
     };
     let backend = visit(&result.join(RECORDS), &mut log)
@@ -61,7 +61,7 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         ));
     }
 
-    plan.plan.seed = seed;
+    plan.set_root_seed(seed);
     let plan = plans::for_band(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let simulated =
