@@ -9,10 +9,10 @@ use crate::compare::{Comparison, LEVEL, PERMUTATIONS, RunComparison, TimeCompari
 use crate::plot::spread::Overlay;
 use crate::plot::style::qualitative;
 use crate::plot::{PlotError, Titles};
+use crate::report::document::{Block, Report};
 use crate::report::format::{interval, ms, significant};
-use crate::report::page::Page;
+use crate::report::page::{Options, Page, ReportError};
 use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::report::{Block, Options, Report, ReportError};
 use crate::slower::Verdict;
 use crate::twosample::{Distance, Unit, ways};
 use crate::unfinished::Unfinished;

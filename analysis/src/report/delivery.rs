@@ -2,9 +2,9 @@
 //! that had to receive it. It also shows how *sleepers* caught up: nodes that a fault kept from sending and receiving
 //! for a while.
 
-use crate::report::Block;
+use crate::report::document::Block;
+use crate::report::labels::run_label;
 use crate::report::page::Page;
-use crate::report::sections::run_label;
 use crate::report::sheet::{Cell, Columns};
 use crate::study::Study;
 

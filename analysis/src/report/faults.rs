@@ -9,10 +9,11 @@ use event_log::record::APPLICATION_FAULTS;
 use crate::load::{Extras, Order};
 use crate::metrics::counters::Queued;
 use crate::metrics::exposure::Exposure;
+use crate::report::detection;
+use crate::report::document::Block;
 use crate::report::format::significant;
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns};
-use crate::report::{Block, detection};
 use crate::result::Supplement;
 use crate::study::Study;
 

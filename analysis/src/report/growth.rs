@@ -13,11 +13,12 @@ use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
 use crate::plot::spread::events_in_words;
+use crate::report::document::Block;
 use crate::report::format::{NONE, ms, or_none, significant};
+use crate::report::labels::setting_label;
 use crate::report::page::Page;
-use crate::report::sections::setting_label;
 use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::report::{Block, spread};
+use crate::report::spread;
 use crate::study::{SettingStudy, Study, by_size, pooled};
 
 /// The four shares of the nodes, as they are written in a sentence.

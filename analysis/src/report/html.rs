@@ -3,8 +3,7 @@
 use std::fmt::Write as _;
 
 use crate::plot::slug;
-use crate::report::page::Layout;
-use crate::report::{Block, Report, Table};
+use crate::report::document::{Block, Layout, Report, Table};
 
 /// The maximum number of warnings that are shown at once. Further ones are collapsed, so that they do not push the
 /// figures off the first screen.

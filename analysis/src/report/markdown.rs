@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::report::page::Layout;
-use crate::report::{Block, Report, Table};
+use crate::report::document::{Block, Layout, Report, Table};
 
 /// Writes `report` as Markdown. Figures are linked as `plots/NAME.svg`.
 #[must_use]

@@ -2,10 +2,10 @@
 //! the error of the clocks can be, and how long the nodes took to join each cluster.
 
 use crate::load::Extras;
-use crate::report::Block;
+use crate::report::document::Block;
 use crate::report::format::{NEVER, significant};
+use crate::report::labels::run_label;
 use crate::report::page::Page;
-use crate::report::sections::run_label;
 use crate::study::Study;
 
 /// Adds the section on clocks, statistics and joining.

@@ -4,26 +4,48 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::plot::Figure;
-use crate::report::sheet::{Sheet, Value};
-use crate::report::{Block, Options, Report, ReportError, html, markdown};
+use thiserror::Error;
 
-/// The blocks that are shown in a special way, identified by their indices in the report.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Layout {
-    /// The sentence that states the experiment's result, which is highlighted.
-    pub result: Option<usize>,
-    /// The warnings that follow the result.
-    pub warnings: Range<usize>,
-    /// Rows of figures that stand side by side on a wide screen.
-    pub beside: Vec<Range<usize>>,
-    /// The first block of the appendix, which is collapsed at first.
-    pub appendix: Option<usize>,
-    /// The path of each table's CSV file, by the index of the table's block.
-    pub files: BTreeMap<usize, String>,
+use crate::export::Names;
+use crate::plot::{Figure, PlotError, Titles};
+use crate::report::document::{Block, Layout, Report};
+use crate::report::sheet::{Sheet, Value};
+use crate::report::{html, markdown};
+
+/// Choices for the files of a report. Begin with the default, and set the fields that should differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Options {
+    /// Shows or omits the title in each figure's file.
+    pub titles: Titles,
+    /// Selects whether the CSV files escape names that a spreadsheet would take for formulas, or keep them unchanged.
+    pub names: Names,
+}
+
+/// The reason why a report could not be written.
+#[derive(Debug, Error)]
+pub enum ReportError {
+    /// A figure could not be drawn or written.
+    #[error(transparent)]
+    Plot(#[from] PlotError),
+    /// A file or folder could not be written.
+    #[error("{path}: {source}")]
+    Io {
+        /// The path of the file or folder.
+        path: String,
+        /// The underlying error.
+        source: io::Error,
+    },
+    /// A CSV file could not be written.
+    #[error("{path}: {source}")]
+    Csv {
+        /// The path of the file.
+        path: String,
+        /// The underlying error.
+        source: csv::Error,
+    },
 }
 
 /// A report under construction. Besides the blocks of a [`Report`], it holds their layout and the contents of the CSV

@@ -4,19 +4,19 @@
 //! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
 //! of the experiment) on one cluster.
 
-use crate::label;
 use crate::load::{Experiment, Extras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::timely::Timely;
 use crate::metrics::times::SHARE_NAMES;
 use crate::metrics::traffic::TrafficSummary;
 use crate::plot::PlotError;
+use crate::report::document::{Block, Report, Table};
 use crate::report::format::{NEVER, count, ms, or_none};
+use crate::report::labels::setting_label;
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns, Sheet};
 use crate::report::{
-    Block, Report, Table, answer, cost, delivery, detection, faults, growth, manifest, method, overview, sentence,
-    spread, sweep, warnings,
+    answer, cost, delivery, detection, faults, growth, manifest, method, overview, sentence, spread, sweep, warnings,
 };
 use crate::result::Supplement;
 use crate::stats::median;
@@ -105,27 +105,6 @@ fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotErro
 #[must_use]
 pub fn run_name(run: &Run) -> String {
     format!("N = {} · {}", run.key.size, run.key.setting)
-}
-
-/// Same as [`run_name`], but with the setting's label instead of its name, and with the run's number if other runs have
-/// the same size and setting.
-pub(super) fn run_label(study: &Study, run: &Run) -> String {
-    let is_repeated = study
-        .experiment
-        .runs
-        .iter()
-        .any(|other| other.key == run.key && other.index != run.index);
-    let name = format!("N = {} · {}", run.key.size, setting_label(study, &run.key.setting));
-    if is_repeated {
-        format!("{name} · run {}", run.index)
-    } else {
-        name
-    }
-}
-
-/// Returns the label under which the report shows the setting called `name`.
-pub(super) fn setting_label(study: &Study, name: &str) -> String {
-    label::setting(&study.experiment.manifest.plan, name)
 }
 
 /// Returns the headline table with one row per run.

@@ -3,9 +3,9 @@
 
 use crate::export::Names;
 use crate::load::Run;
-use crate::report::Table;
+use crate::report::document::Table;
 use crate::report::format::{self, NONE};
-use crate::report::sections::run_label;
+use crate::report::labels::run_label;
 use crate::stats::Interval;
 use crate::study::Study;
 

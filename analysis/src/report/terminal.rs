@@ -2,7 +2,8 @@
 //! the result and the warnings.
 
 use crate::load::Extras;
-use crate::report::{Table, answer, overview, sections, sentence, warnings};
+use crate::report::document::Table;
+use crate::report::{answer, overview, sections, sentence, warnings};
 use crate::result::Supplement;
 use crate::study::Study;
 

@@ -9,7 +9,7 @@ use crate::metrics::RunMetrics;
 use crate::metrics::exposure::Exposure;
 use crate::metrics::overload::Overload;
 use crate::report::format::{count, significant};
-use crate::report::sections::run_label;
+use crate::report::labels::run_label;
 use crate::result::Supplement;
 use crate::simulated::Absent;
 use crate::study::Study;
