@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use event_log::plan::RunKey;
+
 use crate::curves::Curve;
 use crate::load::{Experiment, Run};
 use crate::metrics::RunMetrics;
@@ -47,6 +49,32 @@ struct Row {
     sides: [Option<Side>; 2],
 }
 
+/// Returns the index of the row for the next run of the agent `side` with this plan and key. Adds the row if there is
+/// none yet. The rows of repeated runs have the number of the repetition after the setting's name.
+fn place_for_run(rows: &mut Vec<Row>, plan: &str, key: &RunKey, side: usize) -> usize {
+    let mut setting = key.setting.clone();
+    let mut repetition = 1;
+
+    while let Some(index) = rows
+        .iter()
+        .position(|row| row.plan == plan && row.size == key.size && row.setting == setting)
+    {
+        if rows[index].sides[side].is_none() {
+            return index;
+        }
+        repetition += 1;
+        setting = format!("{} · repetition {repetition}", key.setting);
+    }
+
+    rows.push(Row {
+        plan: plan.to_owned(),
+        size: key.size,
+        setting,
+        sides: [None, None],
+    });
+    rows.len() - 1
+}
+
 /// Results of both agents under the same plans.
 #[derive(Debug, Clone)]
 pub struct Peers {
@@ -59,7 +87,8 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Pairs the runs of the two agents by plan, size and setting. `names` are the names of the agents.
+    /// Pairs the runs of the two agents by plan, size and setting. `names` are the names of the agents. If an agent has
+    /// several runs of the same kind, each gets a row of its own, and they are paired in their order.
     #[must_use]
     pub fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
         let mut rows: Vec<Row> = Vec::new();
@@ -67,19 +96,7 @@ impl Peers {
             for experiment in side {
                 let plan = &experiment.manifest.plan.name;
                 for run in experiment.runs.iter().filter(|run| run.key.size > 0) {
-                    let same =
-                        |row: &Row| row.plan == *plan && row.size == run.key.size && row.setting == run.key.setting;
-                    let row = rows.iter().position(same).unwrap_or_else(|| {
-                        let size = run.key.size;
-                        let setting = run.key.setting.clone();
-                        rows.push(Row {
-                            plan: plan.clone(),
-                            size,
-                            setting,
-                            sides: [None, None],
-                        });
-                        rows.len() - 1
-                    });
+                    let row = place_for_run(&mut rows, plan, &run.key, place);
                     rows[row].sides[place] = Some(Side::of(experiment, run));
                 }
             }

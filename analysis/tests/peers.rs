@@ -83,3 +83,27 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     );
     assert_eq!(crashes[12..14], ["0", "0"], "{crashes:?}");
 }
+
+#[test]
+fn each_of_several_runs_of_one_kind_has_a_row() {
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("repeated-peers");
+    let _ = fs::remove_dir_all(&folder);
+    fs::create_dir_all(&folder).expect("a folder for the test");
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
+    command.arg("peers").args([result(&folder, 1), result(&folder, 2)]);
+    command.arg("--theirs").arg(result(&folder, 3));
+    command.args(["--name", "the other", "--out"]).arg(&folder);
+    let output = command.output().expect("the program starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let page = fs::read_to_string(folder.join("peers.md")).expect("it is written");
+
+    assert_eq!(
+        row(&page, "| beside | 32 | no faults |")[3..5],
+        ["40 of 40", "40 of 40"]
+    );
+    assert_eq!(
+        row(&page, "| beside | 32 | no faults · repetition 2 |")[3..5],
+        ["40 of 40", "–"]
+    );
+}
