@@ -82,7 +82,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
     blocks.push(Block::Text(
         "How much worse than the best of the five each law is by Akaike's criterion (0: the best). A heavy tail is in Θ(log log N) by its \
          theorem, and yet √log N lies closer to these sizes: none of the five is its exact law, and a criterion only ranks the wrong ones. \
-         That is why the coefficient b over ever later windows decides."
+         That is why the slope ratio decides."
             .to_owned(),
     ));
 

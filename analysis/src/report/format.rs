@@ -64,6 +64,8 @@ pub fn percent(part: u64, whole: u64) -> String {
         "0".to_owned()
     } else if share > 99.95 {
         format!("{:.3}", share.min(99.999))
+    } else if share < 0.05 {
+        format!("{:.3}", share.max(0.001))
     } else {
         format!("{share:.1}")
     };
@@ -134,6 +136,8 @@ mod tests {
         assert_eq!(percent(99_999, 100_000), "99.999 %");
         assert_eq!(percent(9_999_999, 10_000_000), "99.999 %");
         assert_eq!(percent(1, 3), "33.3 %");
+        assert_eq!(percent(1, 10_000), "0.010 %");
+        assert_eq!(percent(1, 10_000_000), "0.001 %");
         assert_eq!(percent(0, 3), "0 %");
         assert_eq!(percent(0, 0), "–");
     }
