@@ -26,19 +26,14 @@ impl Tail {
     pub(super) fn new(tail: &HeavyTail, nodes: u64, key: Key) -> Self {
         let classes = tail.classes(nodes);
         let scale = tail.scale(nodes);
-        let mut above = 1.0;
-        let thresholds = classes.iter().map(|&(probability, _)| {
-            above -= probability;
-            above
-        });
 
-        // Subtraction loses the precision of the far tail, so use the exact formula P(class > j) = r^(j+1), where r is
-        // `tail.ratio()`.
-        let last = classes.len() - 1;
-        let exact = thresholds
-            .enumerate()
-            .map(|(class, _)| libm::pow(tail.ratio(), class as f64 + 1.0));
-        let thresholds = exact.take(last).map(|share| (share * TWO_64) as u64).collect();
+        // The share of the nodes above class j is r^(j+1), where r is `tail.ratio()`. Subtracting the probabilities of
+        // the classes from 1 would lose the precision of the far tail.
+        let thresholds = (0..classes.len() - 1)
+            .map(|class| libm::pow(tail.ratio(), class as f64 + 1.0))
+            .map(|share| (share * TWO_64) as u64)
+            .collect();
+
         Self {
             key,
             thresholds,
