@@ -135,7 +135,11 @@ impl Subnet {
         }
 
         let subnet = Self { base: address.to_bits(), prefix };
-        if subnet.base & (subnet.size() - 1) == 0 {
+        let host_bits = subnet.size() - 1;
+        let last_address = Ipv4Addr::from_bits(subnet.base | host_bits);
+
+        // A short prefix can reach from a private address into public ones, as 192.168.0.0/13 does.
+        if subnet.base & host_bits == 0 && last_address.is_private() {
             Ok(subnet)
         } else {
             Err(wrong())
@@ -299,6 +303,7 @@ mod tests {
             "10.77.0.1/16",
             "10.77.0.0/30",
             "10.0.0.0/7",
+            "192.168.0.0/13",
             "10.77.0.0",
             "fe80::/64",
             "x/16",
