@@ -69,12 +69,27 @@ impl Sweep {
             let runs = if spec.nodes > self.nodes_max {
                 0
             } else {
-                (10_000_000 / spec.nodes).clamp(5, self.runs)
+                (10_000_000 / spec.nodes).max(5).min(self.runs)
             };
             let options = Options { threads: self.threads, detail: Detail::Fast };
             (0..runs)
                 .filter_map(|run| simulate_nodes(spec, run, &options, &mut |_, _| {}).ok())
                 .collect()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_strategy_has_as_few_runs_as_were_asked_for() {
+        let sweep = Sweep { seed: 1, runs: 2, threads: 1, nodes_max: 100 };
+
+        for (strategy, loss) in table::rows().into_iter().chain(losses()) {
+            let outcomes = sweep.outcomes(&Spec { strategy, nodes: 100, loss, seed: 1 });
+            assert_eq!(outcomes.len(), 2, "{strategy}");
+        }
     }
 }
