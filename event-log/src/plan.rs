@@ -353,17 +353,20 @@ impl fmt::Display for Fault {
                 write!(f, "crash and restart from a snapshot {after} later")?;
             }
             Ok(Action::Churn(churn)) => {
-                write!(f, "churn for {}:", churn.duration)?;
+                write!(f, "churn for {}", churn.duration)?;
                 let kinds = [
                     (churn.joins, "joins"),
                     (churn.leaves, "leaves"),
                     (churn.crashes, "crashes"),
                 ];
-                let kinds = kinds
+                let rates: Vec<String> = kinds
                     .iter()
                     .filter(|(rate, _)| *rate > 0.0)
-                    .map(|(rate, kind)| format!(" {rate} {kind}/s"));
-                f.write_str(&kinds.collect::<Vec<_>>().join(","))?;
+                    .map(|(rate, kind)| format!("{rate} {kind}/s"))
+                    .collect();
+                if !rates.is_empty() {
+                    write!(f, ": {}", rates.join(", "))?;
+                }
                 // A churn has no fixed nodes, so the description of the nodes below is skipped.
                 return if self.at.get().is_zero() {
                     Ok(())

@@ -631,11 +631,11 @@ fn churn_and_restarts_that_make_no_sense_are_refused_at_their_line() {
         &[
             (
                 "churn = { joins = -1.0, duration = \"9s\" }",
-                "plan.toml:8: setting \"a\": churn for 9s:: joins = -1 is not a rate per second (0 to 10000)",
+                "plan.toml:8: setting \"a\": churn for 9s: joins = -1 is not a rate per second (0 to 10000)",
             ),
             (
                 "churn = { duration = \"9s\" }",
-                "plan.toml:8: setting \"a\": churn for 9s:: this does nothing: give joins, leaves or crashes per second, and a \
+                "plan.toml:8: setting \"a\": churn for 9s: this does nothing: give joins, leaves or crashes per second, and a \
                  duration",
             ),
             (
