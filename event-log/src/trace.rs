@@ -236,13 +236,7 @@ mod tests {
 
         let finished = crate::read::read(&path).expect("a log");
         assert_eq!(finished.lines, unfinished.lines);
-        assert_eq!(
-            finished.manifest,
-            Manifest {
-                started_ns: finished.manifest.started_ns,
-                ..finished.manifest.clone()
-            }
-        );
+        assert_eq!(finished.manifest, whole);
 
         let (hash, records) = hash_of(&path).expect("a log");
         assert_eq!((Some(hash), records), (finished.manifest.trace_hash, 6));
