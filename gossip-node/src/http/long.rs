@@ -52,7 +52,7 @@ pub(super) async fn send(
         .map_err(too_slow)?;
     result
         .map(|()| StatusCode::NO_CONTENT)
-        .map_err(|error| Problem::from(error).at_member("to"))
+        .map_err(|error| Problem::for_member(error, "to"))
 }
 
 /// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.

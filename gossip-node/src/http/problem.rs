@@ -42,13 +42,19 @@ impl Problem {
         self
     }
 
-    /// Names `field` as the wrong one if the error is about an unknown or ambiguous member, which its title shows.
-    pub(super) fn at_member(self, field: &str) -> Self {
-        if self.title.ends_with("member") || self.title.ends_with("members") {
-            self.at(field)
-        } else {
-            self
-        }
+    /// Converts the error of a request whose `field` names a member. That field is named as the wrong one if the member
+    /// is unknown, not alive or ambiguous.
+    pub(super) fn for_member(error: Error, field: &str) -> Self {
+        let is_about_member = matches!(
+            error,
+            Error::NoMember(_)
+                | Error::NotAlive(_)
+                | Error::SeveralMembers(_)
+                | Error::Refused(CommandError::NotAMember)
+        );
+
+        let problem = Self::from(error);
+        if is_about_member { problem.at(field) } else { problem }
     }
 
     /// Returns a 400 error for an invalid field.

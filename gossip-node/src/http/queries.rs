@@ -99,7 +99,7 @@ pub(super) async fn ask(
         let matches = move |member: &Member| body.tags.iter().all(|(key, value)| member.tags.get(key) == Some(value));
         app.agent.query_matching(query, matches).await
     };
-    let mut answers = answers.map_err(|error| Problem::from(error).at_member("to"))?;
+    let mut answers = answers.map_err(|error| Problem::for_member(error, "to"))?;
     let members = answers.members();
 
     if let Some(permit) = permit {
@@ -138,7 +138,7 @@ pub(super) async fn request(State(app): State<App>, Body(body): Body<NewRequest>
         .agent
         .request(&body.to, &body.name, payload, timeout)
         .await
-        .map_err(|error| Problem::from(error).at_member("to"))?;
+        .map_err(|error| Problem::for_member(error, "to"))?;
     Ok(Json(Payload::new(&response)).into_response())
 }
 

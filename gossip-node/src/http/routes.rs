@@ -221,7 +221,7 @@ async fn send(State(app): State<App>, Body(message): Body<Message>) -> Result<St
     app.agent
         .send(&message.to, payload)
         .await
-        .map_err(|error| Problem::from(error).at_member("to"))?;
+        .map_err(|error| Problem::for_member(error, "to"))?;
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -163,7 +163,7 @@ async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateLi
     app.agent
         .state_of(member.as_deref(), prefix)
         .await
-        .map_err(|error| Problem::from(error).at_member("member"))
+        .map_err(|error| Problem::for_member(error, "member"))
 }
 
 /// Renders a list of entries as JSON, with the names of the members whose state is missing.
