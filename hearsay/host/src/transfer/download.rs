@@ -15,6 +15,15 @@ use super::{Attempts, Trouble, connect};
 /// many bytes as it has itself.
 const RESERVE: u64 = 8 << 20;
 
+/// The decision about an artifact whose size has become known.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    /// The content is downloaded.
+    Accepted,
+    /// The download ends without an error, and nothing is written.
+    Declined,
+}
+
 /// The progress of a download, which is kept across attempts.
 struct Download<'a, W, A> {
     artifact: &'a Digest,
@@ -27,12 +36,13 @@ struct Download<'a, W, A> {
 }
 
 /// Downloads an artifact into a writer, and verifies its digest. `admit` gets the size before the first byte is
-/// written, and may refuse it. `data` is the agent's data folder, and `say` receives lines for the log.
+/// written, and may decline the content or fail. `data` is the agent's data folder, and `say` receives lines for the
+/// log.
 pub(super) async fn download(
     data: &Path,
     artifact: &Digest,
     into: impl Write,
-    admit: impl FnOnce(u64) -> Result<(), String>,
+    admit: impl FnOnce(u64) -> Result<Admission, String>,
     say: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
     let admit = Some(admit);
@@ -47,8 +57,12 @@ pub(super) async fn download(
     };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
 
-    while let Err(trouble) = download.attempt(data, say).await {
-        download.attempts.pause(trouble, say).await.map_err(failed)?;
+    loop {
+        match download.attempt(data, say).await {
+            Ok(Admission::Accepted) => break,
+            Ok(Admission::Declined) => return Ok(()),
+            Err(trouble) => download.attempts.pause(trouble, say).await.map_err(failed)?,
+        }
     }
 
     if Digest::from(<[u8; 32]>::from(download.hash.finalize())) != *artifact {
@@ -84,10 +98,10 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
     Ok(())
 }
 
-impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
+impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
     /// Downloads the rest of the artifact over one connection. The server sends one section for each call, so the call
     /// is repeated.
-    async fn attempt(&mut self, data: &Path, say: &mut dyn FnMut(&str)) -> Result<(), Trouble> {
+    async fn attempt(&mut self, data: &Path, say: &mut dyn FnMut(&str)) -> Result<Admission, Trouble> {
         let mut client = self.attempts.wait(connect(data)).await?;
         loop {
             let offset = self.received;
@@ -101,9 +115,16 @@ impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
                 // Any reply counts as progress, because a reply without data says that the server is busy with other
                 // hosts.
                 self.attempts = Attempts::new();
-                self.take(size, &data).map_err(Trouble::Final)?;
+
+                if let Some(admit) = self.admit.take()
+                    && admit(size).map_err(Trouble::Final)? == Admission::Declined
+                {
+                    return Ok(Admission::Declined);
+                }
+
+                self.take(&data).map_err(Trouble::Final)?;
                 if self.received >= size {
-                    return Ok(());
+                    return Ok(Admission::Accepted);
                 }
             }
 
@@ -115,9 +136,8 @@ impl<W: Write, A: FnOnce(u64) -> Result<(), String>> Download<'_, W, A> {
         }
     }
 
-    /// Writes and hashes a received piece. `size` is the size of the whole artifact.
-    fn take(&mut self, size: u64, data: &[u8]) -> Result<(), String> {
-        self.admit.take().map_or(Ok(()), |admit| admit(size))?;
+    /// Writes and hashes a received piece.
+    fn take(&mut self, data: &[u8]) -> Result<(), String> {
         self.into
             .write_all(data)
             .map_err(|error| format!("cannot write it: {error}"))?;

@@ -25,7 +25,7 @@ use tonic::{Code, Request, Status};
 
 use super::task::{Stop, Task};
 use super::{identity, session};
-use download::{check_room, download};
+use download::{Admission, check_room, download};
 pub(super) use upload::get;
 
 /// The longest time without progress, after which a transfer fails.
@@ -72,7 +72,7 @@ pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnM
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
     let draft = Draft::named(to.with_added_extension("part"), to).map_err(cannot_write)?;
 
-    let admit = |size| check_room(draft.file(), size, to);
+    let admit = |size| check_room(draft.file(), size, to).map(|()| Admission::Accepted);
     runtime()?.block_on(download(data, artifact, draft.file(), admit, say))?;
     draft.commit().map_err(cannot_write)
 }
@@ -81,7 +81,8 @@ pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnM
 /// messages. After an error, the file's content is invalid.
 pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
     supervise(task, async |data, say| {
-        download(data, artifact, file, |size| check_room(file, size, path), say).await
+        let admit = |size| check_room(file, size, path).map(|()| Admission::Accepted);
+        download(data, artifact, file, admit, say).await
     })
 }
 
@@ -92,16 +93,15 @@ pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(
         let mut size = 0;
         let admit = |found| {
             size = found;
-            // The error only aborts the download, and is never shown.
-            if found > max { Err(String::new()) } else { Ok(()) }
+            Ok(if found > max {
+                Admission::Declined
+            } else {
+                Admission::Accepted
+            })
         };
 
-        let end = download(data, artifact, &mut content, admit, say).await;
-        if size > max {
-            Ok((size, None))
-        } else {
-            end.map(|()| (size, Some(content)))
-        }
+        download(data, artifact, &mut content, admit, say).await?;
+        Ok((size, (size <= max).then_some(content)))
     })
 }
 
