@@ -19,6 +19,26 @@ use super::task::{Stop, Task};
 /// The largest env file (a file on the host with secret variables) that is read, in bytes.
 const SECRETS_MAX: u64 = 1 << 20;
 
+/// The reason that a step gives when it stops because its task was cancelled.
+pub(super) const CANCELLED: &str = "cancelled";
+
+/// The failure that the process of a step has reported.
+enum StepFailure {
+    Cancelled,
+    Other(String),
+}
+
+impl StepFailure {
+    /// Parses a step's exit code and the last line of its output. Returns `None` if they report no failure.
+    fn parse(code: i32, last_line: &str) -> Option<Self> {
+        let reason = last_line.strip_prefix("hearsay: ").filter(|_| code == 1)?;
+        Some(match reason {
+            CANCELLED => Self::Cancelled,
+            _ => Self::Other(reason.to_owned()),
+        })
+    }
+}
+
 /// Runs the command of a step, and returns its exit code. If the step exits with 1 and its last line is `hearsay:
 /// REASON`, the task ends with that reason instead.
 pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
@@ -32,11 +52,13 @@ pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mu
         return Err(Stop { outcome: Outcome::Successful, reason });
     }
 
-    let line = task.last_line();
-    match line.strip_prefix("hearsay: ").filter(|_| code == 1) {
-        // The outcome is "cancelled" only if the order really has been cancelled, and otherwise a failure.
-        Some(reason @ "cancelled") => task.check_cancel(reason).and(Err(reason.to_owned().into())),
-        Some(reason) => Err(reason.to_owned().into()),
+    match StepFailure::parse(code, &task.last_line()) {
+        Some(StepFailure::Cancelled) => {
+            // The outcome is "cancelled" only if the order really has been cancelled, and otherwise a failure.
+            task.check_cancel(CANCELLED)?;
+            Err(CANCELLED.to_owned().into())
+        }
+        Some(StepFailure::Other(reason)) => Err(reason.into()),
         None => Ok(code),
     }
 }

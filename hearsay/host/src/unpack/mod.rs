@@ -94,11 +94,36 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
     }
 }
 
+/// The cause of a decoder's error.
+#[derive(PartialEq, Eq)]
+enum DecoderFault {
+    /// The archive needs more memory than the decoder may use.
+    MemoryLimit,
+    /// The data do not match their checksum.
+    Checksum,
+    Other,
+}
+
+impl DecoderFault {
+    /// Recognises the cause in the error's text, because the decoders of the formats have no common type for it.
+    fn of(error: &dyn std::fmt::Display) -> Self {
+        let message = error.to_string();
+        if message.contains("memory") {
+            Self::MemoryLimit
+        } else if message.contains("checksum") {
+            Self::Checksum
+        } else {
+            Self::Other
+        }
+    }
+}
+
 /// Turns a decoder's error into a message for the user.
 fn damaged(error: &dyn std::fmt::Display) -> String {
-    match error.to_string() {
-        cause if cause.contains("memory") => format!("unpacking needs too much memory ({cause}): use a lower level"),
-        cause => format!("the archive is damaged or incomplete ({cause}): pack it again"),
+    if DecoderFault::of(error) == DecoderFault::MemoryLimit {
+        format!("unpacking needs too much memory ({error}): use a lower level")
+    } else {
+        format!("the archive is damaged or incomplete ({error}): pack it again")
     }
 }
 

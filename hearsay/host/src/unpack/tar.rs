@@ -7,7 +7,7 @@ use std::io::{self, BufReader, ErrorKind, Read};
 use tar::{Archive, Entry, EntryType};
 
 use super::tree::{BUFFER, Content, Tree, failure, special};
-use super::{REMEDY, damaged, sparse};
+use super::{DecoderFault, REMEDY, damaged, sparse};
 
 /// The most bytes of headers between the contents of two entries, because headers are held in memory.
 const HEADERS_MAX: u64 = 1 << 20;
@@ -74,8 +74,9 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
     }
 
     // Read to the end, because the checksum of the compressed stream follows the last entry.
-    let is_damage =
-        |error: &io::Error| error.kind() == ErrorKind::UnexpectedEof || error.to_string().contains("checksum");
+    let is_damage = |error: &io::Error| {
+        error.kind() == ErrorKind::UnexpectedEof || DecoderFault::of(error) == DecoderFault::Checksum
+    };
     match io::copy(&mut rest, &mut io::sink()) {
         Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(damaged(&error)),
         _ => Ok(()),

@@ -4,6 +4,8 @@
 //! Docker has already parsed the options of both containers, so the comparison works on the JSON that `docker inspect`
 //! prints. "The options" are the options of `docker run` that the update gives for the new container.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -82,7 +84,7 @@ pub(super) struct Comparison<'a> {
     pub(super) new: &'a Value,
     pub(super) new_bare: &'a Value,
     pub(super) options: &'a Options<'a>,
-    /// True if the update has `--inherit`. Networks that cannot be inherited are then left out of the returned names.
+    /// True if the update has `--inherit`. Networks that cannot be inherited are then left out of the additions.
     pub(super) is_inheriting: bool,
 }
 
@@ -261,23 +263,43 @@ pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
     mount["Type"] == "volume" && is_random && !is_named && is_unset(&settings["VolumesFrom"])
 }
 
-impl Comparison<'_> {
-    /// Returns the new container's configuration, completed with everything that only the old one has. Also returns a
-    /// name for each addition, such as "the variable KEY", which leaves out values that may be secret.
-    pub(super) fn merge(&self) -> (Blueprint, Vec<String>) {
-        let mut blueprint = Blueprint::of(self.new);
-        let steps = [
-            Self::mounts,
-            Self::ports,
-            Self::variables,
-            Self::networks,
-            Self::endpoints,
-            Self::settings,
-            Self::entries,
-        ];
+/// Something that only the old container has. It includes no value that may be secret.
+pub(super) enum Addition {
+    /// The name of an environment variable.
+    Variable(String),
+    /// The key of a label.
+    Label(String),
+    /// The description of anything else, such as "the network front".
+    Other(String),
+}
 
-        let names = steps.into_iter().flat_map(|step| step(self, &mut blueprint)).collect();
-        (blueprint, names)
+impl fmt::Display for Addition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Variable(name) => write!(f, "the variable {name}"),
+            Self::Label(key) => write!(f, "the label {key}"),
+            Self::Other(description) => f.write_str(description),
+        }
+    }
+}
+
+impl Comparison<'_> {
+    /// Returns the new container's configuration, completed with everything that only the old one has, and the list of
+    /// these additions.
+    pub(super) fn merge(&self) -> (Blueprint, Vec<Addition>) {
+        let mut blueprint = Blueprint::of(self.new);
+        let others = |descriptions: Vec<String>| descriptions.into_iter().map(Addition::Other);
+
+        let mut additions = Vec::new();
+        additions.extend(others(self.mounts(&mut blueprint)));
+        additions.extend(others(self.ports(&mut blueprint)));
+        additions.extend(self.variables(&mut blueprint));
+        additions.extend(others(self.networks(&mut blueprint)));
+        additions.extend(others(self.endpoints(&mut blueprint)));
+        additions.extend(others(self.settings(&mut blueprint)));
+        additions.extend(others(self.entries(&mut blueprint)));
+
+        (blueprint, additions)
     }
 
     /// Adds the old tmpfs mounts, volumes and bind mounts whose paths the options leave free.
@@ -344,7 +366,7 @@ impl Comparison<'_> {
     }
 
     /// Adds the old environment variables and labels, unless they came from the old image or the options set them.
-    fn variables(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    fn variables(&self, blueprint: &mut Blueprint) -> Vec<Addition> {
         let own = |container: &Value, bare: &Value| -> Vec<String> {
             let is_own = |variable: &&Value| items(&bare["Config"]["Env"]).all(|usual| usual != *variable);
             items(&container["Config"]["Env"])
@@ -360,7 +382,7 @@ impl Comparison<'_> {
             .map(String::as_str)
             .chain(self.options.values(&["-e", "--env"]));
         let given = Vec::from_iter(given.map(name));
-        let mut names = Vec::new();
+        let mut additions = Vec::new();
         for variable in own(self.old, self.old_bare)
             .into_iter()
             .filter(|it| !given.contains(&name(it)))
@@ -370,7 +392,7 @@ impl Comparison<'_> {
                 .filter(|other| name(text(other)) != name(&variable))
                 .cloned()
                 .collect();
-            names.push(format!("the variable {}", name(&variable)));
+            additions.push(Addition::Variable(name(&variable)));
             push(all, variable.into());
         }
 
@@ -379,10 +401,10 @@ impl Comparison<'_> {
             let is_given = self.new["Config"]["Labels"][key] != self.new_bare["Config"]["Labels"][key];
             if is_own && !is_given && !FOREIGN_LABELS.iter().any(|prefix| key.starts_with(prefix)) {
                 blueprint.create["Labels"][key] = value.clone();
-                names.push(format!("the label {key}"));
+                additions.push(Addition::Label(key.to_owned()));
             }
         }
-        names
+        additions
     }
 
     /// Adds the old networks, and takes over the old network mode if the options name no network.
@@ -572,7 +594,8 @@ mod tests {
             .merge()
         };
 
-        let (Blueprint { create, networks }, names) = merge(&[]);
+        let (Blueprint { create, networks }, additions) = merge(&[]);
+        let names = Vec::from_iter(additions.iter().map(ToString::to_string));
         let volume = format!("the volume {} at /data", "a".repeat(64));
         let rest = [
             "the port 8080:80/tcp",
@@ -617,7 +640,7 @@ mod tests {
 
         let arguments = ["--network=front".to_owned()];
         let options = &Options::parse(&arguments);
-        let (Blueprint { create, .. }, names) = Comparison {
+        let (Blueprint { create, .. }, additions) = Comparison {
             old: &old,
             old_bare: bare,
             new: &new,
@@ -626,6 +649,7 @@ mod tests {
             is_inheriting: true,
         }
         .merge();
+        let names = Vec::from_iter(additions.iter().map(ToString::to_string));
 
         let expected = [
             "the exposed port 999/tcp",

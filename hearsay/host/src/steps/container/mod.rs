@@ -23,7 +23,7 @@ use super::services::Restarts;
 use super::shell::has;
 use docker::{Container, ask, docker};
 use images::Used;
-use inherit::Blueprint;
+use inherit::{Addition, Blueprint};
 use sidecars::{Sidecar, Tied};
 use swap::{COPIED, LABEL, Old, REPLACED};
 
@@ -138,7 +138,7 @@ impl Kind for Containers {
         at.shell.say(&format!("starting the container {name}"));
         let id = match &blueprint {
             Some(blueprint) => swap::build(at, blueprint, name, &record.ticket)?,
-            None => swap::create(at, &record.release, name, &record.ticket)?,
+            None => swap::create(at, &record.release, name, &record.ticket).map_err(|error| error.to_string())?,
         };
         ask(&mut at.shell, &mut docker(&["start", &id]))?;
 
@@ -267,21 +267,8 @@ impl Kind for Containers {
 
 /// Tells the user about the side effects of replacing a container. `lacking` names the old container's settings that
 /// the new one lacks, or inherits with `--inherit`.
-fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[String], tied: &Tied) {
+fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[Addition], tied: &Tied) {
     let name = &new.name;
-    let (variables, others): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.starts_with("the variable "));
-    // Variables are listed eight to a line, because a container may have dozens, and the update's report has few lines.
-    let names = variables
-        .chunks(8)
-        .map(|some| Vec::from_iter(some.iter().filter_map(|it| it.rsplit(' ').next())));
-    let variables = names.map(|some| {
-        format!(
-            "the variable{} {}",
-            if some.len() == 1 { "" } else { "s" },
-            some.join(", ")
-        )
-    });
-    let (labels, others): (Vec<_>, Vec<_>) = others.into_iter().cloned().partition(|it| it.starts_with("the label "));
 
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
         at.warn(&format!(
@@ -302,13 +289,36 @@ fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lack
         ));
     }
 
-    for thing in others.into_iter().chain(variables).chain(labels) {
+    for thing in describe(lacking) {
         if new.inherit {
             at.shell.say(&format!("inheriting {thing}"));
         } else {
             at.warn(&format!("the new container lacks {thing}: see --inherit"));
         }
     }
+}
+
+/// Returns the lines that describe `additions` to the user, with variables and labels last.
+fn describe(additions: &[Addition]) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut variables = Vec::new();
+    let mut labels = Vec::new();
+    for addition in additions {
+        match addition {
+            Addition::Variable(name) => variables.push(name.as_str()),
+            Addition::Label(_) => labels.push(addition.to_string()),
+            Addition::Other(_) => lines.push(addition.to_string()),
+        }
+    }
+
+    // Variables are listed eight to a line, because a container may have dozens, and the update's report has few lines.
+    for names in variables.chunks(8) {
+        let plural = if names.len() == 1 { "" } else { "s" };
+        lines.push(format!("the variable{plural} {}", names.join(", ")));
+    }
+
+    lines.extend(labels);
+    lines
 }
 
 /// Returns the ids of the containers that have the label of this update, newest first.

@@ -88,8 +88,30 @@ impl Old {
     }
 }
 
+/// The reason why a container was not created, with Docker's message.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CreateError {
+    /// An option such as `--ip` needs a user-defined network, and the options name none.
+    #[error("{0}")]
+    NeedsNetwork(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl CreateError {
+    /// Recognises the cause in Docker's message, which is the only place where Docker reports it.
+    fn parse(message: String) -> Self {
+        // Docker writes both "user defined" and "user-defined".
+        if message.replace('-', " ").contains("user defined networks") {
+            Self::NeedsNetwork(message)
+        } else {
+            Self::Other(message)
+        }
+    }
+}
+
 /// Creates a container with the options of a release. Returns its id.
-pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Ticket) -> Result<String, String> {
+pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Ticket) -> Result<String, CreateError> {
     let options = Options::parse(&release.arguments);
     let mut create = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
     let id = ask(
@@ -98,11 +120,16 @@ pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Tic
             .args(options.for_create())
             .arg(images::name(release))
             .args(options.command),
-    )?;
+    )
+    .map_err(CreateError::parse)?;
 
     let connect = |words| ask(&mut at.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
     let connected = options.for_connect().into_iter().try_for_each(connect);
-    connected.inspect_err(|_| discard(at, &id)).map(|()| id)
+    connected
+        .inspect_err(|_| discard(at, &id))
+        .map_err(CreateError::parse)?;
+
+    Ok(id)
 }
 
 /// Like [`create`], but sends a full configuration to Docker's API, so that it passes through no command line.

@@ -6,9 +6,9 @@ use control::model::step::Ticket;
 use serde_json::Value;
 
 use super::docker::{Container, ask, docker};
-use super::inherit::{Blueprint, Comparison};
+use super::inherit::{Addition, Blueprint, Comparison};
 use super::options::Options;
-use super::swap::{self, discard};
+use super::swap::{self, CreateError, discard};
 use crate::steps::kind::Bench;
 
 fn name(release: &Release, ticket: &Ticket) -> String {
@@ -26,13 +26,11 @@ fn examine(at: &mut Bench, id: &str) -> Result<Container, String> {
 /// options, or they do not suit an update. `image` is the id of the expected image.
 pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
     let name = name(new, ticket);
-    let id = swap::create(at, new, &name, ticket).map_err(|error| {
-        let lacks_network = new.inherit && error.replace('-', " ").contains("user defined networks");
-        if lacks_network {
-            format!("{error}. Name the network with --network, also with --inherit")
-        } else {
-            error
+    let id = swap::create(at, new, &name, ticket).map_err(|error| match error {
+        CreateError::NeedsNetwork(message) if new.inherit => {
+            format!("{message}. Name the network with --network, also with --inherit")
         }
+        error => error.to_string(),
     })?;
 
     let problem = match examine(at, &id)? {
@@ -44,20 +42,20 @@ pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &s
     Err(problem.to_owned())
 }
 
-/// Returns the trial's configuration, completed with the settings that only the old container has, and the names of
+/// Returns the trial's configuration, completed with the settings that only the old container has, and the list of
 /// those settings. With `--inherit`, Docker also validates the completed configuration.
 pub(super) fn compare(
     at: &mut Bench,
     ticket: &Ticket,
     new: &Release,
     [old, trial]: [&Container; 2],
-) -> Result<(Blueprint, Vec<String>), String> {
+) -> Result<(Blueprint, Vec<Addition>), String> {
     let name = name(new, ticket);
     let old_bare = &bare(at, &name, &old.image)?;
     let new_bare = &bare(at, &name, &trial.image)?;
 
     let options = &Options::parse(&new.arguments);
-    let (blueprint, names) = Comparison {
+    let (blueprint, additions) = Comparison {
         old: &old.whole,
         old_bare,
         new: &trial.whole,
@@ -67,12 +65,12 @@ pub(super) fn compare(
     }
     .merge();
 
-    if new.inherit && !names.is_empty() {
+    if new.inherit && !additions.is_empty() {
         let id =
             swap::build(at, &blueprint, &name, ticket).map_err(|it| format!("with the inherited options, {it}"))?;
         discard(at, &id);
     }
-    Ok((blueprint, names))
+    Ok((blueprint, additions))
 }
 
 /// Returns what `docker inspect` prints for a container of this image without any options.

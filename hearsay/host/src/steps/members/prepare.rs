@@ -14,6 +14,7 @@ use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
 use super::folder::Folder;
 use super::site::{Site, sync};
 use super::{leftovers, redis, secrets};
+use crate::exec::CANCELLED;
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete};
 use crate::transfer;
@@ -48,7 +49,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         let mut site = Site::new(folder.clone(), Some((order, step)))?;
         let mut record = folder.record()?;
         if site.is_cancelled() {
-            return Err("cancelled".to_owned());
+            return Err(CANCELLED.to_owned());
         }
 
         fill(&folder.config(release), |config| {
