@@ -29,6 +29,12 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// file that the option `ca=` names, or else those of the system. The options `cert=` and `key=` name the client's
 /// certificate and key.
 pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
+    config_suggesting(address, "?ca=FILE")
+}
+
+/// Like [`config`], for a service whose authorities are not named in its URL. If the system has no authorities, the
+/// error suggests `ca_option`.
+pub fn config_suggesting(address: &Address, ca_option: &str) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
     }
@@ -42,7 +48,9 @@ pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
             return Err(wrong(&"there is no valid certificate in it"));
         }
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
-        return Err("this system has no certificate authorities: install ca-certificates, or add ?ca=FILE".to_owned());
+        return Err(format!(
+            "this system has no certificate authorities: install ca-certificates, or add {ca_option}"
+        ));
     }
 
     let mut config = with_roots(roots)?;

@@ -118,7 +118,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![word(*id)])
         }
-        other => Err(super::Failure(format!("there is no table for {other:?}"))),
+        other => Err(super::Failure::Other(format!("there is no table for {other:?}"))),
     }
 }
 

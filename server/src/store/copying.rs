@@ -29,12 +29,14 @@ pub(crate) struct Contents {
 /// Returns the schema version without creating any table. Fails if the database is foreign or newer than this program.
 fn version(database: &Database) -> Result<usize> {
     let version = database.one(VERSION_QUERY, &[], parse_version);
-    let none = |cause| Failure(format!("it is not that of a Hearsay server ({cause})"));
+    let none = |cause| Failure::Other(format!("it is not that of a Hearsay server ({cause})"));
     match version
-        .map_err(|error| none(error.0))?
+        .map_err(|error| none(error.to_string()))?
         .ok_or_else(|| none("it has no schema version".to_owned()))?
     {
-        version if version > MIGRATIONS.len() => Err(Failure("a newer version of this program has written it".into())),
+        version if version > MIGRATIONS.len() => {
+            Err(Failure::Other("a newer version of this program has written it".into()))
+        }
         version => Ok(version),
     }
 }
@@ -59,7 +61,8 @@ fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
             let info = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
             let key = info("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
             let columns = info("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
-            copy_table(from, to, &table, &columns, key.len()).map_err(|error| Failure(format!("{table}: {error}")))?;
+            copy_table(from, to, &table, &columns, key.len())
+                .map_err(|error| Failure::Other(format!("{table}: {error}")))?;
         }
         Ok(())
     })
@@ -107,7 +110,7 @@ impl Store {
         let ids = source.key_ids()?;
         if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| source.keys.has(id))) {
             let key = source.keys.path(key);
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "its key {} is missing, so it belongs to another data folder",
                 key.display()
             )));
@@ -143,7 +146,7 @@ impl Store {
             })
         };
         self.one(sql, &[], read)?
-            .ok_or_else(|| Failure("it cannot count its rows".to_owned()))
+            .ok_or_else(|| Failure::Other("it cannot count its rows".to_owned()))
     }
 
     /// Deletes the rows of the artifacts that have no file, and returns their digests.
@@ -165,7 +168,7 @@ impl Store {
     pub(crate) fn open_empty(place: &Place) -> Result<Self> {
         let store = Self(Database::open(place)?);
         if store.version()? > 0 {
-            return Err(Failure(
+            return Err(Failure::Other(
                 "it has the tables of a server: name a new database, or drop and create it".into(),
             ));
         }

@@ -13,8 +13,24 @@ use crate::Error;
 
 /// The reason why a database operation failed.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Failure(pub(super) String);
+pub(crate) enum Failure {
+    /// A value is encrypted with a key whose file, at this path, is missing.
+    #[error(
+        "the secrets of this work are encrypted with the key {}, which is missing. Copy it from the former data folder \
+         or from a backup, and restart the server",
+        .0.display()
+    )]
+    MissingKey(PathBuf),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl Failure {
+    /// Returns whether the failure is due to a missing encryption key, rather than to a damaged row.
+    pub(crate) fn is_missing_key(&self) -> bool {
+        matches!(self, Self::MissingKey(_))
+    }
+}
 
 /// The result of a database operation.
 pub(crate) type Result<T> = std::result::Result<T, Failure>;
@@ -227,7 +243,7 @@ impl Row {
     /// Returns the value of a column.
     pub(super) fn get<T: FromValue>(&self, column: usize) -> Result<T> {
         let value = self.0.get(column).and_then(T::from_value);
-        value.ok_or_else(|| Failure(format!("column {column} has a value of another type")))
+        value.ok_or_else(|| Failure::Other(format!("column {column} has a value of another type")))
     }
 }
 

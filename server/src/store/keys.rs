@@ -23,9 +23,6 @@ pub(crate) const FOLDER: &str = "database-keys";
 /// The prefix of an encrypted value. No unencrypted value has it, because those are JSON or hashes.
 pub(super) const PREFIX: &str = "encrypted:1:";
 
-/// The start of the error message for a missing key, by which `Failure::is_missing_key` recognises that error.
-const MISSING: &str = "the secrets of this work are encrypted with the key";
-
 /// The number of hexadecimal digits in the ID of a key.
 const ID_DIGITS: usize = 16;
 
@@ -41,13 +38,6 @@ struct Key {
     cipher: LessSafeKey,
     /// The HMAC key that derives a nonce from the text, for deterministic encryption.
     nonces: hmac::Key,
-}
-
-impl Failure {
-    /// Returns whether the failure is due to a missing encryption key, rather than to a damaged row.
-    pub(crate) fn is_missing_key(&self) -> bool {
-        self.0.starts_with(MISSING)
-    }
 }
 
 impl Key {
@@ -84,7 +74,8 @@ impl Key {
 
 /// Returns random bytes from the operating system.
 fn draw<T: ring::rand::RandomlyConstructable>() -> Result<T> {
-    let drawn = generate(&SystemRandom::new()).map_err(|_| Failure("the system gives no random bytes".to_owned()));
+    let drawn =
+        generate(&SystemRandom::new()).map_err(|_| Failure::Other("the system gives no random bytes".to_owned()));
     drawn.map(ring::rand::Random::expose)
 }
 
@@ -93,7 +84,7 @@ impl Keys {
     pub(super) fn read(data: &Path) -> Result<Self> {
         let folder = data.join(FOLDER);
         let unreadable = |path: &Path, error| {
-            Failure(format!(
+            Failure::Other(format!(
                 "cannot read {}: {error}. Restore it from a backup, or move it away",
                 path.display()
             ))
@@ -123,7 +114,7 @@ impl Keys {
             base::atomic::sync_folder(base::atomic::folder_of(&self.folder))?;
             base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
         };
-        save().map_err(|error| Failure(format!("cannot write {}: {error}", self.path(&id).display())))?;
+        save().map_err(|error| Failure::Other(format!("cannot write {}: {error}", self.path(&id).display())))?;
 
         self.keys.insert(id.clone(), key);
         Ok(id)
@@ -157,14 +148,15 @@ impl Keys {
     /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.
     fn seal(&self, text: &str, nonce: impl FnOnce(&Key) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
         let current = self.current.as_ref().and_then(|id| self.keys.get_key_value(id));
-        let (id, key) = current.ok_or_else(|| Failure("this connection has no key to encrypt with".to_owned()))?;
+        let (id, key) =
+            current.ok_or_else(|| Failure::Other("this connection has no key to encrypt with".to_owned()))?;
 
         let nonce = nonce(key)?;
         let mut bytes = text.as_bytes().to_vec();
         let sealed = key
             .cipher
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
-        sealed.map_err(|_| Failure("a value is too long to encrypt".to_owned()))?;
+        sealed.map_err(|_| Failure::Other("a value is too long to encrypt".to_owned()))?;
 
         Ok(format!(
             "{PREFIX}{id}:{}",
@@ -178,11 +170,7 @@ impl Keys {
             return Ok(value);
         };
         let Some(key) = self.keys.get(id) else {
-            return Err(Failure(format!(
-                "{MISSING} {}, which is missing. Copy it from the former data folder or from a backup, and restart the \
-                 server",
-                self.path(id).display()
-            )));
+            return Err(Failure::MissingKey(self.path(id)));
         };
 
         let open = || {
@@ -194,7 +182,7 @@ impl Keys {
                 .ok()?;
             String::from_utf8(text.to_vec()).ok()
         };
-        open().ok_or_else(|| Failure("an encrypted value is damaged".to_owned()))
+        open().ok_or_else(|| Failure::Other("an encrypted value is damaged".to_owned()))
     }
 }
 
@@ -228,7 +216,9 @@ mod tests {
 
         let missing = Keys::read(other.path()).unwrap().decrypt(value.clone()).unwrap_err();
         assert!(
-            missing.0.contains(&format!("database-keys/{id}, which is missing")),
+            missing
+                .to_string()
+                .contains(&format!("database-keys/{id}, which is missing")),
             "{missing}"
         );
 
@@ -247,6 +237,12 @@ mod tests {
         assert!(Keys::read(data.path()).unwrap().has(&id));
 
         fs::write(keys.path(&id), STANDARD.encode([7; 32])).unwrap();
-        assert!(Keys::read(data.path()).err().unwrap().0.contains("it is damaged"));
+        assert!(
+            Keys::read(data.path())
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("it is damaged")
+        );
     }
 }

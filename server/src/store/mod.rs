@@ -111,7 +111,7 @@ impl TryFrom<fleet::Save> for Write {
             fleet::Save::Options(job, options) => Ok(Self::Options(job, options)),
             fleet::Save::Fleet(change) => Ok(Self::Fleet(change)),
             fleet::Save::Service(change) => Ok(Self::Service(services::Change::Fleet(change))),
-            other => Err(Failure(format!("there is no table for {other:?}"))),
+            other => Err(Failure::Other(format!("there is no table for {other:?}"))),
         }
     }
 }
@@ -160,7 +160,7 @@ pub(crate) enum Purpose {
 fn parse_version(row: &Row) -> Result<usize> {
     let text: String = row.get(0)?;
     text.parse()
-        .map_err(|_| Failure(format!("its schema version {text:?} is not a number")))
+        .map_err(|_| Failure::Other(format!("its schema version {text:?} is not a number")))
 }
 
 /// Returns the migrations that a database of this version needs. Fails if the database is newer than this program.
@@ -206,7 +206,7 @@ impl Store {
         self.0
             .batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
         let version = self.one(VERSION_QUERY, &[], |row| {
-            parse_version(row).map_err(|error| Failure(format!("{error}. Restore it from a backup")))
+            parse_version(row).map_err(|error| Failure::Other(format!("{error}. Restore it from a backup")))
         })?;
         Ok(version.unwrap_or(0))
     }

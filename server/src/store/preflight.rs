@@ -50,18 +50,18 @@ fn inspect(path: &Path, was_used: bool) -> Result<usize> {
         .unwrap_or_else(|_| path.to_owned())
         .into_os_string();
     wal.push("-wal");
-    let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure(format!("{}: {error}", wal.display())))?;
+    let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure::Other(format!("{}: {error}", wal.display())))?;
 
-    match length(path).map_err(|error| Failure(error.to_string()))? {
-        None if has_frames => Err(Failure(format!(
+    match length(path).map_err(|error| Failure::Other(error.to_string()))? {
+        None if has_frames => Err(Failure::Other(format!(
             "it is missing, but {} holds changes to it",
             wal.display()
         ))),
         None => Ok(0),
         Some(0) if !was_used && !has_frames => Ok(0),
-        Some(..HEADER) => Err(Failure("it is empty or truncated".to_owned())),
+        Some(..HEADER) => Err(Failure::Other("it is empty or truncated".to_owned())),
         Some(_) => match inspect_tables(path)? {
-            0 if was_used => Err(Failure(format!(
+            0 if was_used => Err(Failure::Other(format!(
                 "its tables are gone; {} may have been lost",
                 wal.display()
             ))),
@@ -79,7 +79,10 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let verdict: String = connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
-        return Err(Failure(format!("it is damaged ({})", verdict.replace('\n', " "))));
+        return Err(Failure::Other(format!(
+            "it is damaged ({})",
+            verdict.replace('\n', " ")
+        )));
     }
 
     let has_rows = |sql| connection.query(sql, &[]).map(|rows| !rows.is_empty());
@@ -90,7 +93,7 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
     if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
-        return Err(Failure(
+        return Err(Failure::Other(
             "it has tables but no schema version, so it may belong to another program".to_owned(),
         ));
     }

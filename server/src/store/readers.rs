@@ -63,7 +63,7 @@ impl Readers {
             idle().push(store);
             result
         });
-        read.await.map_err(|error| Failure(error.to_string()))?
+        read.await.map_err(|error| Failure::Other(error.to_string()))?
     }
 }
 

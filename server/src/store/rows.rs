@@ -339,5 +339,5 @@ pub(super) fn parse<T: DeserializeOwned>(json: &str, column: usize) -> Result<T>
 }
 
 fn wrong(column: usize, error: &serde_json::Error) -> Failure {
-    Failure(format!("column {column} has an unexpected value: {error}"))
+    Failure::Other(format!("column {column} has an unexpected value: {error}"))
 }

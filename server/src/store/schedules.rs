@@ -86,12 +86,12 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 /// Checks the format of a stored value, and deserialises it.
 fn open<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
     if format != FORMAT {
-        return Err(Failure(format!(
+        return Err(Failure::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
     }
     // Discard serde's message, because it may quote a secret.
-    serde_json::from_value(value).map_err(|_| Failure("a schedule has an unexpected value".to_owned()))
+    serde_json::from_value(value).map_err(|_| Failure::Other("a schedule has an unexpected value".to_owned()))
 }
 
 fn schedule(row: &Row) -> Result<Schedule> {
@@ -236,6 +236,11 @@ mod tests {
             .for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
 
         rows[1]["format"] = 2.into();
-        assert!(reopen::<Work>(&rows[1]).unwrap_err().0.contains("has the format 2"));
+        assert!(
+            reopen::<Work>(&rows[1])
+                .unwrap_err()
+                .to_string()
+                .contains("has the format 2")
+        );
     }
 }

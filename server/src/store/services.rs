@@ -62,7 +62,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             "DELETE FROM service WHERE cluster = ?1 AND name = ?2",
             params![cluster, name],
         ),
-        Change::Fleet(other) => Err(Failure(format!("there is no table for {other:?}"))),
+        Change::Fleet(other) => Err(Failure::Other(format!("there is no table for {other:?}"))),
     }
 }
 

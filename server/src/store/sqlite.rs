@@ -63,7 +63,9 @@ impl database::Connection for Connection {
                 Stored::Integer(number) => Ok(Value::Number(Some(number))),
                 Stored::Text(text) => Ok(Value::Text(Some(text))),
                 Stored::Null => Ok(Value::Number(None)),
-                Stored::Real(_) | Stored::Blob(_) => Err(Failure(format!("column {column} has an unexpected type"))),
+                Stored::Real(_) | Stored::Blob(_) => {
+                    Err(Failure::Other(format!("column {column} has an unexpected type")))
+                }
             };
             found.push(Row((0..columns).map(value).collect::<Result<_>>()?));
         }
@@ -80,7 +82,7 @@ impl database::Connection for Connection {
             .map_or(Ok(0), |row| row.get::<i64>(0))?
             != 0
         {
-            return Err(Failure(
+            return Err(Failure::Other(
                 "another program keeps reading it, so its clear text cannot be erased: end that".into(),
             ));
         }
@@ -110,7 +112,7 @@ impl database::Connection for Connection {
             }
             base::atomic::rename(Path::new(&new), Path::new(&copy))
         };
-        save().map_err(|error| Failure(format!("cannot save its copy {copy}: {error}")))
+        save().map_err(|error| Failure::Other(format!("cannot save its copy {copy}: {error}")))
     }
 }
 
@@ -122,6 +124,6 @@ fn have_equal_content(one: &str, other: &str) -> io::Result<bool> {
 
 impl From<rusqlite::Error> for Failure {
     fn from(error: rusqlite::Error) -> Self {
-        Self(error.to_string())
+        Self::Other(error.to_string())
     }
 }

@@ -82,7 +82,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             EVENT,
             params![word(*id), word(at.0), who, what, job.map(word), host, detail],
         ),
-        other => Err(Failure(format!("there is no table for {other:?}"))),
+        other => Err(Failure::Other(format!("there is no table for {other:?}"))),
     }
 }
 
@@ -115,7 +115,7 @@ impl Store {
             return Ok(None);
         };
 
-        let damaged = |error| Failure(format!("update {id} has an unexpected value: {error}"));
+        let damaged = |error| Failure::Other(format!("update {id} has an unexpected value: {error}"));
         let hosts = hosts
             .iter()
             .map(|host| serde_json::from_str(host).map_err(damaged))

@@ -87,7 +87,7 @@ impl Receiver {
         let tls = match (&webhook.ca, address.is_tls) {
             (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
             (Some(pem), true) => Some(tls::trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
-            (None, _) => tls::config(&address).map_err(|error| error.replace("?ca=FILE", "--ca FILE"))?,
+            (None, _) => tls::config_suggesting(&address, "--ca FILE")?,
         };
 
         let key = STANDARD

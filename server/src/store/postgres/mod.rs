@@ -54,7 +54,7 @@ impl Postgres {
 
         let encoding = text("SHOW server_encoding")?;
         if encoding != "UTF8" {
-            return Err(Failure(format!(
+            return Err(Failure::Other(format!(
                 "it has the encoding {encoding}: make one with `createdb --encoding UTF8 --template template0 NAME`"
             )));
         }
@@ -76,7 +76,7 @@ impl Postgres {
             return Err(if holder.is_empty() {
                 error
             } else {
-                Failure(format!("{holder} uses it: stop that server"))
+                Failure::Other(format!("{holder} uses it: stop that server"))
             });
         }
 
@@ -91,7 +91,7 @@ impl Postgres {
     fn connect(url: &str, is_reader: bool) -> Result<Self> {
         let target = Target::parse(url)?;
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Failure(format!("cannot start a runtime: {error}")))?;
+        let runtime = runtime.map_err(|error| Failure::Other(format!("cannot start a runtime: {error}")))?;
 
         let connected = runtime.block_on(async {
             let client = target.connect().await?;
@@ -141,7 +141,7 @@ impl Postgres {
         let client = self.client.borrow();
         let (runtime, client) = client
             .as_ref()
-            .ok_or_else(|| Failure("the connection to the database is lost".to_owned()))?;
+            .ok_or_else(|| Failure::Other("the connection to the database is lost".to_owned()))?;
         Ok(runtime.block_on(work(client))?)
     }
 
@@ -264,7 +264,7 @@ impl Connection for Postgres {
         let asked = self.with(async |client| Ok(timeout(PATIENCE, client.simple_query("")).await));
         let checked = match asked {
             Ok(Ok(answer)) => answer.map(drop).map_err(Failure::from),
-            Ok(Err(_)) => Err(Failure("no answer from the database".to_owned())),
+            Ok(Err(_)) => Err(Failure::Other("no answer from the database".to_owned())),
             Err(error) => Err(error),
         };
 
@@ -294,7 +294,7 @@ impl From<Error> for Failure {
 
 impl From<postgres::Failure> for Failure {
     fn from(failure: postgres::Failure) -> Self {
-        Self(failure.to_string())
+        Self::Other(failure.to_string())
     }
 }
 
@@ -310,7 +310,8 @@ mod tests {
             .replacen("/?", "/postgres?", 1);
         let reader = Postgres::open_reader(&url).unwrap();
         let write = "CREATE TABLE refused (a BIGINT)";
-        let is_refused = |result: Result<()>| result.is_err_and(|error| error.0.contains("read-only transaction"));
+        let is_refused =
+            |result: Result<()>| result.is_err_and(|error| error.to_string().contains("read-only transaction"));
 
         assert!(is_refused(reader.batch(write)) && is_refused(reader.execute(write, &[])));
         reader.begin().unwrap();
@@ -328,6 +329,6 @@ mod tests {
         let error = Postgres::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap()))
             .err()
             .unwrap();
-        assert!(error.0.starts_with("no answer within 10 s"), "{error}");
+        assert!(error.to_string().starts_with("no answer within 10 s"), "{error}");
     }
 }

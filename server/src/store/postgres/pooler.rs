@@ -18,11 +18,11 @@ pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
     match timeout(HANDSHAKE, keeps_session(client, &other)).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Err(error)) => Err(error.into()),
-        Ok(Ok(false)) => Err(Failure(
+        Ok(Ok(false)) => Err(Failure::Other(
             "it is behind a pooler in transaction mode: connect directly, or set pool_mode = session in PgBouncer"
                 .into(),
         )),
-        Err(_) => Err(Failure(format!(
+        Err(_) => Err(Failure::Other(format!(
             "it did not answer a statement within {} s",
             HANDSHAKE.as_secs()
         ))),
