@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::{inbox::Inbox, inbox::SINCE_EVENT, retry::Part};
 use crate::api::App;
 use crate::driver::inbox::{REFUSED, REPEATED};
+use crate::store::Ending;
 use crate::store::inbox::{Outgoing, Position};
 use crate::store::readers::Lane;
 
@@ -56,11 +57,7 @@ impl Status {
             what @ "job.submitted" => (what, Some(State::Pending), detail),
             what @ ("job.started" | "task.started") => (what, Some(State::Running), detail),
             what @ ("job.ended" | "task.ended") => {
-                // The engine writes `STATE` or `STATE: REASON`.
-                let (name, reason) = detail.split_once(": ").unwrap_or((&detail, ""));
-                let state = [State::Successful, State::Failed, State::Canceled]
-                    .into_iter()
-                    .find(|it| it.name() == name);
+                let Ending { state, reason } = Ending::decode(&detail);
                 (what, state, reason.to_owned())
             }
             what => (what, None, detail),

@@ -1,8 +1,9 @@
 //! Reads the control server's history, which is the table of events.
 
 use control::fleet::Event;
+use control::model::batch::BatchId;
 use control::model::duration;
-use control::model::job::JobId;
+use control::model::job::{JobId, State};
 use control::model::time::Time;
 use serde::{Deserialize as _, Deserializer, de};
 
@@ -43,6 +44,47 @@ pub(crate) struct EventFilter {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Kinds {
     All,
+}
+
+/// The content of an event `job.ended` or `task.ended`.
+///
+/// The table of events has no column for the state. Every release stores it in `detail`, as `STATE` or `STATE: REASON`,
+/// and the removal of a job erases only the reason.
+pub(crate) struct Ending<'a> {
+    pub(crate) state: Option<State>,
+    /// The reason, which may be empty.
+    pub(crate) reason: &'a str,
+}
+
+impl<'a> Ending<'a> {
+    pub(crate) fn decode(detail: &'a str) -> Self {
+        let (state, reason) = detail.split_once(": ").unwrap_or((detail, ""));
+        Self { state: final_state(state), reason }
+    }
+}
+
+/// The content of an event `batch.ended`, which is stored as `batch NUMBER: STATE` or `batch NUMBER: STATE, REASON`.
+pub(crate) struct BatchEnding {
+    pub(crate) batch: BatchId,
+    pub(crate) state: State,
+}
+
+impl BatchEnding {
+    pub(crate) fn decode(detail: &str) -> Option<Self> {
+        let (batch, rest) = detail.strip_prefix("batch ")?.split_once(": ")?;
+        let state = rest.split_once(", ").map_or(rest, |(state, _)| state);
+        Some(Self {
+            batch: batch.parse().ok()?,
+            state: final_state(state)?,
+        })
+    }
+}
+
+/// Returns the state with this name, if a job, task or batch can end in it.
+fn final_state(name: &str) -> Option<State> {
+    [State::Successful, State::Failed, State::Canceled]
+        .into_iter()
+        .find(|state| state.name() == name)
 }
 
 /// Parses a time, given either as milliseconds since the Unix epoch or as a duration before now.

@@ -39,9 +39,9 @@ use control::model::time::{Now, Time};
 use crate::Error;
 use database::{Database, Row, Value, params};
 pub(crate) use database::{Failure, Place, Result};
-pub(crate) use events::EventFilter;
 #[cfg(feature = "advice")]
 pub(crate) use events::Kinds;
+pub(crate) use events::{BatchEnding, Ending, EventFilter};
 pub(crate) use jobs::JobFilter;
 use rows::{HOST, number, some_number, word};
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::driver::LOST;
-use crate::store::{Result, Store};
+use crate::store::{BatchEnding, Ending, Result, Store};
 
 /// The maximum number of hosts that a message lists in `data`.
 const HOSTS_MAX: usize = 100;
@@ -64,8 +64,8 @@ impl Kind {
     /// Returns the kind of an event, or `None` if webhooks do not report such events.
     pub(super) fn of(event: &Event) -> Option<Self> {
         match event.what.split_once('.')? {
-            ("job", "ended") if event.detail.starts_with("FAILED") => Some(Self::JobFailed),
-            ("batch", "ended") if event.detail.split_once(": ")?.1.starts_with("FAILED") => Some(Self::BatchFailed),
+            ("job", "ended") if Ending::decode(&event.detail).state == Some(State::Failed) => Some(Self::JobFailed),
+            ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => Some(Self::BatchFailed),
             (_, "rolling_back") => Some(Self::Rollback),
             ("component" | "service", "unhealthy" | "inconsistent") => Some(Self::Unhealthy),
             ("schedule", "skipped") => Some(Self::Skipped),
@@ -108,8 +108,7 @@ impl Notice {
             Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
             Kind::JobFailed => failed_job(store, job)?,
             Kind::BatchFailed => {
-                // The detail begins with `batch NUMBER:`.
-                let batch = [word(), word()][1].parse::<u64>().unwrap_or(0);
+                let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
                 (
                     format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
                     json!({ "batch": batch }),
@@ -277,6 +276,7 @@ mod tests {
 
         for (what, detail, expected) in [
             ("job.ended", "FAILED: secret", Some("Job 7 failed")),
+            ("job.ended", "FAILED", Some("Job 7 failed")),
             ("job.ended", "CANCELED: FAILED", None),
             (
                 "batch.ended",
