@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use tokio_rustls::rustls::pki_types::DnsName;
 use tracing::warn;
 
-use crate::Error;
+use crate::error::Error;
 
 /// The value of `--advertise`, which has the form `NAME[:PORT]`.
 #[derive(Debug)]

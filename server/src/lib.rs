@@ -19,10 +19,15 @@
 mod address;
 mod api;
 mod backup;
+mod cleanup;
+mod clock;
 mod driver;
+mod error;
 mod feed;
 mod files;
 mod follower;
+mod health;
+mod http_client;
 // Each integration uses only part of the shared code, so some of that code is unused if a feature is off.
 #[cfg_attr(
     not(all(feature = "advice", feature = "ftp", feature = "kafka", feature = "redis")),
@@ -38,16 +43,17 @@ mod relay;
 mod schedules;
 mod secret;
 mod sessions;
+mod settings;
 mod stacks;
 mod store;
 mod transfers;
+mod webhooks;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 use gossip_node::Agent;
 use server_base::certificate::Certificate;
@@ -61,72 +67,16 @@ use address::Advertised;
 use api::App;
 pub use backup::{Backup, back_up, restore};
 use driver::{Driver, Message, Shared};
+pub use error::Error;
 use integrations::Sources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
-pub use integrations::{Model, Source};
+use secret::IDENTITY;
 use sessions::Sessions;
+pub use settings::{Config, Model, Options, Source};
 use store::Place;
 use store::readers::Readers;
 use transfers::Transfers;
-
-/// File in the data folder with the certificate that agents trust, and its key.
-const IDENTITY: &str = "identity.pem";
-
-/// The reason why the server cannot start, as a message for the user that includes the remedy.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(String);
-
-impl From<server_base::Error> for Error {
-    fn from(error: server_base::Error) -> Self {
-        Self(error.to_string())
-    }
-}
-
-/// The folders, files and addresses that a server uses.
-#[derive(Debug, Clone)]
-pub struct Config {
-    /// Folder for the database, logs and keys. No other server may use it.
-    pub data: PathBuf,
-    /// The URL of a PostgreSQL database, which replaces the SQLite database in the data folder.
-    pub database: Option<String>,
-    /// Address of the API.
-    pub http: SocketAddr,
-    /// Address for agents: TCP for their sessions, UDP for gossip.
-    pub listen: SocketAddr,
-    /// The PEM files with the API's certificate and its key. Without them, an API that is not on loopback uses the
-    /// server's self-signed certificate.
-    pub certificate: Option<(PathBuf, PathBuf)>,
-    /// Members of an existing gossip network of the hosts, which the server joins. Without any, the server starts a
-    /// network of its own.
-    pub join: Vec<String>,
-    /// File with the keys of that network, if it has keys.
-    pub keyring: Option<PathBuf>,
-}
-
-/// Optional settings, in addition to [`Config`].
-#[derive(Debug, Clone, Default)]
-#[non_exhaustive]
-pub struct Options {
-    /// The `NAME` or `NAME:PORT` at which hosts reach [`Config::listen`], for join tokens and gossip. The default is an
-    /// address of this machine.
-    pub advertise: Option<String>,
-    /// Serves the API without encryption on any address, for a proxy on another machine.
-    pub plain_http: bool,
-    /// A drop folder, from which the server takes jobs as files. It needs the feature `ftp`.
-    pub drop: Option<Source>,
-    /// The Kafka brokers from which the server takes jobs, as `kafka://HOST:PORT,…`. They need the feature `kafka`.
-    pub kafka: Option<Source>,
-    /// The Redis server from which the server takes jobs, as `redis://HOST:PORT`. It needs the feature `redis`.
-    pub redis: Option<Source>,
-    /// The age from which a message from the drop folder, Kafka or Redis is refused. The default is 10 minutes.
-    pub inbox_max_age: Option<Duration>,
-    /// The language model behind `hearsay ask`. It needs the feature `advice`.
-    pub llm: Option<Model>,
-    /// Erases the rows whose encryption key is missing from the data folder.
-    pub erase_unreadable: bool,
-}
 
 /// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
 ///
@@ -182,11 +132,7 @@ impl Server {
         let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
         let sources = Sources::new(&options)?;
         #[cfg(feature = "advice")]
-        let adviser = options
-            .llm
-            .as_ref()
-            .map(integrations::advice::Adviser::new)
-            .transpose()?;
+        let adviser = options.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
 
         let lock = lock(&data)?;
         backup::check_complete(&data)?;
@@ -228,9 +174,9 @@ impl Server {
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
             failures: Mutex::new(HashMap::new()),
-            scheduler: schedules::Scheduler::default(),
-            sources: integrations::health::Health::default(),
-            webhooks: integrations::health::Health::default(),
+            scheduler: api::schedules::Scheduler::default(),
+            sources: health::Health::default(),
+            webhooks: health::Health::default(),
             #[cfg(feature = "advice")]
             adviser,
         });
@@ -328,8 +274,8 @@ impl Server {
 /// posting to webhooks.
 fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(files::clean(Arc::clone(app)));
-    tasks.spawn(schedules::run(Arc::clone(app)));
+    tasks.spawn(cleanup::run(Arc::clone(app)));
+    tasks.spawn(api::schedules::run_due(Arc::clone(app)));
     tasks.spawn(integrations::webhooks::run(Arc::clone(app)));
     tasks
 }

@@ -7,15 +7,15 @@ use server_base::folder::write_secret;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::store::encryption::Unreadable;
+use crate::clock::wall;
+use crate::error::Error;
+use crate::files;
+use crate::logs;
+use crate::secret;
 use crate::store::{self, Loaded, Place, Store};
-use crate::{Error, driver, files, logs, secret};
 
 /// The name of the file in the data folder that holds the password of the first account.
 pub(crate) const FIRST_PASSWORD: &str = "first-password";
-
-/// The maximum number of unreadable rows of each kind that a message names.
-const NAMED_MAX: usize = 20;
 
 /// The circumstances of the server's start that are known before the database is opened.
 #[derive(Debug, Clone, Copy)]
@@ -68,44 +68,24 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
         {
             logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
         }
-        let detail = format!("for lack of their key: {}", name_rows(&erased));
-        store.erase_unreadable(driver::wall(), &detail).map_err(failed)?;
+        let detail = format!("for lack of their key: {}", erased.name_rows());
+        store.erase_unreadable(wall(), &detail).map_err(failed)?;
         warn!("erased {detail}");
     }
 
     let saved = store.load().map_err(|error| match &unreadable {
-        Some(unreadable) => Error(format!("some open work cannot go on: {}", describe(unreadable))),
+        Some(unreadable) => Error(format!("some open work cannot go on: {}", unreadable.describe())),
         None => Error(format!("{}. Restore it from a backup", failed(error))),
     })?;
 
     unreadable
         .iter()
-        .for_each(|unreadable| warn!("{}", describe(unreadable)));
+        .for_each(|unreadable| warn!("{}", unreadable.describe()));
     warn_of_copies(data);
 
     crate::backup::note_database(place)?;
     add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(failed)?))
-}
-
-/// Lists the rows that cannot be decrypted, grouped by their kind.
-fn name_rows(unreadable: &Unreadable) -> String {
-    let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(NAMED_MAX) {
-        Some((named, more @ [_, ..])) => format!("{noun} {} and {} more", named.join(", "), more.len()),
-        _ => format!("{noun} {}", names.join(", ")),
-    };
-    unreadable.rows.iter().map(list).collect::<Vec<_>>().join("; ")
-}
-
-/// Returns a message that names the missing keys and the affected rows, and says what to do.
-pub(crate) fn describe(unreadable: &Unreadable) -> String {
-    let keys: Vec<String> = unreadable.keys.iter().map(|path| path.display().to_string()).collect();
-    format!(
-        "the key {} is missing, so these cannot be decrypted and stay as they are: {}. Copy the key from the former \
-         data folder or from a backup, and restart the server. If it is lost, start once with --erase-unreadable",
-        keys.join(" or "),
-        name_rows(unreadable)
-    )
 }
 
 /// Warns about copies that migrations have made of the database before it was encrypted.
@@ -132,7 +112,7 @@ fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
         let password = secret::text(&secret::draw()?);
         write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
         store
-            .add_admin("admin", &secret::hash_password(&password)?, driver::wall())
+            .add_admin("admin", &secret::hash_password(&password)?, wall())
             .map_err(failed)?;
     }
     Ok(())

@@ -14,7 +14,8 @@ use tracing::warn;
 
 use crate::address::{Advertised, reachable};
 use crate::driver::{Message, Shared};
-use crate::{Error, secret};
+use crate::error::Error;
+use crate::secret;
 
 /// The interval at which the list of members is polled.
 const PAUSE: Duration = Duration::from_secs(1);

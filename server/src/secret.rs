@@ -6,7 +6,10 @@ use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher as _, PasswordVerifier as _};
 pub(crate) use server_base::secret::{draw, hash, text};
 
-use crate::Error;
+use crate::error::Error;
+
+/// File in the data folder with the certificate that agents trust, and its key.
+pub(crate) const IDENTITY: &str = "identity.pem";
 
 /// The minimum length of a generated secret, such as a host's key, in characters. It encodes 16 random bytes.
 pub(crate) const LENGTH: usize = 22;

@@ -21,8 +21,8 @@ use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::error;
 
-use crate::Error;
 use crate::driver::{Message, Opened, Opening, Outgoing, status};
+use crate::error::Error;
 use crate::transfers::Transfers;
 
 /// The maximum size of an agent's message, in bytes. The largest useful message is a Hello that lists 100,000 orders

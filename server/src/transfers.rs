@@ -28,7 +28,8 @@ use crate::api::App;
 use crate::files::fetched::{self, Arrival};
 use crate::files::sink::STALL;
 use crate::files::{blocking, disk_problem, is_full, read_chunk};
-use crate::{relay, secret};
+use crate::relay;
+use crate::secret;
 
 /// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
 const SENDING_MAX: usize = 32;

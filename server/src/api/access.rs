@@ -17,9 +17,9 @@ use control::model::select::Select;
 use gossip_node::http::Problem;
 
 use super::{App, Shares, problem};
-use crate::driver::{no_job, wall};
+use crate::clock::wall;
 use crate::secret;
-use crate::store::{Purpose, Store, Token};
+use crate::store::{Purpose, Store, Token, no_job};
 
 /// The account that sent a request.
 #[derive(Debug, Clone)]

@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use super::access::{Account, Sight};
 use super::job_view::View;
 use super::{App, Shares, limit, problem};
-use crate::driver::{Message, no_job};
+use crate::driver::Message;
 use crate::secret;
 use crate::store::readers::Lane;
-use crate::store::{JobFilter, Store};
+use crate::store::{JobFilter, Store, no_job};
 
 /// A job in a list.
 #[derive(Serialize)]

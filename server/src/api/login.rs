@@ -12,7 +12,8 @@ use server_base::listener::Peer;
 use tokio::task::spawn_blocking;
 
 use super::{App, Shares, broken};
-use crate::driver::{Message, wall};
+use crate::clock::wall;
+use crate::driver::Message;
 use crate::secret;
 use crate::store::accounts::Change;
 use crate::store::{Purpose, Token};

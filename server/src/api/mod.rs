@@ -7,12 +7,15 @@
 pub(crate) mod access;
 mod accounts;
 mod advice;
+#[cfg(feature = "advice")]
+pub(crate) mod adviser;
 mod artifacts;
 mod batches;
 pub(crate) mod components;
 mod dry_run;
 mod events;
 mod fetched;
+mod files;
 pub(crate) mod hosts;
 mod job_view;
 pub(crate) mod jobs;
@@ -20,7 +23,7 @@ mod login;
 mod openapi;
 mod output;
 mod patches;
-mod schedules;
+pub(crate) mod schedules;
 mod services;
 mod sources;
 mod statistics;
@@ -44,6 +47,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Message, Reply, Shared};
 use crate::files::Artifacts;
+use crate::health::Health;
 use crate::page;
 use crate::store::readers::{Lane, Readers};
 use crate::store::{self, Store};
@@ -76,13 +80,13 @@ pub(crate) struct App {
     /// The times of recent wrong passwords, by the hash of the name that was given, whether or not such an account
     /// exists.
     pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
-    pub(crate) scheduler: crate::schedules::Scheduler,
+    pub(crate) scheduler: schedules::Scheduler,
     /// The health of the sources of jobs: Kafka, Redis and the drop folder.
-    pub(crate) sources: crate::integrations::health::Health,
+    pub(crate) sources: Health,
     /// The health of the webhooks.
-    pub(crate) webhooks: crate::integrations::health::Health,
+    pub(crate) webhooks: Health,
     #[cfg(feature = "advice")]
-    pub(crate) adviser: Option<crate::integrations::advice::Adviser>,
+    pub(crate) adviser: Option<adviser::Adviser>,
 }
 
 /// The extractor with which a handler gets the shared `App`.

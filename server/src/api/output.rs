@@ -29,9 +29,9 @@ use super::job_view::{StageView, TaskView};
 use super::jobs::job_id;
 use super::streams::{HEARTBEAT, NDJSON, abort, respond};
 use super::{App, Shares, broken, problem};
-use crate::driver::no_job;
 use crate::feed::Subscriber;
 use crate::follower::{Follower, Item, Until};
+use crate::store::no_job;
 
 /// The response header with the offset in the log at which the response begins.
 const OFFSET: HeaderName = HeaderName::from_static("log-offset");

@@ -9,7 +9,7 @@ use gossip_node::http::gauge;
 
 use super::access::Account;
 use super::{App, Routes, Shares};
-use crate::integrations::health::{self, Report};
+use crate::health::{self, Report};
 
 pub(super) fn routes() -> Routes {
     vec![("/api/sources", get(list))]

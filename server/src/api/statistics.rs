@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::access::Account;
 use super::{App, Shares};
-use crate::driver::wall;
+use crate::clock::wall;
 use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::statistics::{By, Statistic};

@@ -21,7 +21,7 @@ use tracing::info;
 use super::access::Account;
 use super::artifacts::{Status, name};
 use super::{App, Shares};
-use crate::driver::wall;
+use crate::clock::wall;
 use crate::files::parts::{Claim, Part};
 use crate::files::sink::{BATCH, STALL};
 use crate::files::{blocking, disk_problem};

@@ -13,11 +13,12 @@ use serde_json::{Value, json};
 
 use super::access::Account;
 use super::{App, Routes, Shares, problem};
-use crate::driver::{Message, wall};
-use crate::integrations::health;
-use crate::integrations::webhooks::{self, Edit, Webhook};
+use crate::clock::wall;
+use crate::driver::Message;
+use crate::health;
 use crate::store::Store;
 use crate::store::webhooks::{Request, no_webhook};
+use crate::webhooks::{Edit, Notice, Receiver, Webhook};
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -123,10 +124,21 @@ async fn test(
     Segment(name): Segment,
 ) -> Result<Json<Value>, Problem> {
     account.need(Role::Admin, ALL)?;
-    let failure = webhooks::test(&app, &app.webhook(name).await?, &account.name)
-        .await
-        .err();
+    let failure = send_test(&app, &app.webhook(name).await?, &account.name).await.err();
     Ok(Json(json!({ "delivered": failure.is_none(), "detail": failure })))
+}
+
+/// Sends a test message immediately, without retrying.
+async fn send_test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
+    let now = wall();
+    let id = format!("msg_{}_test_{}", webhook.id, now.0);
+    let body = Notice::test(now, &webhook.name, who);
+    Receiver::new(webhook)?
+        .send(&id, &body.body(webhook.text_only))
+        .await
+        .map_err(|failure| failure.detail)?;
+    app.webhooks.change(&webhook.name, |health| health.on_success("test"));
+    Ok(())
 }
 
 /// Appends a Prometheus gauge with the number of failing webhooks.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use server_base::folder::write_secret;
 use tracing::warn;
 
-use crate::Error;
+use crate::error::Error;
 use crate::store::Place;
 pub use restore::restore;
 pub use write::back_up;

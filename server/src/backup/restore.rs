@@ -13,9 +13,11 @@ use server_base::folder::{lock, write_secret};
 use tar::{Archive, Entries};
 
 use super::{Backup, FORMAT, MANIFEST, Manifest, OWN_DATABASE, UNFINISHED, note_database};
-use crate::driver::wall;
+use crate::clock::wall;
+use crate::error::Error;
+use crate::files;
+use crate::secret::IDENTITY;
 use crate::store::{Place, Store, preflight};
-use crate::{Error, IDENTITY, files};
 
 /// The maximum size of a manifest, in bytes.
 const MANIFEST_MAX: u64 = 4096;

@@ -16,9 +16,11 @@ use tar::{Builder, Header};
 use super::{
     Backup, DATABASE_NOTE, FORMAT, MANIFEST, Manifest, OWN_DATABASE, check_complete, last_database, note, restore,
 };
-use crate::driver::wall;
+use crate::clock::wall;
+use crate::error::Error;
+use crate::files;
+use crate::secret::IDENTITY;
 use crate::store::{Place, Store};
-use crate::{Error, IDENTITY, files, opening};
 
 /// Writes a backup of the server with this data folder to `file`. `database` is the URL of the server's database,
 /// unless it uses SQLite. The server may be running. Only its owner can read `file`, and only a complete backup
@@ -39,7 +41,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     if let Some(lost) = source.unreadable().map_err(unreadable)? {
         return Err(Error(format!(
             "a backup would be incomplete, so none is written: {}",
-            opening::describe(&lost)
+            lost.describe()
         )));
     }
 

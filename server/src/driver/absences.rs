@@ -9,9 +9,6 @@ use std::time::Duration;
 
 use control::model::event::What;
 
-/// The kind of the event that records a lost host.
-pub(crate) const LOST: &str = "host.lost";
-
 /// The time without a session after which a host is lost.
 const PATIENCE: Duration = Duration::from_secs(60);
 

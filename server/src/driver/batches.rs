@@ -9,7 +9,8 @@ use control::fleet::batches::Request;
 use control::model::batch::BatchId;
 use control::model::job::JobId;
 
-use super::{Driver, Reply, Waiting, wall};
+use super::{Driver, Reply, Waiting};
+use crate::clock::wall;
 use crate::store::batches::Chunk;
 use crate::store::{self, Write};
 

@@ -3,7 +3,8 @@
 use control::engine::{Answer, Enrolment, Problem, Refusal, Request};
 use control::session::grpc::proto;
 
-use super::{Driver, Reply, Waiting, wall};
+use super::{Driver, Reply, Waiting};
+use crate::clock::wall;
 use crate::secret;
 use crate::store::{self, Purpose, Token};
 

@@ -97,13 +97,6 @@ pub(crate) struct SessionId {
     pub(super) number: u64,
 }
 
-pub(crate) fn no_job(id: JobId) -> Refusal {
-    Refusal {
-        problem: Problem::Missing,
-        detail: format!("there is no job {id}: `hearsay job ls` lists the jobs"),
-    }
-}
-
 /// Converts a refusal into the gRPC status that an agent receives.
 pub(crate) fn status(refusal: Refusal) -> Status {
     let Refusal { problem, detail } = refusal;

@@ -25,25 +25,25 @@ use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use control::engine::{self, Answer, Call, Effect, Input, Problem, Refusal, Request};
 use control::fleet::{self, Fleet};
 use control::model::job::{Job, JobId, State};
-use control::model::time::{Now, Time};
+use control::model::time::Now;
 use control::session::ToHost;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::{error, warn};
 
+use crate::clock::wall;
 use crate::feed::Feed;
 use crate::logs::{self, Log};
-use crate::store::{self, Loaded, Store, Write, accounts};
+use crate::store::{self, Loaded, Store, Write, accounts, no_job};
 use absences::Absences;
-pub(crate) use absences::LOST;
 use failed_logins::FailedLogins;
-pub(crate) use message::{Message, Opened, Opening, Outgoing, Reply, SessionId, no_job, status};
+pub(crate) use message::{Message, Opened, Opening, Outgoing, Reply, SessionId, status};
 use sessions::{Candidate, Session};
 pub(crate) use task_logs::save_logs;
 pub(crate) use updates::no_update;
@@ -99,12 +99,6 @@ pub(crate) struct Driver {
     /// The last number that was given to a request or a session.
     last: u64,
     is_ending: bool,
-}
-
-/// Returns the time of the wall clock.
-pub(crate) fn wall() -> Time {
-    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Time(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
 
 impl Driver {

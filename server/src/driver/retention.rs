@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use control::model::time::Time;
 use tracing::warn;
 
-use super::{Driver, wall};
+use super::Driver;
+use crate::clock::wall;
 use crate::logs;
 use crate::store::{Failure, JOBS_MAX};
 

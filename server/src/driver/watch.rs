@@ -9,8 +9,8 @@ use control::model::event::Event;
 use tracing::warn;
 
 use super::Driver;
-use super::absences::LOST;
 use super::failed_logins::FAILED;
+use crate::store::HOST_LOST;
 use crate::store::Write;
 
 /// Replaces a login name that belongs to no account, because it may be a password typed into the wrong field.
@@ -33,7 +33,7 @@ impl Driver {
 
         let now = self.now();
         for (host, reason) in self.absences.take_lost(now.steady, alive) {
-            self.fleet.note_host(now, LOST, &host, reason.to_owned());
+            self.fleet.note_host(now, HOST_LOST, &host, reason.to_owned());
         }
     }
 

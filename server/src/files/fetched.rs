@@ -14,7 +14,7 @@ use super::sink::Sink;
 use super::sync_names;
 
 /// The folder for fetched files, within the server's data folder.
-pub(super) const FOLDER: &str = "fetched";
+pub(crate) const FOLDER: &str = "fetched";
 
 /// The attributes of a fetched file. They are written last, so their presence shows that the file is complete.
 #[derive(Serialize, Deserialize)]

@@ -7,37 +7,31 @@
 //! fetched/JOB/STAGE-HOST/{file,about}  the file of a `get`, and its checksum and mode
 //! ```
 
-mod clean;
 pub(crate) mod fetched;
 pub(crate) mod parts;
 pub(crate) mod sink;
 
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use base::atomic::{Draft, sync_folder};
-use control::engine::Answer;
+use base::atomic::sync_folder;
 use control::model::digest::Digest;
-use control::model::job::JobId;
 use gossip_node::http::Problem;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::api::App;
-use crate::driver::{Message, wall};
-use crate::store::artifacts::Change;
-pub(crate) use clean::{clean, entries};
-use parts::{Part, Parts};
+use parts::Parts;
 
 /// The maximum number of bytes that are read from a file at once.
 const CHUNK: usize = 64 << 10;
 
 /// The folder of artifacts.
 pub(crate) struct Artifacts {
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// The unfinished uploads.
     pub(crate) parts: Arc<Parts>,
     /// The lock that is held while an artifact's file and its database row are added or removed.
@@ -57,111 +51,6 @@ impl Artifacts {
     pub(crate) fn path(&self, sha256: &Digest) -> PathBuf {
         self.folder.join(sha256.as_str())
     }
-}
-
-impl App {
-    /// Deletes the logs and the fetched files of a job.
-    pub(crate) async fn remove_job_files(&self, job: JobId) -> Result<(), Problem> {
-        let data = self.data.clone();
-        let work = move || {
-            crate::logs::remove(&data, job).and_then(|()| remove(&data.join(fetched::FOLDER).join(job.to_string())))
-        };
-        blocking(work).await.map_err(|error| disk_problem(&error))
-    }
-
-    /// Turns a complete and verified upload into an artifact. The file is stored before its row, so that a crash never
-    /// leaves a row without a file.
-    pub(crate) async fn add_artifact(
-        self: &Arc<Self>,
-        part: Part,
-        sha256: Digest,
-        account: String,
-    ) -> Result<(), Problem> {
-        let app = Arc::clone(self);
-        to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
-            let size = part.sink.length();
-            let path = app.artifacts.path(&sha256);
-            blocking(move || part.keep_as(&path))
-                .await
-                .map_err(|error| disk_problem(&error))?;
-            app.change_artifact(Change::Add { sha256, size, account, at: wall() })
-                .await
-                .map(drop)
-        })
-        .await
-    }
-
-    /// Stores content that the server itself has produced as an artifact. If the artifact exists, its retention time
-    /// starts again.
-    pub(crate) async fn keep_artifact(self: &Arc<Self>, sha256: Digest, content: Vec<u8>) -> Result<(), Problem> {
-        let app = Arc::clone(self);
-        to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
-            let size = content.len() as u64;
-            let path = app.artifacts.path(&sha256);
-            let folder = app.artifacts.folder.clone();
-
-            let write = move || {
-                if fs::metadata(&path).is_ok_and(|file| file.len() == size) {
-                    return Ok(());
-                }
-
-                fs::create_dir_all(&folder)?;
-                let draft = Draft::named(folder.join("new"), &path)?;
-                draft.file().write_all(&content)?;
-                draft.commit().and_then(|()| sync_names(&folder, 1))
-            };
-
-            blocking(write).await.map_err(|error| disk_problem(&error))?;
-            app.change_artifact(Change::Add { sha256, size, account: String::new(), at: wall() })
-                .await
-                .map(drop)
-        })
-        .await
-    }
-
-    /// Removes an artifact for one uploader, or for all uploaders if `account` is `None`. The file is deleted when no
-    /// uploader remains.
-    pub(crate) async fn remove_artifact(
-        self: &Arc<Self>,
-        sha256: Digest,
-        account: Option<String>,
-    ) -> Result<(), Problem> {
-        let app = Arc::clone(self);
-        to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
-            app.remove_under_lock(sha256, account).await
-        })
-        .await
-    }
-
-    /// Does the work of `remove_artifact`. The caller must hold the `catalogue` lock.
-    async fn remove_under_lock(self: &Arc<Self>, sha256: Digest, account: Option<String>) -> Result<(), Problem> {
-        let path = self.artifacts.path(&sha256);
-        let release = |account| Change::Release(sha256.clone(), account);
-        self.change_artifact(account.map_or_else(|| Change::Remove(sha256.clone()), release))
-            .await?;
-
-        if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
-            blocking(move || remove(&path))
-                .await
-                .map_err(|error| disk_problem(&error))?;
-        }
-        Ok(())
-    }
-
-    /// Asks the driver thread to change the database rows of an artifact.
-    pub(crate) async fn change_artifact(&self, change: Change) -> Result<Answer, Problem> {
-        self.ask(|reply| Message::Artifact(change, reply)).await
-    }
-}
-
-/// Runs `work` as a task of its own, so that it completes even if the caller's future is dropped.
-async fn to_the_end(work: impl Future<Output = Result<(), Problem>> + Send + 'static) -> Result<(), Problem> {
-    tokio::spawn(work)
-        .await
-        .map_err(|error| Problem::new(503, "not saved", error))?
 }
 
 /// Runs blocking file IO on another thread.
@@ -201,8 +90,22 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     )
 }
 
+/// Returns the paths in a folder. A missing folder counts as empty.
+pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+fn is_older(path: &Path, age: Duration) -> bool {
+    fs::metadata(path)
+        .and_then(|file| file.modified())
+        .is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
+}
+
 /// Removes a file or a whole folder. A missing path is not an error.
-fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match if path.is_dir() {
         fs::remove_dir_all(path)
     } else {
@@ -214,6 +117,6 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Syncs the `levels` folders above `path`, so that its name and the names of new parent folders survive a crash.
-fn sync_names(path: &Path, levels: usize) -> io::Result<()> {
+pub(crate) fn sync_names(path: &Path, levels: usize) -> io::Result<()> {
     path.ancestors().skip(1).take(levels).try_for_each(sync_folder)
 }

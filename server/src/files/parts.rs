@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use control::model::digest::Digest;
 
-use super::clean::{entries, is_older};
 use super::sink::{Progress, Sink};
-use super::{remove, sync_names};
+use super::{entries, is_older, remove, sync_names};
 use crate::secret;
 
 /// The maximum number of running checksums that are kept between requests. A part without one is read again on
@@ -76,7 +75,7 @@ impl Parts {
     }
 
     /// Deletes the parts that have not been written for the time `kept`, and the size files that have no part.
-    pub(super) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
+    pub(crate) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
         for path in entries(&self.folder)? {
             let part = if path.extension().is_some_and(|end| end == "size") {
                 path.with_extension("")
@@ -147,7 +146,7 @@ impl Drop for Claim {
 
 impl Part {
     /// Syncs the complete file and renames it to its final path.
-    pub(super) fn keep_as(mut self, path: &Path) -> io::Result<()> {
+    pub(crate) fn keep_as(mut self, path: &Path) -> io::Result<()> {
         self.is_resumable = false;
         self.sink.sync()?;
         fs::rename(&self.claim.path, path)?;

@@ -1,5 +1,5 @@
 //! The control server's integrations with outside services: the job sources (the drop folder in `ftp`, Redis and
-//! Kafka), webhooks and the adviser. Each is a module, most have a cargo feature, and none does anything until it is
+//! Kafka) and the delivery of webhooks. Each is a module, most have a cargo feature, and none does anything until it is
 //! configured.
 //!
 //! ```text
@@ -12,13 +12,8 @@
 //! Integrations run as async tasks alongside the API, and send requests to the driver thread as the API does. A service
 //! that is down therefore delays no job.
 
-#[cfg(feature = "advice")]
-pub(crate) mod advice;
 #[cfg(feature = "ftp")]
 mod ftp;
-#[cfg_attr(not(any(feature = "ftp", feature = "kafka", feature = "redis")), allow(dead_code))]
-pub(crate) mod health;
-mod http;
 #[cfg(any(feature = "ftp", feature = "kafka", feature = "redis"))]
 mod inbox;
 #[cfg(feature = "kafka")]
@@ -28,7 +23,6 @@ mod outbox;
 mod redis;
 #[cfg(any(feature = "ftp", feature = "kafka", feature = "redis"))]
 mod retry;
-mod settings;
 #[cfg(any(feature = "ftp", feature = "kafka"))]
 mod tail;
 pub(crate) mod webhooks;
@@ -38,8 +32,8 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::api::App;
-use crate::{Error, Options};
-pub use settings::{Model, Source};
+use crate::error::Error;
+use crate::settings::Options;
 
 /// The configured job sources, each with its validated settings and the name of the account as which it acts.
 pub(crate) struct Sources {

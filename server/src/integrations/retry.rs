@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::inbox::Inbox;
-use crate::driver::wall;
+use crate::clock::wall;
 
 /// The pause between a failure and the next attempt.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);

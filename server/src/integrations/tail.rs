@@ -13,9 +13,9 @@ use tokio::time::timeout_at;
 use super::inbox::Inbox;
 use crate::api::access::Sight;
 use crate::api::{broken, problem};
-use crate::driver::no_job;
 use crate::feed::Subscriber;
 use crate::follower::{Follower, Item, Until};
+use crate::store::no_job;
 
 /// A reader of one job's progress and output.
 pub(super) struct Tail {

@@ -1,40 +1,26 @@
 //! Schedules: saved jobs, patches and syncs that the control server runs on request or at set times. A sync installs
 //! the latest release of a component on the hosts that lack it.
 //!
-//! [`control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes.
+//! [`control::schedules`] decides when schedules run, and `api::schedules` has their HTTP routes and starts their runs.
 
 mod calendar;
-mod runs;
 #[cfg(test)]
 mod simulation;
 mod work;
 
 pub(crate) use calendar::CronCalendar;
-pub(crate) use runs::{Started, run};
 pub(crate) use work::{Kind, Sync, Work};
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use control::model::job::JobId;
 use control::model::time::Time;
 use control::schedules::{Progress, Skip};
 use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Mutex, Notify};
 
 /// The kind of the event that reports due times for which no run started.
 pub(crate) const SKIPPED: &str = "schedule.skipped";
-
-/// The state that the HTTP routes share with the task that starts due runs.
-pub(crate) struct Scheduler {
-    /// A lock that is held from reading a schedule until its change is saved.
-    pub(crate) lock: Mutex<()>,
-    /// Notifies the task that due times may have changed.
-    pub(crate) changed: Notify,
-    /// The time of the server's start, from which the steady clock counts.
-    started: Instant,
-}
 
 /// A schedule, without the `Work` that it runs. Its JSON is a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,16 +55,6 @@ pub(crate) struct Note {
     pub(crate) what: &'static str,
     pub(crate) job: Option<JobId>,
     pub(crate) detail: String,
-}
-
-impl Default for Scheduler {
-    fn default() -> Self {
-        Self {
-            lock: Mutex::default(),
-            changed: Notify::new(),
-            started: Instant::now(),
-        }
-    }
 }
 
 impl Schedule {

@@ -9,7 +9,7 @@ use super::keys::Keys;
 #[cfg(feature = "postgres")]
 use super::postgres::Postgres;
 use super::sqlite;
-use crate::Error;
+use crate::error::Error;
 
 /// The reason why a database operation failed.
 #[derive(Debug, thiserror::Error)]

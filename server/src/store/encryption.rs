@@ -126,6 +126,9 @@ impl Secrets for Update {
     }
 }
 
+/// The maximum number of unreadable rows of each kind that a message names.
+const NAMED_MAX: usize = 20;
+
 /// The rows that the server cannot decrypt because their key is missing.
 #[derive(Debug, Default)]
 pub(crate) struct Unreadable {
@@ -133,6 +136,29 @@ pub(crate) struct Unreadable {
     pub(crate) keys: BTreeSet<PathBuf>,
     /// The numbers or names of the rows, by their kind, such as `job`.
     pub(crate) rows: BTreeMap<&'static str, Vec<String>>,
+}
+
+impl Unreadable {
+    /// Lists the rows that cannot be decrypted, grouped by their kind.
+    pub(crate) fn name_rows(&self) -> String {
+        let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(NAMED_MAX) {
+            Some((named, more @ [_, ..])) => format!("{noun} {} and {} more", named.join(", "), more.len()),
+            _ => format!("{noun} {}", names.join(", ")),
+        };
+        self.rows.iter().map(list).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Returns a message that names the missing keys and the affected rows, and says what to do.
+    pub(crate) fn describe(&self) -> String {
+        let keys: Vec<String> = self.keys.iter().map(|path| path.display().to_string()).collect();
+        format!(
+            "the key {} is missing, so these cannot be decrypted and stay as they are: {}. Copy the key from the \
+             former data folder or from a backup, and restart the server. If it is lost, start once with \
+             --erase-unreadable",
+            keys.join(" or "),
+            self.name_rows()
+        )
+    }
 }
 
 impl Database {

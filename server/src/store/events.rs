@@ -10,6 +10,10 @@ use serde::{Deserialize as _, Deserializer, de};
 use super::database::{Result, params};
 use super::rows::{self, EVENT, some_number, word};
 use super::{Store, accounts};
+use crate::clock::wall;
+
+/// The kind of the event that records a lost host.
+pub(crate) const HOST_LOST: &str = "host.lost";
 
 /// An SQL condition that selects the kinds of events that release 0.1.1 can parse.
 const RELEASED_KINDS: &str =
@@ -90,7 +94,7 @@ fn final_state(name: &str) -> Option<State> {
 /// Parses a time, given either as milliseconds since the Unix epoch or as a duration before now.
 fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    let ago = |duration| Time(crate::driver::wall().0.saturating_sub(Time(0).after(duration).0));
+    let ago = |duration| Time(wall().0.saturating_sub(Time(0).after(duration).0));
     text.parse()
         .map(Time)
         .or_else(|_| duration::parse(&text).map(ago))
@@ -155,6 +159,6 @@ impl Store {
         let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
                      AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')
                      ORDER BY id DESC LIMIT 1) IS DISTINCT FROM ?1";
-        self.all(sql, params![crate::driver::LOST], |row| row.get(0))
+        self.all(sql, params![HOST_LOST], |row| row.get(0))
     }
 }

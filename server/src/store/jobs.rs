@@ -1,7 +1,7 @@
 //! Reads jobs from the control server's database. A job has stages, and a task is one stage on one host. A task that is
 //! sent to its host gets an *order number*, which is counted per host.
 
-use control::engine::{Former, SavedJob};
+use control::engine::{Former, Problem, Refusal, SavedJob};
 use control::model::action::Action;
 use control::model::batch::BatchId;
 use control::model::job::{Job, JobId, State, Task};
@@ -45,6 +45,14 @@ pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
         .find(|state| state.name() == name)
         .map(Some)
         .ok_or_else(unknown)
+}
+
+/// Returns the refusal of a request that names an unknown job.
+pub(crate) fn no_job(id: JobId) -> Refusal {
+    Refusal {
+        problem: Problem::Missing,
+        detail: format!("there is no job {id}: `hearsay job ls` lists the jobs"),
+    }
 }
 
 impl Store {

@@ -36,13 +36,13 @@ use control::model::job::JobId;
 use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
-use crate::Error;
+use crate::error::Error;
 use database::{Database, Row, Value, params};
 pub(crate) use database::{Failure, Place, Result};
 #[cfg(feature = "advice")]
 pub(crate) use events::Kinds;
-pub(crate) use events::{BatchEnding, Ending, EventFilter};
-pub(crate) use jobs::JobFilter;
+pub(crate) use events::{BatchEnding, Ending, EventFilter, HOST_LOST};
+pub(crate) use jobs::{JobFilter, no_job};
 use rows::{HOST, number, some_number, word};
 
 /// The SQL of each migration of the schema, in order. The schema version is the number of migrations applied.

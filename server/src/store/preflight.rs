@@ -12,7 +12,7 @@ use rusqlite::config::DbConfig;
 
 use super::database::{Connection as _, Tables};
 use super::{Failure, Place, Result, VERSION_QUERY, parse_version, pending_migrations, sqlite};
-use crate::Error;
+use crate::error::Error;
 
 /// The length of the database header, in bytes.
 const HEADER: u64 = 100;

@@ -4,10 +4,9 @@
 use control::engine::{Problem, Refusal};
 use control::model::job::JobId;
 
-use super::Store;
 use super::database::{Database, Result, params};
 use super::rows::{number, word};
-use crate::driver::no_job;
+use super::{Store, no_job};
 
 /// The statements that erase the job `?1`. The events of the job and its tasks lose their details, but keep the
 /// account, the kind, the host and the final state.

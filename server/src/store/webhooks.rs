@@ -6,7 +6,10 @@ use control::engine::{Problem, Refusal};
 use super::Store;
 use super::database::{Database, Result, params};
 use super::rows::{number, put};
-use crate::integrations::webhooks::{Edit, SOURCE, Webhook};
+use crate::webhooks::{Edit, Webhook};
+
+/// The name of the source under which the webhooks' positions are saved.
+pub(crate) const SOURCE: &str = "webhook";
 
 /// The largest number of webhooks that a server may have.
 const WEBHOOKS_MAX: u64 = 32;

@@ -1,8 +1,11 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
-//! at the times of a cron expression. The module `save` adds and replaces schedules, and `view` builds the responses.
+//! at the times of a cron expression. The module `save` adds and replaces schedules, `view` builds the responses, and
+//! `runs` starts the runs.
 
+mod runs;
 mod save;
 mod view;
+mod work;
 
 use std::sync::Arc;
 
@@ -17,12 +20,14 @@ use gossip_node::http::{Problem, Segment};
 use super::access::Account;
 use super::jobs::request_key;
 use super::{App, Routes, Shares, broken};
-use crate::driver::wall;
-use crate::schedules::{Note, Schedule, Started};
+use crate::clock::wall;
+use crate::schedules::{Note, Schedule};
 use crate::secret;
 use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::schedules::Change;
+use runs::Started;
+pub(crate) use runs::{Scheduler, run_due};
 use view::{Details, View};
 
 pub(super) fn routes() -> Routes {

@@ -18,7 +18,7 @@ use super::need;
 use super::view::Details;
 use crate::api::access::Account;
 use crate::api::{App, Shares, broken};
-use crate::driver::wall;
+use crate::clock::wall;
 use crate::schedules::{CronCalendar, Note, Schedule, Sync, Timing, Work};
 use crate::secret;
 use crate::store::Store;

@@ -19,7 +19,7 @@ use super::need;
 use crate::api::App;
 use crate::api::access::{Account, Sight};
 use crate::api::job_view::StageView;
-use crate::driver::wall;
+use crate::clock::wall;
 use crate::schedules::{Kind, Schedule, Work};
 use crate::store::{self, Store};
 

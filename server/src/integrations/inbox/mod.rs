@@ -22,10 +22,11 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::retry::PAUSE;
-use crate::Error;
 use crate::api::App;
 use crate::api::access::Account;
-use crate::driver::{self, wall};
+use crate::clock::wall;
+use crate::driver;
+use crate::error::Error;
 use crate::store::Store;
 use crate::store::inbox::{Answer, Position, RESTORED};
 pub(super) use content::{BYTES_MAX, Content, Format};

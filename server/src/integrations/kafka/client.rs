@@ -12,7 +12,7 @@ use super::partition::{Fetched, Partition};
 use super::producer::Producer;
 use super::tasks::id_without_time;
 use super::{Log, Status};
-use crate::Error;
+use crate::error::Error;
 use crate::integrations::retry::Trouble;
 
 /// The time for which a fetch waits for new records, in milliseconds. All partitions are read in lockstep, so this is

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use super::cluster::Topic;
 use super::connection::{BROKER_MAX, Connection};
 use super::partition::{Partition, check_leader, left_out};
-use crate::driver::wall;
+use crate::clock::wall;
 use crate::integrations::retry::Trouble;
 use crate::secret;
 

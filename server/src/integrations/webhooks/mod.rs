@@ -4,8 +4,6 @@
 //! least once, and a receiver that is down delays nothing else.
 
 mod notice;
-mod receiver;
-mod settings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +17,11 @@ use tracing::{info, warn};
 
 use super::outbox::Outbox;
 use crate::api::App;
-use crate::driver::{self, Message, wall};
+use crate::clock::wall;
+use crate::driver::{self, Message};
 use crate::store::Store;
-use notice::{Kind, Notice};
-use receiver::{Failure, Receiver};
-pub(crate) use settings::{Edit, Webhook};
-
-/// The name of the source under which the webhooks' positions are saved.
-pub(crate) const SOURCE: &str = "webhook";
+use crate::store::webhooks::SOURCE;
+use crate::webhooks::{Failure, Receiver, Webhook};
 
 /// The name under which a webhook's health records deliveries. Health is tracked per part of the work, and a webhook
 /// has only this part.
@@ -77,19 +72,6 @@ pub(crate) async fn run(app: Arc<App>) {
         // This cannot fail, because the sender lives as long as the app.
         let _ = changed.changed().await;
     }
-}
-
-/// Sends a test message immediately, without retrying.
-pub(crate) async fn test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
-    let now = wall();
-    let id = format!("msg_{}_test_{}", webhook.id, now.0);
-    let body = Notice::test(now, &webhook.name, who);
-    Receiver::new(webhook)?
-        .send(&id, &body.body(webhook.text_only))
-        .await
-        .map_err(|failure| failure.detail)?;
-    app.webhooks.change(&webhook.name, |health| health.on_success("test"));
-    Ok(())
 }
 
 /// Delivers the events of one webhook until the task is aborted. `webhook` is `None` if its settings cannot be
@@ -150,11 +132,11 @@ impl Sender {
 
     /// Sends an event repeatedly until the receiver accepts it. Returns false if the event is not one for this webhook.
     async fn deliver(&mut self, receiver: &Receiver, event: &Event) -> Result<bool, Problem> {
-        let Some(kind) = Kind::of(event).filter(|kind| self.webhook.events.contains(kind)) else {
+        let Some(kind) = notice::kind_of(event).filter(|kind| self.webhook.events.contains(kind)) else {
             return Ok(false);
         };
         let same = event.clone();
-        let Some(notice) = self.app.read(move |store| Notice::read(store, kind, &same)).await? else {
+        let Some(notice) = self.app.read(move |store| notice::read(store, kind, &same)).await? else {
             return Ok(false);
         };
 

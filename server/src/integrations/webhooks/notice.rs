@@ -3,17 +3,13 @@
 //! A message has only names, numbers and states. Commands, output and reasons that quote output are left out, because
 //! they may contain secrets.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use control::fleet::Event;
 use control::model::action::ActionView;
 use control::model::job::{JobId, State};
-use control::model::time::Time;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::driver::LOST;
-use crate::store::{BatchEnding, Ending, Result, Store};
+use crate::store::{BatchEnding, Ending, HOST_LOST, Result, Store};
+use crate::webhooks::{Kind, Notice};
 
 /// The maximum number of hosts that a message lists in `data`.
 const HOSTS_MAX: usize = 100;
@@ -23,146 +19,68 @@ const NAMED_MAX: usize = 5;
 /// The length to which clients truncate a job name that they generate from a command.
 const GENERATED_NAME_MAX: usize = 60;
 
-/// The kinds of events to which a webhook can subscribe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Kind {
-    #[serde(rename = "job.failed")]
-    JobFailed,
-    #[serde(rename = "batch.failed")]
-    BatchFailed,
-    #[serde(rename = "update.rollback")]
-    Rollback,
-    #[serde(rename = "component.unhealthy")]
-    Unhealthy,
-    #[serde(rename = "host.lost")]
-    HostLost,
-    #[serde(rename = "schedule.skipped")]
-    Skipped,
-}
-
-impl Kind {
-    pub(super) const ALL: [Self; 6] = [
-        Self::JobFailed,
-        Self::BatchFailed,
-        Self::Rollback,
-        Self::Unhealthy,
-        Self::HostLost,
-        Self::Skipped,
-    ];
-
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::JobFailed => "job.failed",
-            Self::BatchFailed => "batch.failed",
-            Self::Rollback => "update.rollback",
-            Self::Unhealthy => "component.unhealthy",
-            Self::HostLost => "host.lost",
-            Self::Skipped => "schedule.skipped",
-        }
-    }
-
-    /// Returns the kind of an event, or `None` if webhooks do not report such events.
-    pub(super) fn of(event: &Event) -> Option<Self> {
-        match event.what.split_once('.')? {
-            ("job", "ended") if Ending::decode(&event.detail).state == Some(State::Failed) => Some(Self::JobFailed),
-            ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => Some(Self::BatchFailed),
-            (_, "rolling_back") => Some(Self::Rollback),
-            ("component" | "service", "unhealthy" | "inconsistent") => Some(Self::Unhealthy),
-            ("schedule", "skipped") => Some(Self::Skipped),
-            _ => (event.what == LOST).then_some(Self::HostLost),
-        }
+/// Returns the kind of an event, or `None` if webhooks do not report such events.
+pub(super) fn kind_of(event: &Event) -> Option<Kind> {
+    match event.what.split_once('.')? {
+        ("job", "ended") if Ending::decode(&event.detail).state == Some(State::Failed) => Some(Kind::JobFailed),
+        ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => Some(Kind::BatchFailed),
+        (_, "rolling_back") => Some(Kind::Rollback),
+        ("component" | "service", "unhealthy" | "inconsistent") => Some(Kind::Unhealthy),
+        ("schedule", "skipped") => Some(Kind::Skipped),
+        _ => (event.what == HOST_LOST).then_some(Kind::HostLost),
     }
 }
 
-/// The content of a webhook's message.
-pub(super) struct Notice {
-    kind: &'static str,
-    at: Time,
-    /// A sentence for people to read.
-    text: String,
-    /// The details, for programs.
-    data: Value,
-}
+/// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
+/// item, and has a notice of its own.
+pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Notice>> {
+    let job = event.job.unwrap_or(0);
+    let host = event.host.as_deref().unwrap_or_default();
+    let (noun, verb) = event.what.split_once('.').unwrap_or_default();
+    let mut words = event.detail.split([' ', ':']);
+    let mut word = || words.next().unwrap_or_default();
 
-impl Notice {
-    pub(super) fn test(at: Time, webhook: &str, who: &str) -> Self {
-        let text = format!("{who} is testing the webhook {webhook}");
-        Self {
-            kind: "webhook.test",
-            at,
-            text,
-            data: json!({ "webhook": webhook }),
+    let (text, mut data) = match kind {
+        Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
+        Kind::JobFailed => failed_job(store, job)?,
+        Kind::BatchFailed => {
+            let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
+            (
+                format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
+                json!({ "batch": batch }),
+            )
         }
-    }
-
-    /// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
-    /// item, and has a notice of its own.
-    pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Self>> {
-        let job = event.job.unwrap_or(0);
-        let host = event.host.as_deref().unwrap_or_default();
-        let (noun, verb) = event.what.split_once('.').unwrap_or_default();
-        let mut words = event.detail.split([' ', ':']);
-        let mut word = || words.next().unwrap_or_default();
-
-        let (text, mut data) = match kind {
-            Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
-            Kind::JobFailed => failed_job(store, job)?,
-            Kind::BatchFailed => {
-                let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
-                (
-                    format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
-                    json!({ "batch": batch }),
-                )
-            }
-            Kind::Rollback => rollback(store, noun, job, &event.who)?,
-            Kind::Unhealthy if noun == "service" => {
-                let name = word();
-                let role = word();
-                let text = format!("The {role} of the service {name} is {verb} on {host}");
-                (
-                    text,
-                    json!({ "service": name, "role": role, "state": verb, "host": host }),
-                )
-            }
-            Kind::Unhealthy => {
-                let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
-                let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
-                let text = format!("The component {name} {version} is {verb} on {host}");
-                (
-                    text,
-                    json!({ "component": name, "version": version, "state": verb, "host": host }),
-                )
-            }
-            Kind::HostLost => (
-                format!("The host {host} is lost: {}", event.detail),
-                json!({ "host": host }),
-            ),
-            Kind::Skipped => {
-                let text = format!("Schedule {}", event.detail);
-                (text, json!({ "schedule": word(), "detail": event.detail }))
-            }
-        };
-
-        data["event"] = event.id.into();
-        Ok(Some(Self { kind: kind.name(), at: event.at, text, data }))
-    }
-
-    /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
-    pub(super) fn body(&self, text_only: bool) -> String {
-        // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
-        let text = self
-            .text
-            .replace('&', "&amp;")
-            .replace('<', "&lt;")
-            .replace('>', "&gt;");
-        let text = text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
-
-        if text_only {
-            return json!({ "text": text }).to_string();
+        Kind::Rollback => rollback(store, noun, job, &event.who)?,
+        Kind::Unhealthy if noun == "service" => {
+            let name = word();
+            let role = word();
+            let text = format!("The {role} of the service {name} is {verb} on {host}");
+            (
+                text,
+                json!({ "service": name, "role": role, "state": verb, "host": host }),
+            )
         }
-        let timestamp = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.at.0)).to_string();
-        json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
-    }
+        Kind::Unhealthy => {
+            let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
+            let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
+            let text = format!("The component {name} {version} is {verb} on {host}");
+            (
+                text,
+                json!({ "component": name, "version": version, "state": verb, "host": host }),
+            )
+        }
+        Kind::HostLost => (
+            format!("The host {host} is lost: {}", event.detail),
+            json!({ "host": host }),
+        ),
+        Kind::Skipped => {
+            let text = format!("Schedule {}", event.detail);
+            (text, json!({ "schedule": word(), "detail": event.detail }))
+        }
+    };
+
+    data["event"] = event.id.into();
+    Ok(Some(Notice { kind: kind.name(), at: event.at, text, data }))
 }
 
 /// Returns the text and the data of the notice about a failed job.
@@ -269,7 +187,7 @@ mod tests {
             let mut event = Event::default();
             (event.what, event.detail, event.who) = (what.to_owned(), detail.to_owned(), "olga".to_owned());
             (event.job, event.host) = (Some(7), Some("h1".to_owned()));
-            let notice = Notice::read(&store, Kind::of(&event)?, &event).unwrap()?;
+            let notice = read(&store, kind_of(&event)?, &event).unwrap()?;
             assert!(!notice.body(false).contains("secret"));
             Some(notice.text)
         };
@@ -323,14 +241,5 @@ mod tests {
         for name in ["backup", "Резервная копия", "备份", "💾", "/usr/local/bin"] {
             assert!(!is_made(name, &["/usr/local/bin/backup.sh"]), "{name}");
         }
-    }
-
-    #[test]
-    fn a_name_mentions_nobody_in_a_chat() {
-        let body = Notice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
-        assert_eq!(
-            body,
-            "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}"
-        );
     }
 }

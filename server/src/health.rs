@@ -18,7 +18,7 @@ const TEXT_MAX: usize = 1000;
 pub(crate) struct Health(Mutex<BTreeMap<String, Source>>);
 
 #[derive(Debug, Default)]
-pub(super) struct Source {
+pub(crate) struct Source {
     has_worked: bool,
     /// The parts that are failing, each with the time of its first failure and the text of its latest.
     failures: BTreeMap<String, Note>,
@@ -56,11 +56,11 @@ impl Health {
     }
 
     /// Applies `change` to a source, which is added first if it is new.
-    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Source)) {
+    pub(crate) fn change(&self, name: &str, change: impl FnOnce(&mut Source)) {
         change(self.sources().entry(name.to_owned()).or_default());
     }
 
-    pub(super) fn remove(&self, name: &str) {
+    pub(crate) fn remove(&self, name: &str) {
         self.sources().remove(name);
     }
 
@@ -83,23 +83,23 @@ impl Note {
 }
 
 impl Source {
-    pub(super) fn on_success(&mut self, part: &str) {
+    pub(crate) fn on_success(&mut self, part: &str) {
         self.has_worked = true;
         self.on_end(part);
     }
 
-    pub(super) fn on_failure(&mut self, now: Time, part: &str, detail: &str) {
+    pub(crate) fn on_failure(&mut self, now: Time, part: &str, detail: &str) {
         let since = self.failures.get(part).map_or(now, |it| it.at);
         self.failures.insert(part.to_owned(), Note::new(since, detail));
     }
 
     /// Clears the failure of a part, because the part has stopped or succeeded.
-    pub(super) fn on_end(&mut self, part: &str) {
+    pub(crate) fn on_end(&mut self, part: &str) {
         self.failures.remove(part);
     }
 
     #[cfg(any(feature = "kafka", feature = "redis"))]
-    pub(super) fn on_loss(&mut self, now: Time, detail: &str) {
+    pub(crate) fn on_loss(&mut self, now: Time, detail: &str) {
         self.loss = Some(Note::new(now, detail));
     }
 

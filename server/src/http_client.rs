@@ -12,10 +12,10 @@ use hyper_util::rt::TokioIo;
 use server_base::tls;
 use tokio_rustls::rustls::ClientConfig;
 
-pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Posts JSON to `server`, which is `HOST:PORT`. `head` supplies the path and any further headers.
-pub(super) async fn post(
+pub(crate) async fn post(
     server: &str,
     tls: Option<&Arc<ClientConfig>>,
     head: Builder,

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::Webhook;
-use crate::driver::wall;
-use crate::integrations::http;
+use crate::clock::wall;
+use crate::http_client;
 
 pub(super) const SECRET_PREFIX: &str = "whsec_";
 
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const URL_MAX: usize = 4096;
 
 /// The HTTP endpoint to which a webhook posts, with the key for signing.
-pub(super) struct Receiver {
+pub(crate) struct Receiver {
     server: String,
     tls: Option<Arc<ClientConfig>>,
     path: PathAndQuery,
@@ -38,10 +38,10 @@ pub(super) struct Receiver {
 }
 
 /// A failed attempt to send a message.
-pub(super) struct Failure {
-    pub(super) detail: String,
+pub(crate) struct Failure {
+    pub(crate) detail: String,
     /// The delay that the receiver requested with `Retry-After`.
-    pub(super) retry_after: Option<Duration>,
+    pub(crate) retry_after: Option<Duration>,
 }
 
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
@@ -71,7 +71,7 @@ pub(super) fn origin(url: &str) -> String {
 }
 
 impl Receiver {
-    pub(super) fn new(webhook: &Webhook) -> Result<Self, String> {
+    pub(crate) fn new(webhook: &Webhook) -> Result<Self, String> {
         if webhook.url.len() > URL_MAX {
             return Err(format!("the URL has more than {URL_MAX} bytes"));
         }
@@ -106,7 +106,7 @@ impl Receiver {
     }
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
-    pub(super) async fn send(&self, id: &str, body: &str) -> Result<(), Failure> {
+    pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), Failure> {
         let timestamp = wall().0 / 1000;
         let signature = hmac::sign(&self.key, format!("{id}.{timestamp}.{body}").as_bytes());
         let mut head = Request::builder()
@@ -121,7 +121,7 @@ impl Receiver {
         let failed = |detail| Failure { detail, retry_after: None };
         let response = timeout(
             TIMEOUT,
-            http::post(&self.server, self.tls.as_ref(), head, body.to_owned()),
+            http_client::post(&self.server, self.tls.as_ref(), head, body.to_owned()),
         )
         .await;
         let response = response

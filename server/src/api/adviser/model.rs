@@ -16,7 +16,8 @@ use tokio_rustls::rustls::ClientConfig;
 
 use super::prompt::Format;
 use super::reply::printable;
-use crate::integrations::{Model, http};
+use crate::http_client;
+use crate::settings::Model;
 
 /// The timeout for the whole exchange. A request is never retried, because the user is waiting and each attempt may
 /// cost money.
@@ -145,12 +146,12 @@ impl Endpoint {
     }
 
     /// Sends the request and reads the response. Dropping the future closes the connection, which stops the model.
-    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http::Failure> {
+    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http_client::Failure> {
         let mut head = Request::builder().uri(self.path.clone());
         if let Some((_, name, value)) = &self.key {
             head = head.header(name, value);
         }
-        let (head, body) = http::post(&self.server, self.tls.as_ref(), head, request.to_string())
+        let (head, body) = http_client::post(&self.server, self.tls.as_ref(), head, request.to_string())
             .await?
             .into_parts();
         Ok((

@@ -21,11 +21,11 @@ use gossip_node::http::Problem;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use super::Model;
-use crate::Error;
 use crate::api::App;
 use crate::api::access::Account;
 use crate::driver::Message;
+use crate::error::Error;
+use crate::settings::Model;
 use model::Endpoint;
 use reply::Reply;
 

@@ -10,7 +10,7 @@ use control::model::text;
 use control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
-use super::notice::Kind;
+use super::Kind;
 use super::receiver::{Receiver, SECRET_PREFIX, origin};
 use crate::secret;
 

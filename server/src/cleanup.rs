@@ -1,9 +1,7 @@
 //! The server's background task that deletes unused artifacts, abandoned uploads, and the files that old `get` jobs
 //! have fetched from hosts.
 
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +11,9 @@ use control::model::time::Time;
 use gossip_node::http::Problem;
 use tracing::{info, warn};
 
-use super::{blocking, disk_problem, fetched, remove};
 use crate::api::App;
-use crate::driver::wall;
+use crate::clock::wall;
+use crate::files::{blocking, disk_problem, entries, fetched, remove};
 use crate::store::artifacts::Artifact;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -27,7 +25,7 @@ const UNUSED_MAX: Duration = DAY.saturating_mul(30);
 const PAUSE: Duration = Duration::from_secs(600);
 
 /// Cleans up for as long as the server runs.
-pub(crate) async fn clean(app: Arc<App>) {
+pub(crate) async fn run(app: Arc<App>) {
     loop {
         let parts = Arc::clone(&app.artifacts.parts);
         let parts = blocking(move || parts.clean(DAY))
@@ -113,18 +111,4 @@ async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
         .iter()
         .filter_map(|path| path.file_name()?.to_str()?.parse().ok())
         .collect())
-}
-
-/// Returns the paths in a folder. A missing folder counts as empty.
-pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
-    }
-}
-
-pub(super) fn is_older(path: &Path, age: Duration) -> bool {
-    fs::metadata(path)
-        .and_then(|file| file.modified())
-        .is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
 }

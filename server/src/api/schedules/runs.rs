@@ -4,7 +4,7 @@
 //! whether the job was created, so no run starts twice.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use control::model::account::Role;
 use control::model::job::JobId;
@@ -13,14 +13,15 @@ use control::model::time::{Now, Time};
 use control::schedules::{Claim, Outcome, POLL_INTERVAL, Situation};
 use gossip_node::http::Problem;
 use serde::Serialize;
-use tokio::sync::MutexGuard;
+use tokio::sync::{Mutex, MutexGuard, Notify};
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::{Kind, Note, Schedule, Work};
 use crate::api::App;
 use crate::api::access::Account;
-use crate::driver::{Message, wall};
+use crate::clock::wall;
+use crate::driver::Message;
+use crate::schedules::{Kind, Note, Schedule, Work};
 use crate::store::Store;
 use crate::store::readers::Lane;
 use crate::store::schedules::Change;
@@ -30,6 +31,26 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The maximum length of the reason for a skipped run, in bytes. A refusal may name a hundred hosts.
 const REASON_MAX: usize = 1000;
+
+/// The state that the HTTP routes share with the task that starts due runs.
+pub(crate) struct Scheduler {
+    /// A lock that is held from reading a schedule until its change is saved.
+    pub(crate) lock: Mutex<()>,
+    /// Notifies the task that due times may have changed.
+    pub(crate) changed: Notify,
+    /// The time of the server's start, from which the steady clock counts.
+    started: Instant,
+}
+
+impl Default for Scheduler {
+    fn default() -> Self {
+        Self {
+            lock: Mutex::default(),
+            changed: Notify::new(),
+            started: Instant::now(),
+        }
+    }
+}
 
 /// The response to a request for a run.
 #[derive(Serialize)]
@@ -42,7 +63,7 @@ pub(crate) struct Started {
 }
 
 /// Starts due runs for as long as the server runs.
-pub(crate) async fn run(app: Arc<App>) {
+pub(crate) async fn run_due(app: Arc<App>) {
     loop {
         let changed = app.scheduler.changed.notified();
         match poll_all(&app).await {
@@ -97,7 +118,7 @@ async fn poll(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>
     Ok(calendar.map(|calendar| schedule.progress.poll_timeout(wall(), &calendar)))
 }
 
-/// Callers of the methods that change a schedule must hold the lock of the [`Scheduler`](super::Scheduler).
+/// Callers of the methods that change a schedule must hold the lock of the [`Scheduler`].
 impl App {
     pub(crate) async fn schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
         let name = name.to_owned();

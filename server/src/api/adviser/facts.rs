@@ -20,10 +20,10 @@ use tokio::task::spawn_blocking;
 use super::prompt::Section;
 use crate::api::access::{Account, Sight};
 use crate::api::{App, broken, problem};
-use crate::driver::{no_job, wall};
+use crate::clock::wall;
 use crate::logs::Log;
 use crate::store::readers::Lane;
-use crate::store::{EventFilter, Kinds, Store};
+use crate::store::{EventFilter, Kinds, Store, no_job};
 
 /// The number of recent events that the model gets.
 const EVENTS: u64 = 30;

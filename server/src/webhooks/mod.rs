@@ -1,0 +1,12 @@
+//! Webhooks: URLs to which the control server posts events, such as a failed job. This module has their settings, and
+//! sends a single message. `integrations::webhooks` chooses the events, and repeats the messages that fail.
+
+mod kind;
+mod notice;
+mod receiver;
+mod settings;
+
+pub(crate) use kind::Kind;
+pub(crate) use notice::Notice;
+pub(crate) use receiver::{Failure, Receiver};
+pub(crate) use settings::{Edit, Webhook};

@@ -1,0 +1,59 @@
+//! The message that a webhook sends, and its form as JSON.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use control::model::time::Time;
+use serde_json::{Value, json};
+
+/// The content of a webhook's message.
+pub(crate) struct Notice {
+    pub(crate) kind: &'static str,
+    pub(crate) at: Time,
+    /// A sentence for people to read.
+    pub(crate) text: String,
+    /// The details, for programs.
+    pub(crate) data: Value,
+}
+
+impl Notice {
+    pub(crate) fn test(at: Time, webhook: &str, who: &str) -> Self {
+        let text = format!("{who} is testing the webhook {webhook}");
+        Self {
+            kind: "webhook.test",
+            at,
+            text,
+            data: json!({ "webhook": webhook }),
+        }
+    }
+
+    /// Returns the JSON body of the request. With `text_only`, the body has only the field `text`.
+    pub(crate) fn body(&self, text_only: bool) -> String {
+        // Escape the text, because chat programs would interpret links and mentions in names that users have chosen.
+        let text = self
+            .text
+            .replace('&', "&amp;")
+            .replace('<', "&lt;")
+            .replace('>', "&gt;");
+        let text = text.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
+
+        if text_only {
+            return json!({ "text": text }).to_string();
+        }
+        let timestamp = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.at.0)).to_string();
+        json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_mentions_nobody_in_a_chat() {
+        let body = Notice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
+        assert_eq!(
+            body,
+            "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}"
+        );
+    }
+}
