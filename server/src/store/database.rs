@@ -140,13 +140,26 @@ impl fmt::Display for Place {
         match &self.tables {
             Tables::File(path) => path.display().fmt(f),
             #[cfg(feature = "postgres")]
-            Tables::Url(url) => {
-                // Omit the password, which may be before the last @ or in the query parameters.
-                let place = url.rsplit_once('@').map_or(&**url, |(_, place)| place);
-                f.write_str(place.split('?').next().unwrap_or(place))
-            }
+            Tables::Url(url) => f.write_str(without_secrets(url)),
         }
     }
+}
+
+/// Returns the URL of a database without its login and its query, either of which may have a password.
+#[cfg(feature = "postgres")]
+fn without_secrets(url: &str) -> &str {
+    // A query with a password is removed first, because an `@` in that password would pass for the end of the login.
+    let mut parameters = url.match_indices(['?', '&']).map(|(at, _)| at);
+    let is_password = |at: &usize| {
+        let name = url[at + 1..].split_once('=').map_or("", |(name, _)| name);
+        name.eq_ignore_ascii_case("password") || name.eq_ignore_ascii_case("sslpassword")
+    };
+    let query = parameters.find(is_password).and_then(|at| url[..=at].rfind('?'));
+    let url = &url[..query.unwrap_or(url.len())];
+
+    // The login is removed before any other query, because its password may have a `?`.
+    let place = url.rsplit_once('@').map_or(url, |(_, place)| place);
+    place.split_once('?').map_or(place, |(place, _)| place)
 }
 
 /// The value of a parameter or a column. NULL is `None`, so that it has a type too.
@@ -333,6 +346,25 @@ impl<T: FromValue> FromValue for Option<T> {
         match value {
             Value::Text(None) | Value::Number(None) => Some(None),
             value => T::from_value(value).map(Some),
+        }
+    }
+}
+
+#[cfg(all(test, feature = "postgres"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_shows_no_part_of_a_password() {
+        for (url, shown) in [
+            ("postgres://db/jobs?password=a@b", "postgres://db/jobs"),
+            ("postgres://db/jobs?user=olga@corp&password=a?b@c", "postgres://db/jobs"),
+            ("postgres://olga@db/jobs?sslmode=require&password=a@b", "db/jobs"),
+            ("postgres://olga:a?b=c@db:5432/jobs?sslmode=require", "db:5432/jobs"),
+            ("postgres://olga:a@b@db/jobs", "db/jobs"),
+        ] {
+            let place = Place::new(Some(url.to_owned()), Path::new("data")).unwrap();
+            assert_eq!(place.to_string(), shown, "{url}");
         }
     }
 }
