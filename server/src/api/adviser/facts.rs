@@ -109,10 +109,11 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
         .clone();
     let describe = |service: &Service| {
         let Service { name, cluster, members, .. } = service;
-        let problems = members.iter().filter_map(|Member { host, role, .. }| {
-            let row = hosts.iter().find(|row| row.name == *host && row.cluster == *cluster);
-            let Report { state, detail, .. } = Report::of(row, connected.contains(host), name, role);
-            (state != services::State::Healthy).then(|| format!("{name}, {role} on {host}: {} {detail}", state.name()))
+        let problems = members.iter().filter_map(|member| {
+            let row = hosts
+                .iter()
+                .find(|row| row.name == member.host && row.cluster == *cluster);
+            member_problem(name, member, row, connected.contains(&member.host))
         });
         let mut lines: Vec<String> = problems.collect();
 
@@ -137,6 +138,15 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
         .collect();
     described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
     described.into_iter().flat_map(|(_, lines)| lines).collect()
+}
+
+/// Describes a member of a service, unless it is healthy. `row` is its host, if that is still in the service's cluster.
+fn member_problem(service: &str, member: &Member, row: Option<&Host>, is_connected: bool) -> Option<String> {
+    // A host reports a member under the name of its folder, which differs from its role after a promotion.
+    let Report { state, detail, .. } = Report::of(row, is_connected, service, member.folder());
+    let Member { host, role, .. } = member;
+
+    (state != services::State::Healthy).then(|| format!("{service}, {role} on {host}: {} {detail}", state.name()))
 }
 
 fn component(HostComponent { host, component, .. }: &HostComponent) -> String {
@@ -221,4 +231,35 @@ fn tails(data: &Path, saved: &SavedJob, sight: Sight) -> io::Result<Vec<Section>
     };
 
     saved.tasks.iter().filter(has_output).take(TAILS).map(tail).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_promoted_member_has_the_state_that_its_host_reports() {
+        let member = json!({
+            "host": "h1", "role": "primary", "folder": "replica", "id": 1, "address": "", "initialised": true,
+        });
+        let member: Member = from_value(member).unwrap();
+        let host = json!({
+            "name": "h1", "cluster": "default", "machine": "", "labels": {}, "next_order": 1, "seen_order": 0,
+            "gossip_address": "", "enrolled_at": 0, "seen_at": 0,
+        });
+        let mut host: Host = from_value(host).unwrap();
+
+        let mut problem = |state| {
+            host.facts = json!({ "services": [Report::new("cache", "replica", state, "checked")] }).to_string();
+            member_problem("cache", &member, Some(&host), true)
+        };
+
+        assert_eq!(problem(services::State::Healthy), None);
+        assert_eq!(
+            problem(services::State::Unhealthy).as_deref(),
+            Some("cache, primary on h1: unhealthy checked")
+        );
+    }
 }
