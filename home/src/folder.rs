@@ -9,7 +9,7 @@ use server_base::folder::write_secret;
 use server_base::identity::Identity;
 use server_base::secret;
 
-use crate::Error;
+use crate::error::Error;
 
 pub(crate) const OWNER_KEY: &str = "owner-key";
 pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";

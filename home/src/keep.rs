@@ -3,8 +3,8 @@
 
 use tracing::warn;
 
+use crate::flags::{period, usage_error};
 use crate::model::DAY;
-use crate::{period, usage_error};
 
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Keep {

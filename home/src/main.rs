@@ -8,6 +8,8 @@ mod client;
 mod clock;
 mod demo;
 mod devices;
+mod error;
+mod flags;
 mod folder;
 mod homes;
 mod house;
@@ -18,6 +20,7 @@ mod load;
 mod model;
 mod module;
 mod mqtt;
+mod mutex;
 mod page;
 mod provider;
 mod server;
@@ -25,54 +28,22 @@ mod store;
 mod trust;
 mod uplink;
 
-use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::str::FromStr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use clap::builder::BoolishValueParser;
-use clap::error::ErrorKind;
-use clap::{CommandFactory as _, Parser};
-use gossip_node::http::Problem;
+use clap::Parser;
 use tokio::runtime::Builder;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use client::Client;
+use error::Error;
+use flags::{DATABASE_VARIABLE, DEFAULT_DATA};
 
-const DEFAULT_DATA: &str = "./hearsay-home";
-
-/// The environment variable with the URL of a provider's database. `restore` reads it only if `--database` is given
-/// without a URL, because the variable is also set in a provider's ordinary environment.
-const DATABASE_VARIABLE: &str = "HEARSAY_HOME_DATABASE";
 /// The placeholder that `--database` gets if it is given without a URL.
 const FROM_VARIABLE: &str = "-";
-
-/// The reason why a subcommand failed, with the remedy.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Error(String);
-
-impl From<server_base::Error> for Error {
-    fn from(error: server_base::Error) -> Self {
-        Self(error.to_string())
-    }
-}
-
-impl From<Problem> for Error {
-    fn from(problem: Problem) -> Self {
-        Self(problem.detail)
-    }
-}
-
-impl From<Error> for Problem {
-    fn from(error: Error) -> Self {
-        Self::new(500, "internal error", error)
-    }
-}
 
 /// A smart home for a household or a provider: finds MQTT devices, records their readings and switches them
 #[derive(Parser)]
@@ -190,39 +161,16 @@ async fn run(command: Command) -> Result<(), Error> {
     }
 }
 
-/// Reads a period, such as `90d`, as milliseconds.
-fn period(text: &str) -> Result<i64, String> {
-    let period =
-        humantime::parse_duration(text.trim()).map_err(|error| format!("{error}: write 10s, 15m, 12h or 90d"))?;
-    let milliseconds = i64::try_from(period.as_millis())
-        .ok()
-        .filter(|&milliseconds| milliseconds > 0);
-    milliseconds.ok_or_else(|| "it must be between 1ms and a million years".to_owned())
-}
-
-/// Returns the parser for a boolean flag, whose environment variable may be `1`, `yes` or `on` as well as `true`.
-fn switch() -> BoolishValueParser {
-    BoolishValueParser::new()
-}
-
-/// Parses the value of a flag that may contain a secret, and exits if it is invalid. The value is not left to clap,
-/// because clap's error message would show it.
-fn secret_flag<T: FromStr<Err: Display>>(flag: &str, value: &str) -> T {
-    value
-        .parse()
-        .unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
-}
-
-/// Locks a mutex, even if it is poisoned.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn usage_error(message: &str) -> ! {
-    Command::command().error(ErrorKind::ValueValidation, message).exit()
-}
-
 #[test]
 fn the_command_line_is_consistent() {
+    use clap::CommandFactory as _;
+
     Command::command().debug_assert();
+
+    let report = |mut command: clap::Command| {
+        command
+            .error(clap::error::ErrorKind::ValueValidation, "wrong")
+            .to_string()
+    };
+    assert_eq!(report(flags::outline()), report(Command::command()));
 }

@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::info;
 
-use crate::Error;
 use crate::api::{grpc, web};
+use crate::error::Error;
 use crate::mqtt::url::BrokerUrl;
 
 /// Options of the two APIs.
@@ -57,7 +57,7 @@ pub(crate) struct Apis {
     )]
     certificate_key: Option<PathBuf>,
     /// Serve both APIs without TLS, for a reverse proxy on another machine
-    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::switch())]
+    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::flags::switch())]
     plain_http: bool,
 }
 

@@ -1,7 +1,7 @@
 //! Serves the smart home's gRPC API, which `proto/home.proto` defines.
 //!
-//! The service runs on a `Backend`: either the module that runs one household, which is implemented here, or the
-//! gateway of a provider of many homes.
+//! The service runs on a `Backend`: either the module that runs one household, or the gateway of a provider of many
+//! homes.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -24,8 +24,7 @@ use super::proto::{Command, Device, DeviceList, Empty, Range, Readings};
 use crate::model::command::{self, Order};
 use crate::model::history::{History, Query};
 use crate::model::invalid;
-use crate::model::view::{self, Update};
-use crate::module::Home;
+use crate::model::view;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -202,34 +201,5 @@ impl<B: Backend> home_server::Home for Service<B> {
         let (authorization, Range { device, point, from, to, step }) = open(request);
         let history = self.0.history(authorization, Query { device, point, from, to, step });
         Ok(Response::new(history.await.map_err(status)?.into()))
-    }
-}
-
-#[tonic::async_trait]
-impl Backend for Home {
-    async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem> {
-        self.admit(Some(&authorization))?.devices().await
-    }
-
-    async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem> {
-        Ok(Box::pin(self.admit(Some(&authorization))?.watch()?.try_filter_map(
-            async |update| match update {
-                Update::Device(device) => Ok(Some(device)),
-                Update::Command(_) => Ok(None),
-            },
-        )))
-    }
-
-    async fn follow(
-        &self,
-        authorization: String,
-        id: String,
-        order: Order,
-    ) -> Result<Changes<command::Command>, Problem> {
-        Ok(Box::pin(self.admit(Some(&authorization))?.follow(id, order).await?))
-    }
-
-    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem> {
-        self.admit(Some(&authorization))?.history(query).await
     }
 }

@@ -1,10 +1,9 @@
-//! The REST and gRPC APIs of the smart home. A module (the process that runs one household) serves both, and a provider
-//! (the service that gives many homes access from outside) shares much of this code.
+//! The parts of the REST and gRPC APIs that a module (the process that runs one household) and a provider (the service
+//! that gives many homes access from outside) share.
 
 pub(crate) mod automation;
 mod convert;
 pub(crate) mod grpc;
-pub(crate) mod rest;
 pub(crate) mod web;
 
 /// Returns the hash of the bearer key in an `authorization` header. A missing or malformed header counts as an empty

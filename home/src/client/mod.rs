@@ -15,9 +15,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::proto::{self, Command, DeviceList, Range};
+use crate::error::Error;
+use crate::folder;
 use crate::model::command::MAX_LIFETIME;
 use crate::model::point::Value;
-use crate::{Error, folder};
 use output::Output;
 pub(crate) use output::printable;
 pub(crate) use path::parse_url;
@@ -45,7 +46,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
     trust: Vec<PathBuf>,
     /// Print JSON, in the form of the REST API
-    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
     json: bool,
 }
 
@@ -77,16 +78,16 @@ pub(crate) struct History {
     /// Id of the point
     point: String,
     /// Length of the period, which ends now
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::period)]
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::flags::period)]
     since: i64,
     /// Print minimum, mean and maximum for periods of this length
-    #[arg(long, value_name = "TIME", value_parser = crate::period)]
+    #[arg(long, value_name = "TIME", value_parser = crate::flags::period)]
     step: Option<i64>,
 }
 
 /// Parses the value of `--expires-in` into milliseconds.
 fn lifetime(text: &str) -> Result<i64, String> {
-    crate::period(text).and_then(|time| {
+    crate::flags::period(text).and_then(|time| {
         if time <= MAX_LIFETIME {
             Ok(time)
         } else {

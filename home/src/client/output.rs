@@ -7,8 +7,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Map, Value as Json, json};
 
-use crate::Error;
 use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};
+use crate::error::Error;
 use crate::model::point::Value;
 
 /// Prints results, either as text or as JSON.

@@ -11,9 +11,9 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 
-use crate::Error;
 use crate::api::proto::home_client::HomeClient;
 use crate::api::proto::{Command, DeviceList, Empty, Range, Readings};
+use crate::error::Error;
 use crate::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

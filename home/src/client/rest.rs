@@ -9,7 +9,7 @@ use axum::http::{Method, Request, Response, Uri, header};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use crate::Error;
+use crate::error::Error;
 use crate::http::{Failure, Http};
 use crate::trust::Trust;
 

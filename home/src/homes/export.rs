@@ -13,8 +13,9 @@ use tokio::time::timeout;
 
 use super::Operator;
 use crate::client::rest::TIMEOUT;
+use crate::error::Error;
+use crate::server;
 use crate::store::backup::Draft;
-use crate::{Error, server};
 
 /// The number of bytes that are kept from the end of the download. The last line is shorter than this.
 const TAIL: usize = 1024;

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::client::output::{ago, print, print_json, table};
 use crate::client::printable;
-use crate::{Error, clock};
+use crate::clock;
+use crate::error::Error;
 
 const COLUMNS: [&str; 10] = [
     "NAME", "REGION", "STATE", "CONTACT", "VERSION", "RATE", "BACKLOG", "READINGS", "SIZE", "NOTE",

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use crate::client::output::{escape_controls, print, print_json};
 use crate::client::printable;
 use crate::client::rest::Rest;
-use crate::{Error, usage_error};
+use crate::error::Error;
+use crate::flags::usage_error;
 pub(crate) use options::Options;
 use options::{Action, Deletion};
 

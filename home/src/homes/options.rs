@@ -7,10 +7,11 @@ use axum::http::Uri;
 use super::list::Order;
 use crate::client::parse_url;
 use crate::client::rest::Rest;
+use crate::error::Error;
+use crate::flags::DEFAULT_DATA;
 use crate::folder::{CERTIFICATE, URL, read_text};
 use crate::model::check_id;
 use crate::provider::OPERATOR_KEY;
-use crate::{DEFAULT_DATA, Error};
 
 /// Options of `hearsay-home homes`.
 #[derive(clap::Args)]
@@ -21,7 +22,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "COLUMN", ignore_case = true)]
     pub(super) sort: Option<Order>,
     /// Print JSON
-    #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
     pub(super) json: bool,
     /// Folder of a provider on this machine, which has the defaults for --url, --key and --trust
     #[arg(long, global = true, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]

@@ -11,14 +11,15 @@ use server_base::secret;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
+use crate::clock;
 use crate::model::command::{Command, Order, State};
 use crate::model::point::{Description, Kind, Value};
 use crate::model::settings::Settings;
+use crate::mutex::lock;
 use crate::uplink::dial::{self, Event};
 use crate::uplink::sender::{Batch, Item, Sender, Source, Status};
 use crate::uplink::token::Token;
 use crate::uplink::{Down, Remote};
-use crate::{clock, lock};
 
 /// The device id and point id of the switch.
 pub(super) const SWITCH: (&str, &str) = ("lamp", "switch.power");

@@ -19,9 +19,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
+use crate::client;
 use crate::client::rest::Rest;
+use crate::error::Error;
 use crate::folder::random_text;
-use crate::{Error, client, lock, server};
+use crate::mutex::lock;
+use crate::server;
 use home::{Home, SWITCH, sensor};
 use report::Report;
 
@@ -67,7 +70,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
     trust: Vec<PathBuf>,
     /// Print JSON
-    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::switch())]
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
     json: bool,
 }
 

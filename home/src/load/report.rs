@@ -5,8 +5,8 @@ use std::io::{self, Write as _};
 
 use serde::Serialize;
 
-use crate::Error;
 use crate::client::printable;
+use crate::error::Error;
 
 #[derive(Default, Serialize)]
 pub(super) struct Report {

@@ -15,6 +15,8 @@ use tracing::{info, warn};
 use super::joined::Joined;
 use super::notify::Notifier;
 use crate::client::printable;
+use crate::clock;
+use crate::error::Error;
 use crate::house::{House, Outgoing};
 use crate::limits::Limits;
 use crate::model::Now;
@@ -25,7 +27,6 @@ use crate::model::settings::{Key, Settings};
 use crate::mqtt::{Event, Kept, Message};
 use crate::store::{Retention, Store};
 use crate::uplink::dial;
-use crate::{Error, clock};
 
 /// The capacity of the driver's queue, and the maximum number of inputs handled between two checks of its timers.
 pub(super) const QUEUE: usize = 512;
@@ -65,6 +66,12 @@ pub(crate) enum Input {
     /// A function to run on the driver's thread.
     Request(Box<dyn FnOnce(&mut Driver) + Send>),
     Stop,
+}
+
+impl From<Event> for Input {
+    fn from(event: Event) -> Self {
+        Self::Link(event)
+    }
 }
 
 impl From<dial::Event> for Input {

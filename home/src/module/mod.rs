@@ -4,8 +4,10 @@
 //! database), the REST and gRPC servers, the link to the devices' MQTT broker, and the optional uplink to a provider.
 
 mod driver;
+mod grpc;
 mod joined;
 mod notify;
+mod rest;
 mod service;
 mod streams;
 
@@ -24,6 +26,10 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
+use crate::clock;
+use crate::demo;
+use crate::error::Error;
+use crate::flags::DEFAULT_DATA;
 use crate::folder::{self, MQTT_PASSWORD, OWNER_KEY, Secrets};
 use crate::house::{House, Saved};
 use crate::keep::Keep;
@@ -34,11 +40,9 @@ use crate::server::{self, Apis, Endpoint};
 use crate::store::{PROVIDER_FILE, Retention, Store};
 use crate::uplink::dial;
 use crate::uplink::token::Token;
-use crate::{DEFAULT_DATA, Error, api, clock, demo};
-use driver::Driver;
-pub(crate) use driver::Input;
+use driver::{Driver, Input};
 use notify::Notifier;
-pub(crate) use service::{Caller, Home};
+use service::Home;
 
 /// The time for which startup waits for an existing broker. After that, the module runs without it.
 const BROKER_WAIT: Duration = Duration::from_secs(5);
@@ -92,7 +96,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_NTFY_DAILY_LIMIT", value_name = "COUNT")]
     ntfy_daily_limit: Option<u32>,
     /// Add simulated MQTT devices
-    #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::switch())]
+    #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::flags::switch())]
     demo: bool,
 }
 
@@ -110,11 +114,11 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options
         .broker
         .as_deref()
-        .map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+        .map(|url| crate::flags::secret_flag::<BrokerUrl>("--broker", url));
     let token = options
         .provider
         .as_deref()
-        .map(|token| crate::secret_flag::<Token>("--provider", token));
+        .map(|token| crate::flags::secret_flag::<Token>("--provider", token));
     options.keep.check();
 
     let signalled = server::prepare()?;
@@ -134,7 +138,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let mut tasks = JoinSet::new();
     let serve = async {
         let own = &secrets.identity.certificate;
-        let routes = api::rest::router(home.clone());
+        let routes = rest::router(home.clone());
         let http = options
             .apis
             .serve_rest(own, routes, CONNECTIONS_MAX, pending(), &mut tasks)

@@ -14,6 +14,8 @@ use super::driver::{Driver, Input, Notices, unreadable};
 use super::joined::Joined;
 use crate::api::automation::Access;
 use crate::api::key_hash;
+use crate::clock;
+use crate::folder;
 use crate::house::House;
 use crate::limits::Limits;
 use crate::model::command::{Command, Order, no_command};
@@ -25,7 +27,6 @@ use crate::model::status::Inquiry;
 use crate::model::summary::consumption::{self, Consumption};
 use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
 use crate::store::history::Reader;
-use crate::{clock, folder};
 
 /// The maximum number of history queries that run at a time. Further queries wait.
 const READERS_MAX: usize = 2;

@@ -27,11 +27,12 @@ use subtle::ConstantTimeEq as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::retained::{COUNT_MAX, Retained};
-use super::{BIRTH, Event, Kept, LARGE, Message, PACKET_MAX, Properties, packet, size};
+use super::{BIRTH, DriverInput, Event, Kept, LARGE, Message, PACKET_MAX, Properties, packet, size};
+use crate::clock;
+use crate::error::Error;
 use crate::house::Outgoing;
 use crate::limits::Limits;
-use crate::module::Input;
-use crate::{Error, clock, lock};
+use crate::mutex::lock;
 
 /// The user name with which all clients log in.
 pub(crate) const USER: &str = "devices";
@@ -66,12 +67,18 @@ const HOOKS: [Type; 7] = [
 ];
 
 /// The state that the hooks share.
-#[derive(Clone)]
-struct Broker(Arc<Shared>);
+struct Broker<I>(Arc<Shared<I>>);
 
-struct Shared {
+// A derived `Clone` would require the same of `I`.
+impl<I> Clone for Broker<I> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+struct Shared<I> {
     password: String,
-    driver: mpsc::Sender<Input>,
+    driver: mpsc::Sender<I>,
     limits: Limits,
     retained: Mutex<Retained>,
     /// The id of each client's latest connection, by client id.
@@ -84,13 +91,13 @@ struct Shared {
 
 /// Starts the broker at `address`, with the `saved` retained messages. Returns the bound address, including its port,
 /// and the future that serves clients.
-pub(crate) async fn start(
+pub(crate) async fn start<I: DriverInput>(
     address: SocketAddr,
     password: String,
     saved: Vec<(String, Kept)>,
-    driver: mpsc::Sender<Input>,
+    driver: mpsc::Sender<I>,
     limits: Limits,
-) -> Result<(SocketAddr, impl Future<Output = ()> + use<>), Error> {
+) -> Result<(SocketAddr, impl Future<Output = ()> + use<I>), Error> {
     let failed = |error| {
         Error(format!(
             "cannot listen for MQTT at {address}: {error}. Use the broker there with --broker, or change --mqtt"
@@ -105,7 +112,7 @@ pub(crate) async fn start(
     }
 
     let (sender, outbox) = mpsc::unbounded_channel();
-    let _ = driver.send(Input::Link(Event::Connected(sender))).await;
+    let _ = driver.send(I::from(Event::Connected(sender))).await;
     let broker = Broker(Arc::new(Shared {
         password,
         driver,
@@ -153,7 +160,7 @@ fn listener(address: SocketAddr) -> rmqtt::net::Builder {
         .max_session_expiry_interval(Duration::from_secs(1))
 }
 
-impl Shared {
+impl<I: DriverInput> Shared<I> {
     /// Publishes the module's own messages from `outbox`. They do not pass through the hooks.
     async fn publish(&self, context: &ServerContext, mut outbox: mpsc::UnboundedReceiver<Outgoing>) {
         while let Some(Outgoing { message, retain, deadline }) = outbox.recv().await {
@@ -229,7 +236,7 @@ impl Shared {
             .await
             .filter(|will| will.retain)
             .map(|will| (will.topic.to_string(), will.payload.clone()));
-        let _ = self.driver.send(Input::Link(Event::Will { client, will })).await;
+        let _ = self.driver.send(I::from(Event::Will { client, will })).await;
     }
 
     async fn disconnected(&self, session: &Session, reason: &Reason) {
@@ -268,10 +275,7 @@ impl Shared {
             lock(&self.clients).remove(&*id.client_id);
             let _ = self
                 .driver
-                .send(Input::Link(Event::Will {
-                    client: id.client_id.to_string(),
-                    will: None,
-                }))
+                .send(I::from(Event::Will { client: id.client_id.to_string(), will: None }))
                 .await;
         }
     }
@@ -309,7 +313,7 @@ impl Shared {
             retained,
             committed,
         };
-        slot.send(Input::Link(Event::Message(message)));
+        slot.send(I::from(Event::Message(message)));
 
         if let Some(done) = done
             && done.await.is_err()
@@ -392,7 +396,7 @@ impl AsRef<[u8]> for Counted {
 }
 
 #[async_trait]
-impl Handler for Broker {
+impl<I: DriverInput> Handler for Broker<I> {
     #[allow(elided_lifetimes_in_paths, reason = "the signature must be that of the trait")]
     async fn hook(&self, parameter: &Parameter, _: Option<HookResult>) -> ReturnType {
         // The first element of the result says whether rmqtt should go on to further handlers of the hook.
@@ -427,7 +431,7 @@ impl Handler for Broker {
 }
 
 #[async_trait]
-impl RetainStorage for Broker {
+impl<I: DriverInput> RetainStorage for Broker<I> {
     fn enable(&self) -> bool {
         true
     }

@@ -15,11 +15,10 @@ use tracing::{info, warn};
 
 use super::connection::{Connection, Incoming, Target};
 use super::url::BrokerUrl;
-use super::{BIRTH, Event, LARGE, Message, packet, size};
+use super::{BIRTH, DriverInput, Event, LARGE, Message, packet, size};
 use crate::clock;
 use crate::house::Outgoing;
 use crate::limits::Limits;
-use crate::module::Input;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -30,7 +29,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const ECHOES_MAX: usize = 4096;
 
 /// Keeps a connection to the broker open, and reconnects after every failure. Never returns.
-pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<Input>, limits: Limits) {
+pub(crate) async fn run<I: DriverInput>(url: BrokerUrl, client_id: String, driver: mpsc::Sender<I>, limits: Limits) {
     let mut logged: Option<Instant> = None;
     loop {
         let error = match Connection::open(&Target::new(&url, &client_id)).await {
@@ -43,7 +42,7 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
                 // The loss of a connection that lasted is a new failure, which is logged at once.
                 logged = logged.filter(|_| opened.elapsed() < RETRY_INTERVAL);
                 drop(link);
-                let _ = driver.send(Input::Link(Event::Disconnected)).await;
+                let _ = driver.send(I::from(Event::Disconnected)).await;
                 error
             }
             Err(error) => error,
@@ -58,9 +57,9 @@ pub(crate) async fn run(url: BrokerUrl, client_id: String, driver: mpsc::Sender<
 }
 
 /// The state of one connection to the broker.
-struct Link<'a> {
+struct Link<'a, I> {
     connection: Connection,
-    driver: &'a mpsc::Sender<Input>,
+    driver: &'a mpsc::Sender<I>,
     limits: &'a Limits,
     /// The published messages that the broker has not echoed back yet. Echoes must be ignored: if a device used one
     /// topic for commands and state, the echo of a command would confirm that command.
@@ -69,8 +68,8 @@ struct Link<'a> {
     awaits_echo: bool,
 }
 
-impl<'a> Link<'a> {
-    fn new(connection: Connection, driver: &'a mpsc::Sender<Input>, limits: &'a Limits) -> Self {
+impl<'a, I: DriverInput> Link<'a, I> {
+    fn new(connection: Connection, driver: &'a mpsc::Sender<I>, limits: &'a Limits) -> Self {
         Self {
             connection,
             driver,
@@ -156,7 +155,7 @@ impl<'a> Link<'a> {
     /// Sends an event to the driver.
     async fn tell(&mut self, event: Event) -> io::Result<()> {
         self.driver
-            .send(Input::Link(event))
+            .send(I::from(event))
             .await
             .map_err(|_| io::Error::other("the module is stopping"))
     }

@@ -47,6 +47,11 @@ pub(crate) enum Event {
     },
 }
 
+/// An item of the driver's queue, which holds other inputs besides the events of a link.
+pub(crate) trait DriverInput: From<Event> + Send + 'static {}
+
+impl<I: From<Event> + Send + 'static> DriverInput for I {}
+
 /// A message from a device.
 pub(crate) struct Message {
     pub(crate) publish: Box<Publish>,

@@ -21,8 +21,8 @@ use tokio::time::{sleep, timeout};
 
 use super::unavailable;
 use crate::limits::Limits;
-use crate::lock;
 use crate::model::command::Command;
+use crate::mutex::lock;
 use crate::uplink::question::Answer;
 use crate::uplink::{decode, encode};
 

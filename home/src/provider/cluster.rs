@@ -10,7 +10,7 @@ use gossip_node::{Agent, Events, State};
 use tokio::sync::watch;
 
 use super::Role;
-use crate::Error;
+use crate::error::Error;
 
 /// The tag of a process that is stopping.
 const DRAINING: &str = "draining";

@@ -53,12 +53,15 @@ use tokio::task::JoinSet;
 use tracing::{info, warn};
 
 use crate::api::web;
+use crate::clock;
+use crate::error::Error;
+use crate::folder;
 use crate::http::Http;
 use crate::limits::Limits;
 use crate::mqtt::url::BrokerUrl;
 use crate::server::{self, Endpoint};
+use crate::store;
 use crate::trust::Trust;
-use crate::{Error, clock, folder, store};
 use bus::{Bus, Message, Probe, Subject};
 use collector::{Collector, embedded, external};
 use context::Context;
@@ -130,7 +133,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let broker = options
         .broker
         .as_deref()
-        .map(|url| crate::secret_flag::<BrokerUrl>("--broker", url));
+        .map(|url| crate::flags::secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
     let roles = options.roles();
     let context = Arc::new(options.context().await);

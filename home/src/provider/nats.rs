@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::limits::Limits;
-use crate::lock;
+use crate::mutex::lock;
 
 /// The interval between pings. The client leaves a server that has sent nothing for three intervals.
 const PING_INTERVAL: Duration = Duration::from_secs(1);

@@ -17,13 +17,13 @@ use super::series::{Influx, Shard, SqlStore, Store};
 use super::shares::{Reserve, Shares};
 use super::sql::Sql;
 use super::{DEFAULT_REGION, Role};
+use crate::flags::{DEFAULT_DATA, usage_error};
 use crate::keep::Keep;
 use crate::limits::Limits;
 use crate::model::check_id;
 use crate::mqtt::url::BrokerUrl;
 use crate::server::Apis;
 use crate::store::PROVIDER_FILE;
-use crate::{DEFAULT_DATA, usage_error};
 
 /// The names of the counters of exceeded limits and failures that appear in the metrics from the start.
 const LIMITS: &[&str] = &[

@@ -9,10 +9,11 @@ use rusqlite::Connection;
 use tracing::info;
 
 use super::sql::{Cell, Failure, Sql, Statement, Transaction, VERSIONS, cells};
+use crate::error::Error;
+use crate::flags::usage_error;
 use crate::limits::Limits;
 use crate::store::PROVIDER_FILE;
 use crate::store::backup::open_backup;
-use crate::{Error, usage_error};
 
 /// The timeout for one statement. Some take long, such as the count of all readings.
 const TIMEOUT: Duration = Duration::from_secs(3600);

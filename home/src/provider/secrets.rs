@@ -15,7 +15,7 @@ use server_base::identity::Identity;
 use tracing::warn;
 
 use super::database::{Database, Home};
-use crate::Error;
+use crate::error::Error;
 use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
 use crate::store::PROVIDER_FILE;
 

@@ -17,8 +17,9 @@ use server_base::folder::{lock, write_secret};
 use tracing::warn;
 
 use super::{FILE, PROVIDER_FILE, open_reader, version};
+use crate::error::Error;
+use crate::flags::DATABASE_VARIABLE;
 use crate::folder::{SECRETS, keep_replaced, read_text};
-use crate::{DATABASE_VARIABLE, Error};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ToSql, Type, ValueRef};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 
-use crate::Error;
+use crate::error::Error;
 use crate::house::{Saved, SavedPoint, Series, Unsaved};
 use crate::model::point::Value;
 pub(crate) use prune::Retention;

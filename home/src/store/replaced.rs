@@ -7,8 +7,9 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use super::Store;
+use crate::error::Error;
+use crate::folder;
 use crate::model::reconcile::{REPLACED_MAX, Replaced};
-use crate::{Error, folder};
 
 impl Store {
     /// Saves lost entries in a file, and returns its path.

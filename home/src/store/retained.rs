@@ -9,7 +9,7 @@ use rusqlite::types::Type;
 use rusqlite::{Connection, Result, Row};
 
 use super::{FILE, Store, unusable};
-use crate::Error;
+use crate::error::Error;
 use crate::mqtt::{Kept, Properties};
 
 /// The properties of the retained messages that the next transaction saves, by topic.

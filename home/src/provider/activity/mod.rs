@@ -16,7 +16,8 @@ use tracing::{info, warn};
 use super::context::Context;
 use super::database::{Database, Home};
 use super::sql::{Cell, Row, Statement, cells};
-use crate::{clock, lock};
+use crate::clock;
+use crate::mutex::lock;
 use tally::SILENCE_MAX;
 pub(super) use tally::{Report, Tally};
 

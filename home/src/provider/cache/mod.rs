@@ -15,8 +15,9 @@ use std::sync::Mutex;
 use gossip_node::http::Problem;
 
 use super::catalog::{Marker, Place};
+use crate::clock;
+use crate::mutex::lock;
 use crate::uplink::{Live, Sample};
-use crate::{clock, lock};
 pub(super) use valkey::Valkey;
 
 /// Milliseconds of silence after which a module counts as cut off.

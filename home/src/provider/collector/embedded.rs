@@ -25,8 +25,8 @@ use tokio_util::codec::{Decoder as _, Encoder as _};
 
 use super::recent::Recent;
 use super::{Collector, Job, Out};
-use crate::lock;
 use crate::mqtt::packet;
+use crate::mutex::lock;
 use crate::provider::bus::Message;
 use crate::uplink::{Down, MESSAGE_MAX, Topic, down_topic, encode};
 

@@ -25,9 +25,10 @@ use super::catalog::Place;
 use super::context::Context;
 use super::database::Home;
 use super::shares::{self, Quotas, Shares};
+use crate::clock;
 use crate::model::extended::LEVEL;
+use crate::mutex::lock;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
-use crate::{clock, lock};
 
 /// An instruction for the task that owns an MQTT connection.
 pub(super) enum Out {

@@ -9,10 +9,11 @@ use std::sync::Mutex;
 use bytes::Bytes;
 use gossip_node::http::Problem;
 
+use crate::clock;
 use crate::model::command::{DEFAULT_LIFETIME, State};
+use crate::mutex::lock;
 use crate::provider::database::Database;
 use crate::uplink::{Down, decode};
-use crate::{clock, lock};
 
 const COMMANDS_MAX: usize = 10_000;
 

@@ -15,10 +15,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::folder::random_text;
-use crate::lock;
 use crate::model::command::{Command, State};
 use crate::model::status::Inquiry;
 use crate::model::view::{Device, STREAMS_MAX, Update, stream_too_slow, too_many_streams};
+use crate::mutex::lock;
 use crate::provider::bus::{Changed, Message, Subject};
 use crate::provider::context::{Caller, Context};
 use crate::provider::drain::Phase;

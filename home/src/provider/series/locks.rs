@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 
-use crate::lock;
+use crate::mutex::lock;
 
 pub(super) type Guard = tokio::sync::OwnedMutexGuard<()>;
 

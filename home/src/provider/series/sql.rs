@@ -14,10 +14,10 @@ use gossip_node::http::Problem;
 use tracing::info;
 
 use super::{Count, Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
-use crate::lock;
 use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{Chart, DAYS_MAX, Progress, Totals};
+use crate::mutex::lock;
 use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
 use crate::uplink::Readings;
 

@@ -5,7 +5,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::lock;
+use crate::mutex::lock;
 
 /// The milliseconds after a request for which its home counts as active, because further requests are likely.
 const VISIT: i64 = 10_000;

@@ -10,11 +10,12 @@ use gossip_node::http::Problem;
 
 use super::pace::Pace;
 use super::{Shares, held};
+use crate::clock;
 use crate::limits::Limits;
+use crate::mutex::lock;
 use crate::provider::database::Home;
 use crate::provider::series::Store;
 use crate::uplink::Readings;
-use crate::{clock, lock};
 
 /// The number of homes beyond which a collector drops the entries that it can do without.
 const HOMES_MAX: usize = 20_000;

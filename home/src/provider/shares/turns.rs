@@ -10,7 +10,8 @@ use tokio::sync::{Mutex as Line, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::company::{Company, pause_after};
-use crate::{clock, lock};
+use crate::clock;
+use crate::mutex::lock;
 
 /// The maximum number of queries that run at a time. The other database connections stay free for readings and keys.
 const QUERIES_MAX: usize = 3;

@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::*;
-use crate::lock;
+use crate::mutex::lock;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

@@ -1,4 +1,4 @@
-//! The REST API of a module, the process that runs one household. `openapi.json` describes the routes.
+//! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
 //! A handler that takes a `Later` argument checks the caller's rights before it reports a malformed request.
 
@@ -8,16 +8,16 @@ use axum::http::request::Parts;
 use axum::routing::{delete, get};
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 
-use super::automation;
-use super::web::{self, Later, Reply, created, deleted, json};
+use super::service::{Caller, Home};
+use crate::api::automation;
+use crate::api::web::{self, Later, Reply, created, deleted, json};
 use crate::model::command::Order;
 use crate::model::history::Query;
 use crate::model::reconcile::Replaced;
 use crate::model::settings::{Key, Relabel, Role};
 use crate::model::summary::consumption;
-use crate::module::{Caller, Home};
 
-pub(crate) fn router(home: Home) -> Router {
+pub(super) fn router(home: Home) -> Router {
     let router = Router::new()
         .route("/api/session", get(async |caller: Caller| json(caller.session().await)))
         .route("/api/devices", get(async |caller: Caller| json(caller.devices().await)))
