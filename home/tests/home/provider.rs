@@ -294,10 +294,25 @@ fn a_command_on_both_paths_switches_once() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
+    api.expect(
+        200,
+        "PATCH",
+        "/api/devices/a-lamp",
+        &json!({ "confirm_within": 120_000 }),
+    );
 
     // The provider's commands are held back, so the same ids reach the module directly first.
     provider.relay.hold(|| {
-        assert_eq!(switch_on(&api, "both", "a-lamp")["state"], "accepted");
+        let accepted = switch_on(&api, "both", "a-lamp");
+        assert_eq!(accepted["state"], "accepted");
+
+        // Every answer that shows an open command says how long its slow device may take.
+        let confirm_by = accepted["at"].as_i64().unwrap() + 120_000;
+        let repeated = api.expect(200, "PUT", "/api/commands/both", &switch("a-lamp", true));
+        assert_eq!(accepted["confirm_by"], confirm_by);
+        assert_eq!(repeated["confirm_by"], confirm_by);
+        assert_eq!(api.get("/api/commands")[0]["confirm_by"], confirm_by);
+
         switch_on(&home.module.api, "both", "a-lamp");
         let mut off = switch("a-lamp", false);
         off["expires_at"] = json!(api.now() + 59_000);

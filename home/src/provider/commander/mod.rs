@@ -120,7 +120,7 @@ impl Caller {
         }
 
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
-            return order.check_repeat(&known).map(|()| (known, false));
+            return order.check_repeat(&known).map(|()| (self.settings.timed(known), false));
         }
 
         order.check_expiry(clock::now().wall)?;
@@ -159,7 +159,7 @@ impl Caller {
         }
         if !is_new? {
             let known = database.command(home, &command.id, now).await?.ok_or_else(no_command)?;
-            return order.check_repeat(&known).map(|()| (known, false));
+            return order.check_repeat(&known).map(|()| (self.settings.timed(known), false));
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
@@ -221,7 +221,7 @@ async fn device(caller: Caller, Segment(id): Segment) -> Reply {
     )
 }
 
-async fn commands(Caller { context, home, key, .. }: Caller) -> Reply {
+async fn commands(Caller { context, home, key, settings, .. }: Caller) -> Reply {
     // A guest sees only the commands of some devices, so more commands are searched.
     let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
     let recent = context
@@ -232,6 +232,7 @@ async fn commands(Caller { context, home, key, .. }: Caller) -> Reply {
     json(Ok(recent
         .filter(|command| key.sees(&command.device))
         .take(RECENT)
+        .map(|command| settings.timed(command))
         .collect::<Vec<_>>()))
 }
 
