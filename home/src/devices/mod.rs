@@ -39,6 +39,7 @@ use self::ids::Owners;
 use self::limits::{Limit, Meter};
 use self::reading::Message;
 use self::registry::Registry;
+use self::skipped::Notice;
 use self::spec::Found;
 use self::template::Templates;
 use crate::model::point::{Description, Kind, Value};
@@ -138,7 +139,7 @@ pub(crate) struct Devices {
     /// Topics whose last description was not used at all, with the reason.
     rejected: BTreeMap<String, String>,
     /// The topics of unused messages other than descriptions, with the reason.
-    notices: BTreeMap<String, String>,
+    notices: BTreeMap<String, Notice>,
     /// Discovery prefixes besides `homeassistant`.
     prefixes: Vec<String>,
     /// The types that the owner has chosen, by device and point.
@@ -486,20 +487,16 @@ impl Devices {
                 );
             }
             shelly::News::Mentions(key) if !shelly::has_component(known, key) => {
-                if self.notice(
-                    topic,
-                    &format!("The component {key} reports, but the device has not listed it."),
-                ) {
+                let reason = format!("The component {key} reports, but the device has not listed it.");
+                if self.notice(topic, Notice::other(&reason)) {
                     changes.push(Change::Ask(shelly::page_request(prefix, 0)));
                 }
             }
             shelly::News::Error { call: Some(call), text } if fresh => {
                 // The error is also listed as skipped, because a command for an action has already ended when the
                 // answer comes.
-                self.notice(
-                    topic,
-                    &format!("The device answered its last command with an error: {text}"),
-                );
+                let reason = format!("The device answered its last command with an error: {text}");
+                self.notice(topic, Notice::other(&reason));
                 let reason = format!("the device answered with an error: {text}");
                 changes.push(Change::Refused { device: device.to_owned(), call, reason });
             }

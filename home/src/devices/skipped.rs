@@ -14,11 +14,39 @@ const ZIGBEE: &str =
 const REMOTE_CODES: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) make no points: \
     describe each code as a trigger or binary sensor for Home Assistant's discovery.";
 
+/// The reason why messages other than descriptions are not used.
+#[derive(Debug)]
+pub(super) enum Notice {
+    /// A Tasmota passes on the reports of Zigbee devices.
+    Zigbee,
+    /// A Tasmota passes on radio or infrared codes.
+    RemoteCodes,
+    Other(String),
+}
+
+impl Notice {
+    /// Returns a notice with a reason of its own, which is cut to the limit.
+    pub(super) fn other(reason: &str) -> Self {
+        Self::Other(cut(reason, limits::REASON_BYTES).to_owned())
+    }
+
+    fn reason(&self) -> &str {
+        match self {
+            Self::Zigbee => ZIGBEE,
+            Self::RemoteCodes => REMOTE_CODES,
+            Self::Other(reason) => reason,
+        }
+    }
+}
+
 impl Devices {
     /// Returns the topics that are not used, wholly or in part, each with the reason.
     pub(crate) fn skipped(&self) -> Vec<(String, String)> {
-        let [rejected, notices] =
-            [&self.rejected, &self.notices].map(|list| list.iter().map(|(topic, reason)| (&**topic, reason.clone())));
+        let rejected = self.rejected.iter().map(|(topic, reason)| (&**topic, reason.clone()));
+        let notices = self
+            .notices
+            .iter()
+            .map(|(topic, notice)| (&**topic, notice.reason().to_owned()));
         let partly = self
             .sources
             .iter()
@@ -52,14 +80,12 @@ impl Devices {
     }
 
     /// Adds the topic of a message other than a description to the list. Returns whether the topic is new there.
-    pub(super) fn notice(&mut self, topic: &str, reason: &str) -> bool {
+    pub(super) fn notice(&mut self, topic: &str, notice: Notice) -> bool {
         if self.notices.len() >= limits::NOTICES && !self.notices.contains_key(topic) {
             self.meter.exceed(Limit::Skipped);
             return false;
         }
-        self.notices
-            .insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned())
-            .is_none()
+        self.notices.insert(topic.to_owned(), notice).is_none()
     }
 
     /// Adds a message to the list if it comes from devices that would otherwise leave no trace: a description under an
@@ -68,10 +94,8 @@ impl Devices {
         if let Some(prefix) = discovery::prefix_of(topic) {
             if message.json(&mut self.meter).is_some_and(discovery::is_description) {
                 let remedy = format!("start the module with --discovery-prefix {prefix}");
-                self.notice(
-                    topic,
-                    &format!("This looks like a description under another prefix. To use it, {remedy}"),
-                );
+                let reason = format!("This looks like a description under another prefix. To use it, {remedy}");
+                self.notice(topic, Notice::other(&reason));
             } else {
                 self.notices.remove(topic);
             }
@@ -80,9 +104,9 @@ impl Devices {
                 .json(&mut self.meter)
                 .is_some_and(|json| json.get("ZbReceived").is_some())
         {
-            self.notice(topic, ZIGBEE);
+            self.notice(topic, Notice::Zigbee);
         } else if topic.ends_with("/RESULT") && message.json(&mut self.meter).is_some_and(has_remote_code) {
-            self.notice(topic, REMOTE_CODES);
+            self.notice(topic, Notice::RemoteCodes);
         }
     }
 
@@ -93,8 +117,7 @@ impl Devices {
             self.notices.remove(source);
             self.notices.remove(&format!("{prefix}/events/rpc"));
         } else if matches!(tasmota::address(source), Some((_, tasmota::Part::Config))) {
-            self.notices
-                .retain(|_, reason| reason != ZIGBEE && reason != REMOTE_CODES);
+            self.notices.retain(|_, notice| matches!(notice, Notice::Other(_)));
         }
     }
 

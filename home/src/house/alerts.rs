@@ -59,6 +59,7 @@ impl House {
         let device = description.device.clone();
         let point = description.point.clone();
         let value = series.value.clone();
+        let is_vague = description.has_vague_alarm();
         let (concern, words) = match (description.alarm(), &value) {
             (Some(words), _) => ((Alert::Alarm, device.clone(), point.clone()), words.to_owned()),
             (None, level) => {
@@ -87,7 +88,7 @@ impl House {
             let alike = self
                 .points_of(&self.devices[&device])
                 .filter(|it| it.description.alarm() == Some(&words));
-            let needs_point = alike.count() > 1 || words == "Problem";
+            let needs_point = alike.count() > 1 || is_vague;
             let text = format!(
                 "{words}: {}",
                 if needs_point {

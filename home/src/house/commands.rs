@@ -21,8 +21,35 @@ use crate::uplink::Remote;
 const TOO_LATE: &str = "its deadline passed before it could be published";
 const RESTARTED: &str = "the module restarted before it could be published";
 const NO_BROKER: &str = "the module is not connected to the broker";
-pub(super) const NO_REPORT: &str = "the device did not report the value in time, but it may have acted";
+const NO_REPORT: &str = "the device did not report the value in time, but it may have acted";
 pub(super) const NEVER_REPORTS: &str = "it was published, but this point never reports its state";
+
+/// The way in which a command ends, with the reason for people where there are several.
+#[derive(Clone, Copy)]
+pub(super) enum Ending<'a> {
+    Confirmed,
+    Unconfirmed(Silence),
+    Expired(&'a str),
+    Refused(&'a str),
+}
+
+/// The reason why a published command was not confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// The device did not report the value in time.
+    NoReport,
+    /// The point never reports its state.
+    NeverReports,
+}
+
+impl Silence {
+    fn reason(self) -> &'static str {
+        match self {
+            Self::NoReport => NO_REPORT,
+            Self::NeverReports => NEVER_REPORTS,
+        }
+    }
+}
 
 /// A command in the state `sent`.
 pub(super) struct Open {
@@ -113,14 +140,10 @@ impl House {
         };
 
         if lifetime == 0 {
-            self.finish(
-                command,
-                None,
-                State::Expired,
-                if boot == self.boot() { TOO_LATE } else { RESTARTED },
-            );
+            let reason = if boot == self.boot() { TOO_LATE } else { RESTARTED };
+            self.finish(command, None, Ending::Expired(reason));
         } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
-            self.finish(command, None, State::Refused, &problem.detail);
+            self.finish(command, None, Ending::Refused(&problem.detail));
         }
         self.run_rules(now);
         None
@@ -179,7 +202,7 @@ impl House {
 
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
-            self.finish(command, origin, State::Expired, TOO_LATE);
+            self.finish(command, origin, Ending::Expired(TOO_LATE));
             return Ok(());
         }
 
@@ -191,7 +214,7 @@ impl House {
                 "{} has sent a later command for this point",
                 by.replace("rule:", "the rule ")
             );
-            self.finish(command, origin, State::Refused, &reason);
+            self.finish(command, origin, Ending::Refused(&reason));
             return Ok(());
         }
 
@@ -204,7 +227,7 @@ impl House {
         self.precedence.note(&command, encoded.turns_on.as_deref(), time);
 
         if let Some(absence) = absence {
-            self.finish(command, origin, State::Refused, absence);
+            self.finish(command, origin, Ending::Refused(absence));
         } else {
             let command = self.settings.timed(command);
             let turns_on = encoded.turns_on.clone();
@@ -238,22 +261,29 @@ impl House {
     }
 
     /// Gives a command its final state, and notifies the rule that issued it, if any.
-    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, state: State, reason: &str) {
-        let reason = (state != State::Confirmed).then(|| reason.to_owned());
+    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, ending: Ending<'_>) {
+        let (state, reason, silence) = match ending {
+            Ending::Confirmed => (State::Confirmed, None, None),
+            Ending::Unconfirmed(silence) => (State::Unconfirmed, Some(silence.reason()), Some(silence)),
+            Ending::Expired(reason) => (State::Expired, Some(reason), None),
+            Ending::Refused(reason) => (State::Refused, Some(reason), None),
+        };
+        let reason = reason.map(str::to_owned);
         let command = Command { state, reason, confirm_by: None, ..command };
+
         self.events
-            .extend(origin.map(|origin| Event::Ended(command.clone(), origin)));
+            .extend(origin.map(|origin| Event::Ended(command.clone(), origin, silence)));
         self.unsaved.command(command);
     }
 
-    /// Finishes the open commands for which `outcome` returns a state and a reason.
-    fn finish_where<'a>(&mut self, outcome: impl Fn(&Open) -> Option<(State, &'a str)>) {
+    /// Finishes the open commands for which `outcome` returns an ending.
+    fn finish_where<'a>(&mut self, outcome: impl Fn(&Open) -> Option<Ending<'a>>) {
         if self.open.iter().all(|open| outcome(open).is_none()) {
             return;
         }
         for open in mem::take(&mut self.open) {
             match outcome(&open) {
-                Some((state, reason)) => self.finish(open.command, open.origin, state, reason),
+                Some(ending) => self.finish(open.command, open.origin, ending),
                 None => self.open.push(open),
             }
         }
@@ -264,7 +294,7 @@ impl House {
     pub(super) fn release_commands(&mut self, now: Now) {
         self.expire_commands(now);
         let connected = self.connected;
-        self.finish_where(|open| (open.published.is_none() && !connected).then_some((State::Refused, NO_BROKER)));
+        self.finish_where(|open| (open.published.is_none() && !connected).then_some(Ending::Refused(NO_BROKER)));
 
         for open in self.open.iter_mut().filter(|open| open.published.is_none()) {
             open.published = Some(now.ticks);
@@ -278,7 +308,7 @@ impl House {
                 .extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
         }
 
-        let silent = (State::Unconfirmed, NEVER_REPORTS);
+        let silent = Ending::Unconfirmed(Silence::NeverReports);
         self.finish_where(|open| (!open.reports).then_some(silent));
     }
 
@@ -288,7 +318,7 @@ impl House {
         self.finish_where(|open| {
             open.published
                 .is_none()
-                .then_some((State::Refused, "the database cannot write"))
+                .then_some(Ending::Refused("the database cannot write"))
         });
     }
 
@@ -297,7 +327,7 @@ impl House {
     pub(super) fn refuse_call(&mut self, device: &str, call: u32, reason: &str) {
         self.finish_where(|open| {
             let is_meant = open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
-            is_meant.then_some((State::Refused, reason))
+            is_meant.then_some(Ending::Refused(reason))
         });
     }
 
@@ -305,8 +335,8 @@ impl House {
     pub(super) fn expire_commands(&mut self, now: Now) {
         self.finish_where(|open| {
             (now.until(open.deadline) <= 0).then_some(match open.published {
-                Some(_) => (State::Unconfirmed, NO_REPORT),
-                None => (State::Expired, TOO_LATE),
+                Some(_) => Ending::Unconfirmed(Silence::NoReport),
+                None => Ending::Expired(TOO_LATE),
             })
         });
     }
@@ -352,7 +382,7 @@ impl House {
     /// Confirms the commands that have had their effect in time. Call `compare` for all reports of a message first.
     pub(super) fn confirm(&mut self, now: Now) {
         self.finish_where(|open| {
-            (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some((State::Confirmed, ""))
+            (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some(Ending::Confirmed)
         });
     }
 }

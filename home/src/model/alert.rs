@@ -32,6 +32,11 @@ impl Description {
         })
     }
 
+    /// Returns whether the point is an alarm whose name does not say what is wrong.
+    pub(crate) fn has_vague_alarm(&self) -> bool {
+        self.alarm().is_some() && self.traits.class.as_deref() == Some("problem")
+    }
+
     pub(crate) fn is_battery(&self) -> bool {
         self.traits.class.as_deref() == Some("battery")
             && !self.writable

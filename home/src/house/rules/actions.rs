@@ -5,7 +5,7 @@
 use super::Origin;
 use super::entry::Entry;
 use crate::house::House;
-use crate::house::commands::{NEVER_REPORTS, NO_REPORT};
+use crate::house::commands::{Ending, NEVER_REPORTS, Silence};
 use crate::model::Now;
 use crate::model::channel::{Alert, Cause, Notification};
 use crate::model::command::{Command, DEFAULT_LIFETIME, Order, State};
@@ -44,7 +44,7 @@ impl Entry {
         let origin = Origin { rule: self.name.clone(), serial, chain };
 
         if let Err(problem) = house.issue(command.clone(), Some(origin.clone()), now) {
-            house.finish(command, Some(origin), State::Refused, &problem.detail);
+            house.finish(command, Some(origin), Ending::Refused(&problem.detail));
         }
     }
 
@@ -72,19 +72,26 @@ impl Entry {
     }
 
     /// Records the result of one of the rule's commands.
-    pub(super) fn on_ended(&mut self, house: &mut House, command: &Command, serial: u64, now: Now) {
+    pub(super) fn on_ended(
+        &mut self,
+        house: &mut House,
+        command: &Command,
+        silence: Option<Silence>,
+        serial: u64,
+        now: Now,
+    ) {
         self.is_dirty = true;
-        if self.on_try_ended(house, command, serial, now) {
+        if self.on_try_ended(house, command, silence, serial, now) {
             return;
         }
 
         let title = house.title(&command.device, &command.point);
         let target = command.target();
-        let detail = match command.reason.as_deref() {
-            None => None,
-            Some(NEVER_REPORTS) => Some(format!("{title}: {NEVER_REPORTS}")),
-            Some(NO_REPORT) if house.certainly_has(&target, now) => Some(format!("{title}: {HAD_VALUE}")),
-            Some(reason) => return self.fail(house, serial, &format!("{title}: {reason}"), now),
+        let detail = match (&command.reason, silence) {
+            (None, _) => None,
+            (_, Some(Silence::NeverReports)) => Some(format!("{title}: {NEVER_REPORTS}")),
+            (_, Some(Silence::NoReport)) if house.certainly_has(&target, now) => Some(format!("{title}: {HAD_VALUE}")),
+            (Some(reason), _) => return self.fail(house, serial, &format!("{title}: {reason}"), now),
         };
         self.progress.conclude(serial, Outcome::Done, detail);
     }

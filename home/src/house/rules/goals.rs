@@ -13,7 +13,7 @@ use super::entry::Entry;
 use super::reached::Reached;
 use super::triggers::INTERVAL;
 use crate::house::causes::Source;
-use crate::house::commands::NO_REPORT;
+use crate::house::commands::Silence;
 use crate::house::{House, Point};
 use crate::model::Now;
 use crate::model::command::{Command, State};
@@ -179,7 +179,14 @@ impl Entry {
 
     /// Records the result of a command that may have been a try for a goal. Returns false if the caller must still
     /// record the result as that of an ordinary command.
-    pub(super) fn on_try_ended(&mut self, house: &House, command: &Command, serial: u64, now: Now) -> bool {
+    pub(super) fn on_try_ended(
+        &mut self,
+        house: &House,
+        command: &Command,
+        silence: Option<Silence>,
+        serial: u64,
+        now: Now,
+    ) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial == serial) else {
             // If the run's goals have yielded to later commands, the run already has its outcome.
             return self
@@ -194,7 +201,7 @@ impl Entry {
             return true;
         };
         let goal = &mut episode.goals[index];
-        let is_silent = command.reason.as_deref() == Some(NO_REPORT);
+        let is_silent = silence == Some(Silence::NoReport);
 
         if command.state == State::Confirmed {
             episode.goals.remove(index);

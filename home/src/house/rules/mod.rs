@@ -22,6 +22,7 @@ use std::mem;
 use gossip_node::http::Problem;
 
 use super::causes::{Chain, Source};
+use super::commands::Silence;
 use super::{House, Unsaved};
 use crate::devices::Handle;
 use crate::model::Now;
@@ -55,8 +56,8 @@ pub(super) enum Event {
         turns_on: Option<String>,
         origin: Option<Origin>,
     },
-    /// A command of a rule has reached its final state.
-    Ended(Command, Origin),
+    /// A command of a rule has reached its final state. The `Silence` explains the state `Unconfirmed`.
+    Ended(Command, Origin, Option<Silence>),
 }
 
 /// The way in which a rule uses a point.
@@ -185,9 +186,9 @@ impl Rules {
                         }
                     }
                 }
-                Event::Ended(command, origin) => {
+                Event::Ended(command, origin, silence) => {
                     if let Some(index) = self.position(&origin.rule) {
-                        self.entries[index].on_ended(house, &command, origin.serial, now);
+                        self.entries[index].on_ended(house, &command, silence, origin.serial, now);
                         self.awake.insert(index);
                     }
                 }
